@@ -130,11 +130,17 @@ pub enum Command {
     Verify(VerifyArguments),
     /// Delete index segments that are no longer needed
     ///
-    /// The cluster also collects garbage automatically.
+    /// The cluster also collects garbage automatically. With --store, this first indexes every database of a standalone
+    /// store.
     Gc {
         /// Count the segments without deleting them
         #[arg(long)]
         dry_run: bool,
+        /// With --store, keep the segments that were in use this recently; running queries and index jobs may need them
+        /// [default: 10m]
+        #[cfg(feature = "dev")]
+        #[arg(long, value_name = "DURATION", value_parser = duration)]
+        retain: Option<Duration>,
     },
     /// Create a certificate authority and issue TLS certificates
     Cert {

@@ -54,6 +54,8 @@ use crate::args::{Arguments, Command, LogFormat, PageArguments, ViewArguments};
 use crate::failure::Failure;
 use crate::output::note;
 
+/// How long a command waits before it exits for an index job that its transactions have started.
+const INDEX_WAIT: Duration = Duration::from_secs(600);
 /// How long to wait for the transactors before falling back to the peer servers. It is longer than an election.
 const TRANSACTOR_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a read waits for the latest t. Every read is delayed by this much while the transactors are unavailable.
@@ -73,9 +75,10 @@ pub fn run(arguments: Arguments) -> Outcome {
     }
     let runtime =
         annals_transport::process::runtime::start(&mut Builder::new_multi_thread()).map_err(internal)?;
+    let may_index = writes_to_store(&arguments);
     let outcome = runtime.block_on(dispatch(arguments));
-    // Do not wait for blocking tasks, such as an abandoned index job.
-    runtime.shutdown_background();
+    // Other commands do not wait for blocking tasks, such as an abandoned index job of a server.
+    runtime.shutdown_timeout(if may_index && outcome.is_ok() { INDEX_WAIT } else { Duration::ZERO });
     match outcome {
         // A server must exit even if nothing reads its standard error.
         Err(failure) if serves => Ok(ended(failure.into_error().map_or(Ok(()), Err))),
@@ -119,7 +122,9 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Follow(command) => clone::follow(profile, command).await,
         #[cfg(feature = "dev")]
         Command::Store { command } => clone::store(profile, command).await,
-        Command::Gc { dry_run } => gc::run(&connect(profile)?, dry_run).await,
+        #[cfg(feature = "dev")]
+        Command::Gc { dry_run, retain: Some(retain) } => gc::of_stores(&arguments.store, retain, dry_run).await,
+        Command::Gc { dry_run, .. } => gc::run(&connect(profile)?, dry_run).await,
         Command::Cert { command } => cert::run(command),
         Command::Access { command } => access::run(&connect(profile)?, command).await,
         Command::Cluster { command } => cluster::run(&connect(profile)?, command).await,
@@ -178,6 +183,17 @@ fn target_options(arguments: &Arguments) -> Vec<(&'static str, String)> {
     #[cfg(feature = "dev")]
     let options = options.chain(arguments.store.iter().map(|store| ("--store", store.clone())));
     options.collect()
+}
+
+/// Whether the command may commit transactions to a standalone store.
+fn writes_to_store(arguments: &Arguments) -> bool {
+    matches!(arguments.command, Command::Transact(_) | Command::Import(_) | Command::Repl(_))
+        && is_standalone(&target_options(arguments))
+}
+
+/// Whether the result of [`target_options`] selects only stores.
+fn is_standalone(target: &[(&str, String)]) -> bool {
+    !target.is_empty() && target.iter().all(|(option, _)| *option == "--store")
 }
 
 /// Whether the command runs until it is stopped.

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_client::Client;
+use annals_wire::v1;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use indicatif::HumanBytes;
@@ -15,10 +16,29 @@ use crate::output::line;
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub async fn run(client: &Client, dry_run: bool) -> Outcome {
+    print(client.collect_garbage(dry_run, COLLECTION_TIMEOUT).await?, dry_run)
+}
+
+/// Collects the garbage of standalone stores, with a retention other than their default.
+#[cfg(feature = "dev")]
+pub async fn of_stores(locations: &[String], retention: Duration, dry_run: bool) -> Outcome {
+    use annals_edn::{Code, Error};
+
+    let url = |location: &String| annals_store::Location::from_argument(location).map(|it| it.url());
+    let urls = locations.iter().map(url).collect::<Result<Vec<_>, _>>()?;
+    let peer = (!urls.is_empty()).then(|| annals_peer::Peer::standalone(&urls)).transpose()?;
+    let stores = peer.as_ref().and_then(annals_peer::Peer::stores).ok_or_else(|| {
+        Error::new(Code::InvalidArgument, "--retain requires --store")
+            .hint("in a cluster, set index.retain_seconds on the transactors")
+    })?;
+    print(stores.collect_garbage(Some(retention), dry_run).await?, dry_run)
+}
+
+fn print(results: Vec<v1::CollectedGarbage>, dry_run: bool) -> Outcome {
     let mut table = Table::new();
     let garbage = if dry_run { "garbage" } else { "removed" };
     table.load_style(NOTHING).set_header(["node", "needed", "", garbage, "", ""]);
-    for member in client.collect_garbage(dry_run, COLLECTION_TIMEOUT).await? {
+    for member in results {
         let sizes = [
             member.kept_segments.to_string(),
             HumanBytes(member.kept_bytes).to_string(),

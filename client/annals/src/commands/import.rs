@@ -12,7 +12,7 @@ use annals_files::{Format, Plan, precision};
 use indicatif::ProgressBar;
 
 use crate::args::ImportArguments;
-use crate::commands::Outcome;
+use crate::commands::{INDEX_WAIT, Outcome, is_standalone};
 use crate::export::schema;
 use crate::import::describe::{describe, question};
 use crate::import::file::{ImportFile, about};
@@ -28,6 +28,9 @@ use crate::output::{line, note};
 
 /// The number of entities that a dry run shows.
 const SHOWN: usize = 3;
+/// After this many datoms, an import into a standalone store ends with an index job. Every process that opens the database
+/// would otherwise have to replay them.
+const INDEXED_DATOMS: u64 = 10_000;
 /// The hint for an import that did not finish.
 const RESUME_HINT: &str = "run the same command to resume";
 
@@ -66,6 +69,11 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
             true => dry_run(&file)?,
             false => import(client, target, arguments, file, &mut total.tally).await.map_err(resumable)?,
         };
+    }
+    if is_standalone(target) && total.tally.datoms >= INDEXED_DATOMS
+        && let Err(error) = client.checkpoint(&arguments.database, INDEX_WAIT).await
+    {
+        note(format_args!("the records are committed, but not indexed yet: {}", error.message()));
     }
     if !arguments.dry_run {
         line(summary(&total, started.elapsed()))?;
