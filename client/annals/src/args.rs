@@ -139,7 +139,7 @@ pub enum Command {
         /// With --store, keep the segments that were in use this recently; running queries and index jobs may need them
         /// [default: 10m]
         #[cfg(feature = "dev")]
-        #[arg(long, value_name = "DURATION", value_parser = duration)]
+        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
         retain: Option<Duration>,
     },
     /// Create a certificate authority and issue TLS certificates

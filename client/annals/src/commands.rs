@@ -123,7 +123,9 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         #[cfg(feature = "dev")]
         Command::Store { command } => clone::store(profile, command).await,
         #[cfg(feature = "dev")]
-        Command::Gc { dry_run, retain: Some(retain) } => gc::of_stores(&arguments.store, retain, dry_run).await,
+        Command::Gc { dry_run, retain: Some(retain) } => {
+            gc::of_stores(&arguments.store, retain, dry_run).await
+        }
         Command::Gc { dry_run, .. } => gc::run(&connect(profile)?, dry_run).await,
         Command::Cert { command } => cert::run(command),
         Command::Access { command } => access::run(&connect(profile)?, command).await,

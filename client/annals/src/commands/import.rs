@@ -70,7 +70,8 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
             false => import(client, target, arguments, file, &mut total.tally).await.map_err(resumable)?,
         };
     }
-    if is_standalone(target) && total.tally.datoms >= INDEXED_DATOMS
+    if is_standalone(target)
+        && total.tally.datoms >= INDEXED_DATOMS
         && let Err(error) = client.checkpoint(&arguments.database, INDEX_WAIT).await
     {
         note(format_args!("the records are committed, but not indexed yet: {}", error.message()));
