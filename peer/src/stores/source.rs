@@ -11,9 +11,6 @@ use annals_store::{Location, Store};
 use super::lock;
 use crate::Result;
 
-/// The URL of a store that exists only in this process.
-const MEMORY: &str = "memory:";
-
 /// A location, and what it contains.
 pub(super) struct Source {
     pub(super) location: Location,
@@ -60,7 +57,7 @@ impl Source {
     pub(super) fn existing(&self) -> Result<Arc<Contents>> {
         let contents = self.contents()?;
         let exists = match &*contents {
-            Contents::Standalone(store) => self.url == MEMORY || store.exists()?,
+            Contents::Standalone(store) => store.exists()?,
             Contents::Copy(copy) => copy.exists,
         };
         if exists {

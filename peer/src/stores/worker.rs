@@ -161,12 +161,9 @@ impl Worker {
         {
             return self.fail_all(&error);
         }
-        let Some(tip) = self.log.tip() else { return self.fail_all(&not_found(&self.name)) };
-        let group = Group::evaluate(&self.links.engine, &self.name, tip, &self.queue);
-        let started = Instant::now();
-        // Without bodies, this only confirms the state on which the rejections and replays are based.
-        let appended = self.log.append(&group.bodies);
+        let (started, attempt) = (Instant::now(), self.attempt(false));
         self.publish();
+        let Some((group, appended)) = attempt else { return self.fail_all(&not_found(&self.name)) };
         match appended {
             Ok(Appended::Committed) => {
                 *lock(&self.links.confirmed) = Confirmed::since(started);
@@ -181,6 +178,20 @@ impl Worker {
             // The next evaluation finds by their ids the transactions that were applied.
             Ok(Appended::Lost | Appended::Unknown) => self.losses += 1,
             Err(error) => group.fail(&write_failed(error), &mut self.queue),
+        }
+    }
+
+    /// Evaluates a group and appends it. `None` if there is no database. `is_confirmed` is true if the tip is known to
+    /// include everything that was acknowledged before the transactions were queued.
+    fn attempt(&mut self, is_confirmed: bool) -> Option<(Group, Result<Appended>)> {
+        let group = Group::evaluate(&self.links.engine, &self.name, self.log.tip()?, &self.queue);
+        if is_confirmed && group.bodies.is_empty() {
+            return Some((group, Ok(Appended::Committed)));
+        }
+        // Without bodies, this only confirms the tip, on which the rejections and replays are based.
+        match self.log.append(&group.bodies) {
+            Ok(Appended::Lost) if group.bodies.is_empty() => self.attempt(true),
+            appended => Some((group, appended)),
         }
     }
 
