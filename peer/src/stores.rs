@@ -150,11 +150,11 @@ impl Stores {
             return Ok(entry);
         }
         let name = name.to_owned();
-        let missing =
-            |stores: &Stores, name| stores.0.catalog.get(name).err().unwrap_or_else(|| not_found(name));
         self.blocking(move |stores| {
             let _opening = lock(&stores.0.opening);
-            stores.find(&name)?.ok_or_else(|| missing(stores, &name))
+            // The catalog knows why a database that exists could not be opened.
+            let missing = || stores.0.catalog.get(&name).err().unwrap_or_else(|| not_found(&name));
+            stores.find(&name)?.ok_or_else(missing)
         })
         .await
     }
