@@ -8,6 +8,7 @@ use annals_peer::store::{CacheConfig, Location};
 use annals_peer::{Peer, Selection, roots};
 use annals_peer_server::server::in_process;
 use annals_transport::TlsIdentity;
+use annals_transport::auth::identity::Subject;
 use annals_wire::v1;
 
 /// How long a peer may take to reach a transactor.
@@ -152,7 +153,7 @@ fn node_identity(profile: &Profile) -> Result<TlsIdentity> {
             .hint("add transactors = [\"HOST:PORT\"] to the profile"));
     }
     let identity = profile.tls()?;
-    if identity.identity().is_some_and(|own| own.node_id().is_some()) {
+    if identity.identity().is_some_and(|own| matches!(own.subject, Subject::Node(_))) {
         return Ok(identity);
     }
     Err(Error::new(Code::Config, "reading a cluster in process requires a node certificate").hint(
