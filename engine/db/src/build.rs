@@ -11,15 +11,18 @@
 //! Layout: [`changes`] computes the net change of each fact, [`excise`] finds excised data, [`levels`] chooses the
 //! target level, [`change_stream`] orders the changes for one tree, and [`merge`] applies them. [`writer`] writes
 //! leaves, [`directory`] inner nodes and [`log`] transactions. [`pace`] lets the caller throttle the job.
+//! [`rebuild`] runs jobs over the whole log, and [`contents`] compares the indexes of two databases.
 
 mod change_stream;
 mod changes;
+pub mod contents;
 mod directory;
 mod excise;
 pub(crate) mod levels;
 mod log;
 mod merge;
 mod pace;
+pub mod rebuild;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod writer;

@@ -7,6 +7,7 @@ mod maintenance;
 mod model;
 mod naive_build;
 pub(crate) mod random;
+mod rebuild;
 mod recording;
 mod smoke;
 mod threads;

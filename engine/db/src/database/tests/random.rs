@@ -122,7 +122,7 @@ pub(super) struct Walk {
     /// something is excised now and then
     pub(super) excises: bool,
     /// where index jobs put their segments
-    port: Arc<MemoryPort>,
+    pub(super) port: Arc<MemoryPort>,
 }
 
 impl Walk {

@@ -1,0 +1,96 @@
+//! Rebuilds the indexes of a root from its log.
+//!
+//! Only the root segment and the log tree are read, so every other segment may be lost. The transactions are replayed
+//! into an empty database, with an index job whenever novelty reaches a limit. The new root refers to the original log,
+//! whose digests cannot be computed again once data has been excised.
+
+use std::sync::Arc;
+
+use super::{SegmentSink, build};
+use crate::Result;
+use crate::database::Db;
+use crate::datoms::codec::damaged;
+use crate::datoms::id::T;
+use crate::datoms::lineage::Lineage;
+use crate::schema::bootstrap::attr;
+use crate::segment::{Base, Build, Hash, LogTree, Root, Segment, SegmentPort};
+use crate::transaction::TxBody;
+
+/// The approximate memory that novelty and its index job need per datom and per transaction, besides their values.
+const ROW_BYTES: usize = 200;
+
+/// The parameters of a rebuild.
+#[derive(Clone, Copy, Debug)]
+pub struct Rebuild {
+    /// The database, and the number of the first index job. Later jobs count up from it. No other job of the database
+    /// may use these numbers.
+    pub build: Build,
+    /// The approximate memory of the replayed transactions at which they are indexed.
+    pub novelty_bytes: usize,
+}
+
+/// The result of a rebuild.
+pub struct Rebuilt {
+    /// The new root, which has the t, lineage and log of the old one.
+    pub base: Base,
+    /// The first excision after which the log may not determine the indexes. If an excision has a cutoff and history is
+    /// not kept, it also removes the retractions of facts that were asserted after the cutoff. Those facts then appear
+    /// to be current.
+    pub lossy_excision: Option<T>,
+}
+
+impl Rebuild {
+    /// Rebuilds the indexes of `root`. `port` must provide its log, and every segment that `sink` has flushed.
+    ///
+    /// # Errors
+    /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` if the root or its log cannot be read; errors from `sink`.
+    pub fn run(
+        mut self,
+        root: Hash,
+        port: &Arc<dyn SegmentPort>,
+        sink: &mut dyn SegmentSink,
+    ) -> Result<Rebuilt> {
+        let segment = port.get(&[root])?.pop();
+        let Some(Segment::Root(_, old)) = segment.as_deref() else {
+            return Err(damaged("the segment is not a root").with("segment", root));
+        };
+        let log = LogTree::open(old.log.as_ref(), port)?;
+        let mut db = Db::empty(self.build.incarnation, old.options);
+        let (mut bytes, mut forgets, mut lossy_excision) = (0, !old.options.keep_history, None);
+        for at in 0..log.entries().len() {
+            let leaf = log.leaf(at)?;
+            for row in 0..leaf.len() {
+                if bytes >= self.novelty_bytes {
+                    (db, bytes) = (Db::open(self.index(&db, port, sink)?), 0);
+                }
+                let body = Arc::new(leaf.body(row)?);
+                bytes += 2 * leaf.body_bytes(row).len() + (body.datoms.len() + 1) * ROW_BYTES;
+                forgets |= asserts(&body, attr::NO_HISTORY);
+                if forgets && asserts(&body, attr::EXCISE_BEFORE_T) {
+                    lossy_excision.get_or_insert(body.t);
+                }
+                db = db.apply(&body)?;
+            }
+        }
+        if db.basis() != old.t {
+            return Err(damaged("the log does not end at the t of its root").with("segment", root));
+        }
+        let new = Root::clone(&self.index(&db, port, sink)?.root);
+        let exact_from = new.exact_from.max(old.exact_from);
+        let new = Root { lineage: old.lineage, log: old.log, previous: Some(root), exact_from, ..new };
+        let (hash, stored) = new.seal(self.build);
+        sink.put(hash, &stored)?;
+        sink.flush()?;
+        Ok(Rebuilt { base: Base::open(hash, port.clone())?, lossy_excision })
+    }
+
+    fn index(&mut self, db: &Db, port: &Arc<dyn SegmentPort>, sink: &mut dyn SegmentSink) -> Result<Base> {
+        let root = build(db, self.build, Lineage::default(), sink)?;
+        self.build.raft_index = self.build.raft_index.wrapping_add(1);
+        Base::open(root, port.clone())
+    }
+}
+
+fn asserts(body: &TxBody, a: crate::AttrId) -> bool {
+    body.datoms.iter().any(|datom| datom.added && datom.a == a)
+}
