@@ -22,7 +22,7 @@ const MEMORY: &str = "memory:";
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// A validated store location. It is displayed as it was written, without any access token.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Location {
     pub(crate) address: Address,
     display: String,
@@ -105,6 +105,12 @@ impl Location {
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.display)
+    }
+}
+
+impl fmt::Debug for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Location").field(&self.display).finish()
     }
 }
 

@@ -167,7 +167,8 @@ impl Backend for Bucket {
     }
 
     fn names(&self, folder: &str) -> Result<Vec<String>> {
-        let name = |path: &str| path.strip_prefix(folder)?.strip_prefix('/').map(str::to_owned);
+        let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
+        let name = |path: &str| path.strip_prefix(&prefix).map(str::to_owned);
         Ok(self.list(folder)?.iter().filter_map(|object| name(object.location.as_ref())).collect())
     }
 

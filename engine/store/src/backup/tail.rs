@@ -125,6 +125,7 @@ impl Store {
         root: &Hash,
         t: T,
     ) -> Result<()> {
+        self.refuse_published(Some(incarnation))?;
         self.put_named_root(incarnation, name, number, root)?;
         // A reader that finds a piece missing must be able to find the root.
         self.put_listing()?;
