@@ -29,8 +29,8 @@ pub use access::{
 pub use activity::{Grouping, LogLevelArguments, StatsOrder, TopArguments};
 #[cfg(feature = "dev")]
 pub use backup::{
-    BackupArguments, BackupCommand, CloneArguments, FollowArguments, ForkArguments, RestoreArguments,
-    StoreCommand, VerifyArguments,
+    BackupArguments, BackupCommand, CloneArguments, FollowArguments, ForkArguments, PublishArguments,
+    ReindexArguments, RestoreArguments, StoreCommand, VerifyArguments,
 };
 pub use certs::{CertCommand, CertDirectory, CertValidity, ClientRole};
 pub use cluster::ClusterCommand;
@@ -119,6 +119,18 @@ pub enum Command {
     /// Continuously copy a cluster or store to another location
     #[cfg(feature = "dev")]
     Follow(FollowArguments),
+    /// Share one database through a directory or bucket prefix of its own
+    ///
+    /// Prints a URL whose holder can query, clone and follow that database, and nothing else. The copy includes the
+    /// history and the log, and policies do not apply to it. The source is the cluster, or the store of --store.
+    #[cfg(feature = "dev")]
+    Publish(PublishArguments),
+    /// Rebuild the indexes of a database from its log, and compare them with the old ones
+    ///
+    /// Prints a digest of each index. In a standalone store, the rebuilt indexes replace the old ones, which repairs
+    /// lost or corrupt index segments. The temporary directory needs room for the indexes.
+    #[cfg(feature = "dev")]
+    Reindex(ReindexArguments),
     /// Manage the store that holds a cluster's indexes
     #[cfg(feature = "dev")]
     Store {

@@ -1,4 +1,4 @@
-//! Backup, replication, pruning, verification and restore.
+//! Backup, replication, pruning, verification, restore, publication and reindexing.
 //!
 //! A backup is a directory or bucket in the layout of a store, so anything that reads a store can read it. It is copied
 //! the way a member catches up: segments that it already has are not fetched again, and an interrupted copy resumes. A
@@ -9,9 +9,12 @@
 pub mod copy;
 pub mod follow;
 pub mod history;
+pub mod link;
 pub mod location;
 pub mod progress;
 pub mod prune;
+pub mod publish;
+pub mod reindex;
 pub mod restore;
 pub mod source;
 pub mod verify;

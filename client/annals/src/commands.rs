@@ -24,8 +24,12 @@ mod import;
 mod index;
 mod log;
 mod manual;
+#[cfg(feature = "dev")]
+mod publish;
 mod pull;
 mod query;
+#[cfg(feature = "dev")]
+mod reindex;
 mod repl;
 #[cfg(feature = "dev")]
 mod serve;
@@ -121,6 +125,10 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         #[cfg(feature = "dev")]
         Command::Follow(command) => clone::follow(profile, command).await,
         #[cfg(feature = "dev")]
+        Command::Publish(command) => publish::run(profile, &arguments.store, command).await,
+        #[cfg(feature = "dev")]
+        Command::Reindex(command) => reindex::run(profile, &arguments.store, command).await,
+        #[cfg(feature = "dev")]
         Command::Store { command } => clone::store(profile, command).await,
         #[cfg(feature = "dev")]
         Command::Gc { dry_run, retain: Some(retain) } => {
@@ -157,6 +165,10 @@ async fn dispatch(arguments: Arguments) -> Outcome {
 #[cfg(feature = "dev")]
 async fn embedded(arguments: &Arguments) -> Result<Option<Client>, Error> {
     let Some((first, others)) = arguments.store.split_first() else { return Ok(None) };
+    // These read the store themselves.
+    if matches!(arguments.command, Command::Publish(_) | Command::Reindex(_)) {
+        return Ok(None);
+    }
     if matches!(arguments.command, Command::Backup(_) | Command::Restore(_) | Command::Fork(_)) {
         return Err(Error::new(
             Code::Config,

@@ -64,6 +64,10 @@ mod overload;
 mod partitions;
 #[path = "cluster/policies.rs"]
 mod policies;
+#[path = "cluster/publishing.rs"]
+mod publishing;
+#[path = "cluster/reindexing.rs"]
+mod reindexing;
 #[path = "cluster/repl.rs"]
 mod repl;
 #[path = "cluster/replicas.rs"]

@@ -1,10 +1,11 @@
-//! The arguments of `annals backup`, `restore`, `fork`, `clone`, `follow` and `verify`.
+//! The arguments of `annals backup`, `restore`, `fork`, `clone`, `follow`, `verify`, `publish` and `reindex`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use crate::point::duration;
+use crate::point::{duration, expiry};
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -114,4 +115,40 @@ pub struct FollowArguments {
     /// How many restore points to keep per database name
     #[arg(long, value_name = "N", default_value = "10", value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
     pub keep: usize,
+}
+
+#[derive(Args)]
+pub struct PublishArguments {
+    /// The database to publish
+    pub database: String,
+    /// An empty directory or prefix, such as s3://bucket/shared/shop, or one where this database is already published
+    #[arg(value_name = "LOCATION")]
+    pub location: String,
+    /// Keep the copy up to date until the command is stopped
+    #[arg(long)]
+    pub follow: bool,
+    /// How often --follow checks for new transactions
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration, requires = "follow")]
+    pub every: Duration,
+    /// The URL at which a web server or CDN serves the location [default: that of the bucket]
+    #[arg(long, value_name = "URL")]
+    pub url: Option<String>,
+    /// Sign the URL for Google Cloud CDN with the key in this file
+    #[arg(long, value_name = "FILE", requires_all = ["url", "cdn_key_name"])]
+    pub cdn_key_file: Option<PathBuf>,
+    /// The name of that key in Cloud CDN
+    #[arg(long, value_name = "NAME", requires = "cdn_key_file")]
+    pub cdn_key_name: Option<String>,
+    /// When the signature of the URL expires: a duration, a date or an RFC 3339 time [default: 30d]
+    #[arg(long, value_name = "TIME", value_parser = expiry)]
+    pub expires: Option<i64>,
+}
+
+#[derive(Args)]
+pub struct ReindexArguments {
+    /// The database to reindex
+    pub database: String,
+    /// Add the database with its rebuilt indexes to the backup in this location, as a restore point
+    #[arg(long, value_name = "LOCATION")]
+    pub to: Option<String>,
 }

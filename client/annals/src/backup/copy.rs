@@ -302,7 +302,7 @@ pub(super) fn incarnation(info: &v1::DatabaseInfo) -> Result<Incarnation, Error>
     incarnation_from_wire(&info.incarnation).ok_or_else(malformed)
 }
 
-fn root(hash: &[u8]) -> Result<Hash, Error> {
+pub(super) fn root(hash: &[u8]) -> Result<Hash, Error> {
     <[u8; 32]>::try_from(hash).map(Hash).map_err(|_| malformed())
 }
 

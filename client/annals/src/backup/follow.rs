@@ -17,9 +17,9 @@ use super::source::{Mode, Source};
 use super::{blocking, location};
 
 /// How long a superseded restore point is kept for readers that are still using it.
-const GRACE_PERIOD: Duration = Duration::from_secs(600);
+pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(600);
 /// How often to check that the segments that were copied earlier are still readable.
-const CHECK_INTERVAL: Duration = Duration::from_secs(86_400);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// The state of a continuous backup between passes.
 pub struct ContinuousBackup {

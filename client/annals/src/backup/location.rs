@@ -31,6 +31,7 @@ pub fn open(location: &Location) -> Result<Store, Error> {
 pub fn create_if_missing(location: &Location, reporter: &Reporter) -> Result<(), Error> {
     let store = Store::open(&location.url())?;
     store.refuse_cluster()?;
+    store.refuse_published(None)?;
     store.refuse_foreign_listing()?;
     if !store.is_there()? {
         reporter.report(Event::CreatingBackup(location));

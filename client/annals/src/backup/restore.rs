@@ -68,7 +68,7 @@ pub fn find(store: &Store, name: &str) -> Result<Kept, Error> {
 }
 
 /// The last t of `database`. Fails if its newest files are lost, so that an older state is never restored silently.
-fn verified_end(store: &Store, database: &Kept) -> Result<T, Error> {
+pub(super) fn verified_end(store: &Store, database: &Kept) -> Result<T, Error> {
     store.cut_short()?.remove(&database.incarnation).map_or(Ok(()), Err)?;
     let end = newest_root(database).and_then(|_| store.verify_tail(database.incarnation))?;
     if end == T(0) {

@@ -89,7 +89,7 @@ impl Source {
         Ok(new)
     }
 
-    async fn copy(
+    pub(super) async fn copy(
         &self,
         database: &SourceDatabase,
         to: &Location,
@@ -176,7 +176,7 @@ impl Source {
         }
     }
 
-    async fn databases(&self) -> Result<Vec<SourceDatabase>, Error> {
+    pub(super) async fn databases(&self) -> Result<Vec<SourceDatabase>, Error> {
         match self {
             Source::Cluster(cluster) => {
                 let databases = cluster.client.list_databases().await?.into_iter();

@@ -131,6 +131,16 @@ pub fn open_source(profile: Option<&Path>, from: &str) -> Result<Source, Error> 
     }
 }
 
+/// Opens the store of `--store`, or else the cluster.
+pub fn open_selected_source(profile: Option<&Path>, stores: &[String]) -> Result<Source, Error> {
+    match (profile, stores) {
+        (_, []) => open_cluster(profile).map(Source::Cluster),
+        (None, [store]) => open_backup(store).map(Source::Store),
+        _ => Err(Error::new(Code::Config, "this command takes a single source")
+            .hint("specify either --profile or one --store")),
+    }
+}
+
 fn open_cluster(profile: Option<&Path>) -> Result<Cluster, Error> {
     Ok(Cluster { profile: profile.map(Path::to_path_buf), client: connect(profile)? })
 }

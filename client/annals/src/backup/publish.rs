@@ -1,0 +1,129 @@
+//! Publishes one database: a continuous backup of it alone, which keeps only its newest restore point.
+//!
+//! An older restore point stays for [`GRACE_PERIOD`], for the readers that are still using it, unless it contains data
+//! that has since been excised. Every source delivers an excision as a root without that data, which also replaces the
+//! tail. The process may be killed at any time, and the next one resumes.
+
+use std::time::{Duration, Instant};
+
+use annals_client::{Code, Error};
+use annals_db::{Db, Incarnation, T};
+use annals_store::{Location, Store};
+
+use super::copy::{Copied, SourceDatabase, incarnation};
+use super::follow::{CHECK_INTERVAL, GRACE_PERIOD};
+use super::history::{Existing, last_t};
+use super::progress::Reporter;
+use super::prune::prune;
+use super::source::{Mode, Source};
+use super::{INDEX_TIMEOUT, blocking, location, restore};
+
+/// The state of a publication between passes.
+pub struct Publication {
+    source: Source,
+    /// The database, and the t that the copy has reached.
+    database: SourceDatabase,
+    to: Location,
+    reporter: Reporter,
+    last_check: Instant,
+    last_prune: Option<Instant>,
+    /// The number of the copy's newest root when it was last checked for excisions.
+    inspected_root: u64,
+}
+
+impl Publication {
+    /// Reserves `to` for the database `name`, and copies everything that is committed.
+    pub async fn start(
+        source: Source,
+        name: &str,
+        to: Location,
+        reporter: Reporter,
+    ) -> Result<(Publication, Copied), Error> {
+        // This comes first, so that a mistyped name or a denied request reserves nothing.
+        let mut database = find(&source, name).await?;
+        let (url, incarnation) = (to.url(), database.incarnation);
+        blocking(move || Store::open(&url)?.take_for_publication(incarnation)).await?;
+        source.repair_ends(&to, &reporter).await?;
+        let copied = source.copy(&database, &to, Mode::Checkpoint, &reporter).await?;
+        database.t = copied.t;
+        let (last_check, last_prune, inspected_root) = (Instant::now(), None, 0);
+        let mut this = Publication { source, database, to, reporter, last_check, last_prune, inspected_root };
+        this.remove_superseded().await?;
+        Ok((this, copied))
+    }
+
+    /// Copies what has been committed since the last pass. Returns `None` if nothing was new.
+    pub async fn pass(&mut self) -> Result<Option<Copied>, Error> {
+        let mut all = self.source.databases().await?.into_iter();
+        let goal = all.find(|found| found.incarnation == self.database.incarnation).ok_or_else(|| {
+            Error::new(Code::DbNotFound, format!("the database '{}' has been deleted", self.database.name))
+                .hint(format!("its published copy stays readable until you delete {}", self.to))
+        })?;
+        let is_check_due = self.last_check.elapsed() >= CHECK_INTERVAL;
+        let mut new = None;
+        if goal.t > self.database.t || is_check_due {
+            let mode = Mode::Continuous(if is_check_due { Existing::Check } else { Existing::Trust });
+            let copied = self.source.copy(&goal, &self.to, mode, &self.reporter).await?;
+            self.database.t = copied.t;
+            new = Some(copied).filter(|copied| copied.bytes > 0);
+        }
+        if is_check_due {
+            self.last_check = Instant::now();
+        }
+        self.remove_superseded().await?;
+        Ok(new)
+    }
+
+    /// Prunes at once if the newest root has excised data, and otherwise once per grace period.
+    async fn remove_superseded(&mut self) -> Result<(), Error> {
+        let (to, incarnation, inspected) = (self.to.clone(), self.database.incarnation, self.inspected_root);
+        let is_due = self.last_prune.is_none_or(|pruned| pruned.elapsed() >= GRACE_PERIOD);
+        let work = move || {
+            let store = location::open(&to)?;
+            let (number, _) = store.newest_state(incarnation)?;
+            if number != inspected && keeps_excised_data(&store, incarnation)? {
+                prune(&store, 1, Duration::ZERO, false)?;
+            } else if is_due {
+                prune(&store, 1, GRACE_PERIOD, false)?;
+            }
+            Ok(number)
+        };
+        self.inspected_root = blocking(work).await?;
+        if is_due {
+            self.last_prune = Some(Instant::now());
+        }
+        Ok(())
+    }
+}
+
+async fn find(source: &Source, name: &str) -> Result<SourceDatabase, Error> {
+    let name = name.to_owned();
+    match source {
+        Source::Cluster(cluster) => {
+            let info = cluster.client.checkpoint(&name, INDEX_TIMEOUT).await?;
+            Ok(SourceDatabase { name, incarnation: incarnation(&info)?, t: T(info.t) })
+        }
+        Source::Store(store) => {
+            let store = store.clone();
+            blocking(move || {
+                let found = restore::find(&store, &name)?;
+                restore::verified_end(&store, &found)?;
+                Ok(SourceDatabase {
+                    t: last_t(&store, &found)?,
+                    incarnation: found.incarnation,
+                    name: found.name,
+                })
+            })
+            .await
+        }
+    }
+}
+
+/// Whether a restore point is older than an excision that the newest one has applied.
+fn keeps_excised_data(store: &Store, incarnation: Incarnation) -> Result<bool, Error> {
+    let database = store.list()?.into_iter().find(|database| database.incarnation == incarnation);
+    let Some([oldest, .., newest]) = database.as_ref().map(|database| &database.roots[..]) else {
+        return Ok(false);
+    };
+    Ok(Db::open(store.open_root(incarnation, newest.root)?.0).last_excision()? > oldest.t)
+}

@@ -1,0 +1,140 @@
+//! `annals reindex`: equal digests, a difference, and the repair of lost index segments.
+
+use std::path::Path;
+
+use annals_db::segment::{Hash, Root, Segment};
+use annals_store::{Store, url_of};
+
+use crate::backups::files;
+use crate::publishing::Annals;
+use crate::server::Folder;
+
+const CLUSTER: [&str; 2] = ["--profile", "profile.toml"];
+const HISTORY: [&str; 4] = ["datoms", "shop", "eavt", "--history"];
+const FACTS: &str = r#"
+    [{:db/ident :name :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/index true}
+     {:db/ident :visits :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/noHistory true}]
+    [{:db/ident :ann :name "Ann" :visits 1} {:db/ident :bob :name "Bob" :visits 1}]
+    [{:db/id :ann :name "Anna" :visits 2} {:db/id :bob :visits 2}]
+    [{:db/excise :bob :db.excise/attrs [:name :visits]}]"#;
+
+/// The rows of the printed table: index, datoms, old digest and rebuilt digest.
+fn rows(printed: &str) -> Vec<Vec<&str>> {
+    printed.lines().skip(1).take(7).map(|row| row.split_whitespace().collect()).collect()
+}
+
+fn rebuilt_digests(printed: &str) -> Vec<&str> {
+    rows(printed).iter().map(|row| row[3]).collect()
+}
+
+/// Deletes every other index leaf of a store, and corrupts the rest.
+fn damage_indexes(store: &Path) {
+    let is_leaf = |stored: &[u8]| matches!(Segment::decode(&Hash::of(stored), stored), Ok(Segment::Leaf(_)));
+    let mut leaves = files(&store.join("seg"));
+    leaves.retain(|file| is_leaf(&std::fs::read(file).expect("it is readable")));
+    assert!(leaves.len() >= 4, "{leaves:?}");
+    for (at, file) in leaves.iter().enumerate() {
+        let damaged = if at % 2 == 0 { std::fs::remove_file(file) } else { std::fs::write(file, "corrupt") };
+        damaged.expect("it is writable");
+    }
+}
+
+#[test]
+fn a_cluster_and_its_backup_have_the_digests_of_their_log() {
+    let folder = Folder::new("reindex-equal");
+    let (_dev, admin) = (folder.dev(&[]), Annals(&folder, &CLUSTER));
+    for (database, keep_history) in [("shop", "true"), ("forgetful", "false")] {
+        admin.ok(&["db", "create", database, "--keep-history", keep_history]);
+        admin.transact(database, FACTS);
+        admin.ok(&["backup", database, "backup"]);
+        admin.transact(database, r#"[{:db/id :ann :name "Anne" :visits 3}]"#);
+        let printed = admin.ok(&["reindex", database]);
+        assert!(
+            printed.contains("at t 5 are equal") && rows(&printed).iter().all(|row| row[2] == row[3]),
+            "{printed}"
+        );
+        let count = |view: &[&str]| {
+            admin.ok(&[&["datoms", database, "eavt"], view].concat()).lines().count().to_string()
+        };
+        assert_eq!([rows(&printed)[0][1], rows(&printed)[1][1]], [count(&[]), count(&["--history"])]);
+        admin.ok(&["backup", database, "backup"]);
+        assert_eq!(Annals(&folder, &["--store", "backup"]).ok(&["reindex", database]), printed);
+    }
+}
+
+#[test]
+fn an_index_that_differs_from_the_log_is_a_failure() {
+    let folder = Folder::new("reindex-difference");
+    let source = Annals(&folder, &["--store", "standalone"]);
+    source.ok(&["db", "create", "shop"]);
+    source.transact("shop", FACTS);
+    source.ok(&["reindex", "shop", "--to", "backup"]);
+    source.transact("shop", r#"[{:db/id :ann :name "Anne"}]"#);
+    source.ok(&["reindex", "shop", "--to", "backup"]);
+    // A root with the log of the second restore point, but the AVET trees of the first.
+    let store = Store::open(&url_of(&folder.path().join("backup"))).expect("it is a backup");
+    let database = store.list().expect("it is readable").remove(0);
+    let [first, second] = [0, 1]
+        .map(|at| store.open_root(database.incarnation, database.roots[at].root).expect("it is intact").0);
+    let mut root = Root::clone(&second.root);
+    root.levels[0].current[2] = first.root.levels[0].current[2];
+    let (hash, stored) = Segment::Root(second.build, root).as_root_of(second.build).expect("it is a root");
+    store.keep([stored]).expect("it is writable");
+    store.name_copied_root(database.incarnation, "shop", 3, &hash, second.t()).expect("it is writable");
+
+    let backup = Annals(&folder, &["--store", "backup"]);
+    let message =
+        backup.fails(&["reindex", "shop"], "the index avet differs from the log: only the old index has [");
+    assert!(message.contains("DATA_LOSS") && message.contains(r#" :name "Anna" "#), "{message}");
+    backup.fails(&["reindex", "shop", "--to", "backup"], "differs");
+    assert!(backup.ok(&["reindex", "shop"]).contains("are equal"));
+}
+
+#[test]
+fn lost_index_segments_of_a_standalone_store_are_replaced() {
+    let folder = Folder::new("reindex-standalone");
+    let store = Annals(&folder, &["--store", "standalone"]);
+    store.ok(&["db", "create", "shop"]);
+    store.transact("shop", FACTS);
+    store.transact("shop", r#"[{:db/id :ann :name "Anne"}]"#);
+    let (history, intact) = (store.ok(&HISTORY), store.ok(&["reindex", "shop"]));
+    damage_indexes(&folder.path().join("standalone"));
+    store.fails(&HISTORY, "segment");
+    let repaired = store.ok(&["reindex", "shop"]);
+    assert!(repaired.contains("unreadable") && repaired.contains("have replaced"), "{repaired}");
+    assert_eq!((rebuilt_digests(&repaired), store.ok(&HISTORY)), (rebuilt_digests(&intact), history));
+    store.transact("shop", r#"[{:db/id :ann :name "Annie"}]"#);
+    store.ok(&["gc"]);
+    assert!(store.ok(&["reindex", "shop"]).contains("at t 6 are equal"));
+}
+
+#[test]
+fn lost_index_segments_of_a_cluster_are_replaced_through_a_backup() {
+    let folder = Folder::new("reindex-cluster");
+    let (dev, admin) = (folder.dev(&[]), Annals(&folder, &CLUSTER));
+    admin.ok(&["db", "create", "shop"]);
+    admin.transact("shop", FACTS);
+    admin.ok(&["backup", "shop", "unused"]);
+    admin.transact("shop", r#"[{:db/id :ann :name "Anne"}]"#);
+    let history = admin.ok(&HISTORY);
+    damage_indexes(&folder.path().join("store"));
+    admin.fails(&["reindex", "shop"], "run this command with '--to DIRECTORY'");
+    admin.ok(&["reindex", "shop", "--to", "rebuilt"]);
+    admin.ok(&["db", "delete", "shop"]);
+    admin.ok(&["restore", "rebuilt", "shop"]);
+    dev.kill();
+    let _dev = folder.dev(&[]);
+    assert_eq!(admin.ok(&HISTORY), history);
+}
+
+#[test]
+fn indexes_that_the_log_does_not_determine_are_not_replaced() {
+    let folder = Folder::new("reindex-lossy");
+    let store = Annals(&folder, &["--store", "standalone"]);
+    store.ok(&["db", "create", "shop"]);
+    store.transact("shop", FACTS);
+    store.transact("shop", "[{:db/id :ann :visits 3}] [{:db/excise :visits :db.excise/beforeT 3}]");
+    let history = store.ok(&HISTORY);
+    store.fails(&["reindex", "shop"], "the excision at t 6 has a cutoff");
+    assert_eq!(store.ok(&HISTORY), history);
+}
