@@ -113,6 +113,7 @@ test("a draft is not committed while it contradicts the main board", async () =>
   await card(first, "Print posters").getByLabel("Owner").selectOption("design-1");
   await card(second, "Print posters").getByLabel("Owner").selectOption("design-2");
   await status(second, "Synced");
+  await status(first, "Synced");
   await button(first, "Commit").click();
   await first.getByRole("alert").getByText("The draft was not committed").waitFor();
   await button(first, "Dismiss").click();
@@ -120,6 +121,17 @@ test("a draft is not committed while it contradicts the main board", async () =>
   await status(second, "Synced");
   await button(first, "Commit").click();
   await card(column(second, "In progress"), "Print posters").getByText("d1").waitFor();
+});
+
+test("a draft can be made and committed offline", async () => {
+  await whileOffline(first, async () => {
+    await enter(first.getByLabel("New draft"), "On the train");
+    await enter(column(first, "To do").getByLabel("Add a task"), "Book a room");
+    await button(first, "Commit").click();
+    await status(first, "Offline · 3 pending");
+  });
+  await card(second, "Book a room").waitFor();
+  assert.equal(await button(second, "On the train").count(), 0);
 });
 
 test("a discarded draft leaves nothing", async () => {

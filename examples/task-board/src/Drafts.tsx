@@ -32,7 +32,7 @@ export function DraftTabs({ team, drafts, selected, onSelect }: TabsProps) {
 
 export function DraftPanel({ name, title }: DraftRow) {
   const replica = useReplica();
-  const { data: edits, pending, error } = useDiff(name);
+  const { data: edits, error } = useDiff(name);
   const tasks = [...new Set(edits.map(({ entity }) => entity))];
   return (
     <section className="draft" aria-label="Draft">
@@ -42,10 +42,7 @@ export function DraftPanel({ name, title }: DraftRow) {
       </div>
       <div className="buttons">
         <button onClick={() => replica.draft(name).discard()}>Discard</button>
-        {/* A draft can be committed once the server has all of its edits. */}
-        <button className="primary" disabled={!edits.length || pending} onClick={() => replica.draft(name).commit()}>
-          Commit
-        </button>
+        <button className="primary" disabled={!edits.length} onClick={() => replica.draft(name).commit()}>Commit</button>
       </div>
       <ul>{tasks.map((id) => <Change key={id} edits={edits.filter(({ entity }) => entity === id)} />)}</ul>
     </section>
