@@ -189,4 +189,5 @@ def main(annals: str, folder: Path) -> None:
         print(dict(faults.seen))
 
 
-main(sys.argv[1], Path(sys.argv[2]))
+if __name__ == "__main__":
+    main(sys.argv[1], Path(sys.argv[2]))

@@ -1,61 +1,117 @@
-"""A local S3 server that fails intermittently."""
+"""A local S3 server behind a proxy that injects failures and logs requests."""
 
 import logging
+import re
+import sys
 import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPResponse
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import unquote
 
 from moto.server import ThreadedMotoServer
 
 # What goes wrong, each once in so many requests.
 EVERY = {"refused": 17, "answer lost": 23, "body cut": 29, "slow": 31}
 
+# The faults that fail a request without applying it: the status, and S3's error code.
+REJECTIONS = {
+    "refused": (503, "SlowDown"),
+    "conflict": (409, "ConditionalRequestConflict"),
+    "denied": (403, "AccessDenied"),
+    "expired": (400, "ExpiredToken"),
+}
+
+# Moto tests `If-None-Match` and then stores the object without a lock, so two requests can both create one name. The
+# proxy therefore passes on one request at a time.
+ONE_AT_A_TIME = threading.Lock()
+
+
+@dataclass
+class Request:
+    """An entry of the proxy's log."""
+
+    client: str  # The id of the access key.
+    method: str
+    path: str
+    is_conditional: bool
+    started: float
+    ended: float = float("inf")
+    status: int | None = None
+
+    @property
+    def is_write(self) -> bool:
+        return self.method not in ("GET", "HEAD")
+
 
 class Faults:
-    """Decides which request fails how, and counts."""
+    """Decides which request fails how, and counts. Subclasses override `choose`."""
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.seen = Counter[str]()
+        self.log: list[Request] = []
         self.expired = False
 
-    def next(self) -> str | None:
+    def next(self, request: Request) -> str | None:
         with self.lock:
+            self.log.append(request)
             self.seen["requests"] += 1
             number = self.seen["requests"]
-            fault = next((fault for fault, every in EVERY.items() if number % every == 0), None)
-            if fault:
+        fault = "expired" if self.expired else self.choose(request, number)
+        if fault:
+            with self.lock:
                 self.seen[fault] += 1
-            return fault
+        return fault
+
+    def choose(self, request: Request, number: int) -> str | None:
+        """The fault of a request, if any. The request is held until this returns."""
+        return next((fault for fault, every in EVERY.items() if number % every == 0), None)
+
+    def applied(self, request: Request) -> None:
+        """Called when the server has executed a request. The response is held until this returns."""
 
 
 def handler(port: int, faults: Faults) -> type[BaseHTTPRequestHandler]:
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
+        disable_nagle_algorithm = True
 
         def pass_on(self) -> None:
-            body = self.rfile.read(int(self.headers.get("content-length", 0)))
-            if faults.expired:
-                faults.seen["expired"] += 1
-                self.refuse(400, b"<Error><Code>ExpiredToken</Code></Error>")
+            length = int(self.headers.get("content-length", 0))
+            body = self.rfile.read(length)
+            if len(body) < length:
+                self.close_connection = True
                 return
-            fault = faults.next()
-            if fault == "refused":
-                self.refuse(503, b"")
+            key = re.search(r"Credential=([^/]+)/", self.headers.get("authorization", ""))
+            is_conditional = self.command == "PUT" and "if-none-match" in self.headers
+            request = Request(key[1] if key else "", self.command, unquote(self.path), is_conditional, time.monotonic())
+            fault = faults.next(request)
+            if fault in REJECTIONS:
+                request.ended = time.monotonic()
+                self.refuse(*REJECTIONS[fault])
                 return
             if fault == "slow":
                 time.sleep(0.3)
-            server = HTTPConnection("127.0.0.1", port)
-            server.request(self.command, self.path, body, dict(self.headers))
-            answer = server.getresponse()
-            self.answer(answer, answer.read(), fault)
+            if fault == "condition ignored":
+                del self.headers["if-none-match"]
+            server = HTTPConnection("127.0.0.1", port, timeout=60)
+            with ONE_AT_A_TIME:
+                server.request(self.command, self.path, body, dict(self.headers))
+                answer = server.getresponse()
+                content = answer.read()
             server.close()
+            request.status = answer.status
+            faults.applied(request)
+            request.ended = time.monotonic()
+            self.answer(answer, content, fault)
 
-        def refuse(self, status: int, body: bytes) -> None:
+        def refuse(self, status: int, code: str) -> None:
+            body = f"<Error><Code>{code}</Code></Error>".encode()
             self.send_response(status)
             self.send_header("content-length", str(len(body)))
             self.end_headers()
@@ -64,6 +120,9 @@ def handler(port: int, faults: Faults) -> type[BaseHTTPRequestHandler]:
         def answer(self, answer: HTTPResponse, body: bytes, fault: str | None) -> None:
             if fault == "answer lost":
                 self.close_connection = True
+                return
+            if fault == "error after effect":
+                self.refuse(500, "InternalError")
                 return
             self.send_response(answer.status)
             for name, value in answer.getheaders():
@@ -84,21 +143,44 @@ def handler(port: int, faults: Faults) -> type[BaseHTTPRequestHandler]:
     return Handler
 
 
+class Proxy(ThreadingHTTPServer):
+    request_queue_size = 512
+
+    def handle_error(self, request: object, client_address: object) -> None:
+        # Clients are killed on purpose.
+        if not isinstance(sys.exc_info()[1], ConnectionError):
+            logging.exception("the proxy failed")
+
+
 @contextmanager
-def faulty_s3(bucket: str) -> Iterator[tuple[str, Faults]]:
-    """Runs the server; its URL, and what it did."""
+def s3() -> Iterator[int]:
+    """Runs the server, and yields its port."""
     logging.getLogger("werkzeug").setLevel(logging.ERROR)
-    inner = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
-    inner.start()
-    port = inner.get_host_and_port()[1]
+    server = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
+    server.start()
+    try:
+        yield server.get_host_and_port()[1]
+    finally:
+        server.stop()
+
+
+@contextmanager
+def proxy(port: int, bucket: str, faults: Faults) -> Iterator[str]:
+    """Creates the bucket in the server at `port` unless it exists, runs a proxy, and yields its URL."""
     made = HTTPConnection("127.0.0.1", port)
     made.request("PUT", f"/{bucket}")
     assert made.getresponse().status == 200
+    with Proxy(("127.0.0.1", 0), handler(port, faults)) as server:
+        threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+@contextmanager
+def faulty_s3(bucket: str) -> Iterator[tuple[str, Faults]]:
+    """Runs the server; its URL, and what it did."""
     faults = Faults()
-    outer = ThreadingHTTPServer(("127.0.0.1", 0), handler(port, faults))
-    threading.Thread(target=outer.serve_forever, daemon=True).start()
-    try:
-        yield f"http://127.0.0.1:{outer.server_port}", faults
-    finally:
-        outer.shutdown()
-        inner.stop()
+    with s3() as port, proxy(port, bucket, faults) as url:
+        yield url, faults

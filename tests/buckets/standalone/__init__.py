@@ -1,0 +1,1 @@
+"""Tests of databases on a bucket with no server. `__main__` lists them."""
