@@ -1,6 +1,7 @@
 """A bucket behind a proxy, and the command line as its client."""
 
 import os
+import re
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
@@ -15,6 +16,8 @@ from server import Faults, Request, proxy
 
 TIMEOUT_SECONDS = 180
 NUMBERS = count()
+# A command prints this if the store is very slow. Its result is checked all the same.
+SLOW_STORE = re.compile(r"^the result may be stale: .*\n", re.MULTILINE)
 
 
 @dataclass
@@ -116,6 +119,12 @@ def finish(process: subprocess.Popen[str], text: str | None = None) -> tuple[int
         finally:
             process.kill()
     return process.returncode, output
+
+
+def next_line(process: subprocess.Popen[str]) -> str:
+    """The next line of output other than a warning of a slow store. It is empty if the process has ended."""
+    assert process.stdout
+    return next((line for line in iter(process.stdout.readline, "") if not SLOW_STORE.match(line)), "")
 
 
 @contextmanager

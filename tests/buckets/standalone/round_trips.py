@@ -12,9 +12,10 @@ import uuid
 from pathlib import Path
 
 from server import Request, s3
-from standalone.bucket import Bucket, Healthy, Setup, bucket, finish
+from standalone.bucket import Bucket, Healthy, Setup, bucket, finish, next_line
 
-READ_GOAL, WRITE_GOAL = 6, 8
+# Three to open the database, one for each leaf, and two to commit. The planner must read no further leaves.
+LOOKUP_TRIPS, UPDATE_TRIPS = 5, 8
 SCHEMA = """
 [{:db/ident :item/id :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
  {:db/ident :item/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
@@ -54,11 +55,11 @@ def measure(store: Bucket, latency: Latency, arguments: list[str], text: str, ex
     """The round trips of a command up to its first line of output, which must contain `expected`."""
     first = len(latency.log)
     process = store.start("cold", *arguments)
-    assert process.stdin and process.stdout
+    assert process.stdin
     process.stdin.write(text)
     process.stdin.close()
     process.stdin = None
-    line, printed = process.stdout.readline(), time.monotonic()
+    line, printed = next_line(process), time.monotonic()
     code, rest = finish(process)
     assert code == 0 and expected in line, line + rest
     return rounds([request for request in latency.log[first:] if request.ended <= printed])
@@ -112,7 +113,7 @@ def a_cold_process_needs_few_round_trips(setup: Setup) -> None:
     latency = Latency(0.05)
     with bucket(setup, latency) as store:
         upload(setup.directory / "items", store)
-        for operation, goal in ((update, WRITE_GOAL), (lookup, READ_GOAL)):
+        for operation, goal in ((update, UPDATE_TRIPS), (lookup, LOOKUP_TRIPS)):
             # A busy host can delay one of several concurrent requests, which then counts as a further round trip.
             for item, latency.seconds in enumerate((0.05, 0.3, 1.0)):
                 if len(trips := operation(store, latency, item)) <= goal:

@@ -146,11 +146,17 @@ impl Db {
     /// a view of the past hides.
     #[must_use]
     pub fn some_values(&self, a: AttrId, count: usize) -> Vec<Value> {
-        let rows = self.rows_in_runs(Index::Aevt, a);
-        if self.is_restricted() || rows.saturating_mul(STANDS_FOR) < self.rows_in_trees(a) {
+        if self.is_restricted() || self.is_mostly_in_trees(a) {
             return Vec::new();
         }
-        self.sample_runs(a, rows, count)
+        self.sample_runs(a, self.rows_in_runs(Index::Aevt, a), count)
+    }
+
+    /// True if novelty has too few datoms of `a` to represent it. False if this value is restricted.
+    #[must_use]
+    pub fn is_mostly_in_trees(&self, a: AttrId) -> bool {
+        let in_trees = if self.is_restricted() { 0 } else { self.rows_in_trees(a) };
+        in_trees > 0 && self.rows_in_runs(Index::Aevt, a).saturating_mul(STANDS_FOR) < in_trees
     }
 
     /// Samples the values of about `count` datoms of `a`, from novelty and from the trees in proportion to their sizes.
@@ -179,6 +185,9 @@ impl Db {
         let all: Vec<_> = trees.flat_map(|tree| tree.leaf_range(&range).map(move |at| (tree, at))).collect();
         let picks = all.len().min(SAMPLED_LEAVES);
         let picked = (0..picks).map(|i| all[(2 * i + 1) * all.len() / (2 * picks)]);
+        for (tree, at) in picked.clone().skip(1).filter(|(tree, at)| !tree.is_remade(*at)) {
+            tree.prefetch(at..at + 1);
+        }
         let leaves = picked.map(|(tree, at)| tree.leaf(at)).collect::<Result<Vec<_>>>()?;
         let rows: usize = leaves.iter().map(|leaf| leaf.attr_rows(a).len()).sum();
         let count = count.min(rows);

@@ -175,7 +175,9 @@ impl<'a> Statistics<'a> {
         if matches!(attribute.unique, Some(Unique::Identity | Unique::Value)) {
             return Ok(datoms.max(1.0));
         }
-        if !self.finds_values(source, attribute) {
+        // For an attribute in trees, the root has the number, and a sample would only cost reads of leaves.
+        let is_in_trees = |db: &Db| db.is_mostly_in_trees(attribute.id);
+        if !self.finds_values(source, attribute) && !self.db(source).is_some_and(is_in_trees) {
             return Ok(self.value_sample(source, attribute)?.distinct());
         }
         self.sampled((source, attribute.id.0, true), datoms, |db| {
