@@ -64,6 +64,8 @@ const INDEX_WAIT: Duration = Duration::from_secs(600);
 const TRANSACTOR_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a read waits for the latest t. Every read is delayed by this much while the transactors are unavailable.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same without a cluster. It includes opening the store, which the read would have to wait for anyway.
+const STORE_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of a command.
 pub type Outcome = Result<ExitCode, Failure>;
@@ -272,8 +274,9 @@ fn connect(profile: Option<&Path>) -> Result<Client, Error> {
 /// Fetches the latest t of `database` from the transactors, so that this process sees the writes of earlier commands on
 /// any peer server. If that fails, the read proceeds with a warning that gives the cause.
 async fn catch_up(client: &Client, database: &str) {
+    let timeout = if client.is_standalone() { STORE_CATCH_UP_TIMEOUT } else { CATCH_UP_TIMEOUT };
     // The read itself reports any other error.
-    if let Err(error) = client.sync(database, None, CATCH_UP_TIMEOUT).await
+    if let Err(error) = client.sync(database, None, timeout).await
         && matches!(error.kind(), Kind::Unavailable | Kind::Interrupted)
         && error.code() != Code::AccessStale
     {

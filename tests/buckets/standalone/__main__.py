@@ -30,6 +30,7 @@ FULL = [
     frozen.the_entry_of_a_late_writer_that_dies_is_never_visible,
     frozen.a_stopped_writer_continues_after_its_index_is_collected,
     frozen.a_late_index_job_changes_nothing,
+    frozen.a_slow_bucket_gives_no_warning_of_a_stale_result,
     clusters.a_database_moves_into_a_cluster_whose_stores_are_never_written,
 ]
 

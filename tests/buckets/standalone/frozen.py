@@ -130,3 +130,15 @@ def a_late_index_job_changes_nothing(setup: Setup) -> None:
             assert code == 0, output
             assert check_store(store, history) == 2
             store.run("reader", "verify", store.url)
+
+
+def a_slow_bucket_gives_no_warning_of_a_stale_result(setup: Setup) -> None:
+    hold = Hold(lambda request: request.client == "reader" and "list-type" in request.path)
+    with bucket(setup, hold) as store:
+        create(store)
+        reader = store.start("reader", "query", "db", "[:find ?n . :where [:state :state/counter ?n]]")
+        assert hold.reached.wait(TIMEOUT_SECONDS), finish(reader)
+        # A command waits for only a second for the transactors of a cluster.
+        time.sleep(1.5)
+        hold.released.set()
+        assert finish(reader) == (0, "0\n")
