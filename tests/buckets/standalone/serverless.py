@@ -95,7 +95,7 @@ def the_lambda_handlers_write_once_and_read_everything(setup: Setup) -> None:
         function(setup, store, "writer") as writer,
         function(setup, store, "reader") as reader,
     ):
-        assert reader.invoke({"author": author}, "error")["errorType"] in ("DB_NOT_FOUND", "CONFIG")
+        assert reader.invoke({"author": author}, "error")["errorType"] == "FILE_NOT_FOUND"
         store.run("admin", "db", "create", "notes")
         store.run("admin", "transact", "notes", text=SCHEMA)
         assert reader.invoke({"author": author}) == {"t": 1, "notes": []}
