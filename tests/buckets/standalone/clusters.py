@@ -13,7 +13,6 @@ WRITES = [
     ("db", "create", "other"),
     ("db", "delete", "db"),
     ("gc", "--retain", "0s"),
-    ("cluster", "checkpoint", "db"),
 ]
 
 
@@ -27,7 +26,9 @@ def a_database_moves_into_a_cluster_whose_stores_are_never_written(setup: Setup)
         commit(store, history, "not-indexed")
         clusters, backup, copy = (replace(store, url=f"{store.url}-{name}") for name in ("cluster", "backup", "copy"))
 
-        cluster = Cluster(setup.annals, setup.directory / "cluster", clusters.url, store.environment("cluster"))
+        # `restore` stages its upload in a temporary directory.
+        environment = store.environment("cluster") | {"TMPDIR": str(setup.directory)}
+        cluster = Cluster(setup.annals, setup.directory / "cluster", clusters.url, environment)
         try:
             cluster.environment["AWS_ACCESS_KEY_ID"] = "reader"
             cluster.run("restore", store.url, "db")

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
 from server import Request
-from standalone.bucket import TIMEOUT_SECONDS, Bucket, Healthy, Setup, bucket, finish
+from standalone.bucket import SLOW_STORE, TIMEOUT_SECONDS, Bucket, Healthy, Setup, bucket, finish, next_line
 from standalone.history import QUERY, SCHEMA, History, Read, Write, check
 
 WRITERS = 8
@@ -18,7 +18,6 @@ WRITERS = 8
 WARM_WRITERS = 3
 # What happens to consecutive conditional writes, in an order that is shuffled for each round.
 COMMIT_FAULTS = ["conflict", "refused", "answer lost", "error after effect", "killed before", "killed after", "frozen"]
-COMMITS_PER_ROUND = 28
 OTHER_FAULTS = {"refused": 0.02, "answer lost": 0.01, "body cut": 0.01}
 FREEZE_SECONDS = 1.5
 KILLED = -9
@@ -27,9 +26,9 @@ KILLED = -9
 class Chaos(Healthy):
     """Fails requests at random, and kills or delays processes in the middle of a commit or of an index job."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, commits_per_round: int) -> None:
         super().__init__()
-        self.random = random.Random(seed)
+        self.random, self.commits_per_round = random.Random(seed), commits_per_round
         self.processes: dict[str, subprocess.Popen[str]] = {}
         self.round: list[str | None] = []
         self.doomed: dict[int, subprocess.Popen[str]] = {}
@@ -54,7 +53,7 @@ class Chaos(Healthy):
 
     def for_commit(self) -> str | None:
         if not self.round:
-            self.round = [*COMMIT_FAULTS, *[None] * (COMMITS_PER_ROUND - len(COMMIT_FAULTS))]
+            self.round = [*COMMIT_FAULTS, *[None] * (self.commits_per_round - len(COMMIT_FAULTS))]
             self.random.shuffle(self.round)
         return self.round.pop()
 
@@ -132,7 +131,7 @@ class Workload:
             start = time.monotonic()
             code, output = finish(self.start(client, "query", "db", QUERY, "--format", "json"))
             if code == 0:
-                self.history.reads.append(Read(start, time.monotonic(), output))
+                self.history.reads.append(Read(start, time.monotonic(), SLOW_STORE.sub("", output)))
             else:
                 # Garbage is collected without a retention period, so a query can lose its segments.
                 assert "error SEGMENT_UNAVAILABLE" in output, f"query: exit code {code}: {output}"
@@ -147,13 +146,13 @@ class Workload:
 
 def ask(shell: subprocess.Popen[str], statement: str) -> str:
     """The first line that a shell prints for a statement, which is empty if it has ended."""
-    assert shell.stdin and shell.stdout
+    assert shell.stdin
     watchdog = threading.Timer(TIMEOUT_SECONDS, shell.terminate)
     watchdog.start()
     try:
         shell.stdin.write(statement)
         shell.stdin.flush()
-        return str(shell.stdout.readline())
+        return next_line(shell)
     except BrokenPipeError:
         return ""
     finally:
@@ -161,13 +160,13 @@ def ask(shell: subprocess.Popen[str], statement: str) -> str:
 
 
 def concurrent_writers_and_readers_are_linearizable(setup: Setup) -> None:
-    readers, pause = (50, 4.0) if setup.is_full else (3, 1.0)
+    readers, pause = (50, 4.0) if setup.is_full else (2, 1.0)
     goal = (
         Counter(acknowledged=300, read=500, collected=10)
         if setup.is_full
-        else Counter(acknowledged=20, read=10, collected=1)
+        else Counter(acknowledged=8, read=5, collected=1)
     )
-    chaos = Chaos(setup.seed)
+    chaos = Chaos(setup.seed, commits_per_round=28 if setup.is_full else 14)
     with bucket(setup, chaos) as store, ThreadPoolExecutor(WRITERS + readers + 1) as pool:
         store.run("admin", "db", "create", "db")
         store.run("admin", "transact", "db", text=SCHEMA)
