@@ -7,7 +7,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPResponse
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -76,7 +76,37 @@ class Faults:
         """Called when the server has executed a request. The response is held until this returns."""
 
 
-def handler(port: int, faults: Faults) -> type[BaseHTTPRequestHandler]:
+class Upstream:
+    """The server, as one proxy uses it.
+
+    Moto is too slow for fifty clients, so `caches` repeats the response to a GET until a write can have changed it. All
+    writes must then pass through this proxy.
+    """
+
+    def __init__(self, port: int, caches: bool) -> None:
+        self.port, self.caches = port, caches
+        self.cache: dict[str, tuple[HTTPResponse, bytes]] = {}
+
+    def call(self, method: str, path: str, body: bytes, headers: dict[str, str]) -> tuple[HTTPResponse, bytes]:
+        is_cached = self.caches and method == "GET" and "range" not in map(str.lower, headers)
+        if is_cached and (known := self.cache.get(path)):
+            return known
+        with ONE_AT_A_TIME, closing(HTTPConnection("127.0.0.1", self.port, timeout=60)) as server:
+            if is_cached and (known := self.cache.get(path)):
+                return known
+            if method not in ("GET", "HEAD"):
+                # A PUT changes its object and the listings. A deletion can name any object in its body.
+                kept = [other for other in self.cache if method == "PUT" and other != path and "?" not in other]
+                self.cache = {other: self.cache[other] for other in kept}
+            server.request(method, path, body, headers)
+            answer = server.getresponse()
+            response = answer, answer.read()
+            if is_cached:
+                self.cache[path] = response
+            return response
+
+
+def handler(upstream: Upstream, faults: Faults) -> type[BaseHTTPRequestHandler]:
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
         disable_nagle_algorithm = True
@@ -99,12 +129,7 @@ def handler(port: int, faults: Faults) -> type[BaseHTTPRequestHandler]:
                 time.sleep(0.3)
             if fault == "condition ignored":
                 del self.headers["if-none-match"]
-            server = HTTPConnection("127.0.0.1", port, timeout=60)
-            with ONE_AT_A_TIME:
-                server.request(self.command, self.path, body, dict(self.headers))
-                answer = server.getresponse()
-                content = answer.read()
-            server.close()
+            answer, content = upstream.call(self.command, self.path, body, dict(self.headers))
             request.status = answer.status
             faults.applied(request)
             request.ended = time.monotonic()
@@ -165,12 +190,12 @@ def s3() -> Iterator[int]:
 
 
 @contextmanager
-def proxy(port: int, bucket: str, faults: Faults) -> Iterator[str]:
+def proxy(port: int, bucket: str, faults: Faults, caches: bool = False) -> Iterator[str]:
     """Creates the bucket in the server at `port` unless it exists, runs a proxy, and yields its URL."""
     made = HTTPConnection("127.0.0.1", port)
     made.request("PUT", f"/{bucket}")
     assert made.getresponse().status == 200
-    with Proxy(("127.0.0.1", 0), handler(port, faults)) as server:
+    with Proxy(("127.0.0.1", 0), handler(Upstream(port, caches), faults)) as server:
         threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}"

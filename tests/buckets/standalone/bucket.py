@@ -131,5 +131,5 @@ def next_line(process: subprocess.Popen[str]) -> str:
 def bucket(setup: Setup, faults: Faults) -> Iterator[Bucket]:
     """A new bucket."""
     name = f"bucket-{next(NUMBERS)}"
-    with proxy(setup.port, name, faults) as endpoint:
+    with proxy(setup.port, name, faults, caches=True) as endpoint:
         yield Bucket(setup.annals, endpoint, f"s3://{name}/store")

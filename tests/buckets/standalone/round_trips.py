@@ -98,8 +98,8 @@ def upload(directory: Path, store: Bucket) -> None:
         assert store.create_object(str(file.relative_to(directory)), file.read_bytes()) == 200
 
 
-def lookup(store: Bucket, latency: Latency, item: int) -> list[list[Request]]:
-    query = f"[:find ?name . :where [?e :item/id {item}] [?e :item/name ?name]]"
+def lookup(store: Bucket, latency: Latency, item: int, clause: str = "") -> list[list[Request]]:
+    query = f"[:find ?name . :where [?e :item/id {item}] {clause} [?e :item/name ?name]]"
     return measure(store, latency, ["query", "db", query], "", f'"item {item}"')
 
 
@@ -128,7 +128,7 @@ def main(annals: str, directory: Path, datoms: int) -> None:
         load(annals, directory, items)
     with s3() as port, bucket(Setup(annals, "", directory, port, True, 0), latency) as store:
         upload(directory, store)
-        for state, entries in (("just indexed", 0), ("40 log entries after the index", 38)):
+        for state, entries in (("just indexed", 0), ("60 log entries after the index", 58)):
             store.run(
                 "admin", "repl", "db", text="".join(f"[{{:item/id {n} :item/stock -1}}]\n" for n in range(entries))
             )
@@ -136,6 +136,7 @@ def main(annals: str, directory: Path, datoms: int) -> None:
             pull = ["pull", "db", "[*]", f"[:item/id {item}]"]
             for name, trips in (
                 ("query by unique value", lookup(store, latency, item)),
+                ("query with a filter", lookup(store, latency, item, f"[?e :item/price {item % 997}]")),
                 ("pull by unique value", measure(store, latency, pull, "", ":db/id")),
                 ("update by unique value", update(store, latency, item)),
                 ("insert", update(store, latency, new)),

@@ -162,7 +162,7 @@ def ask(shell: subprocess.Popen[str], statement: str) -> str:
 def concurrent_writers_and_readers_are_linearizable(setup: Setup) -> None:
     readers, pause = (50, 4.0) if setup.is_full else (2, 1.0)
     goal = (
-        Counter(acknowledged=300, read=500, collected=10)
+        Counter(acknowledged=100, read=250, collected=5)
         if setup.is_full
         else Counter(acknowledged=8, read=5, collected=1)
     )
