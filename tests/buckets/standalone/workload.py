@@ -137,9 +137,10 @@ class Workload:
                 assert "error SEGMENT_UNAVAILABLE" in output, f"query: exit code {code}: {output}"
             self.outcomes.append("read" if code == 0 else "read too late")
 
-    def collect(self, client: str, pause: float) -> None:
+    def collect(self, client: str, pause: float, has_faults: bool) -> None:
+        start = self.start if has_faults else self.store.start
         while not self.stopped.wait(self.random.random() * pause):
-            code, output = finish(self.start(client, "gc", "--retain", "0s"))
+            code, output = finish(start(client, "gc", "--retain", "0s"))
             assert code in (0, KILLED), f"gc: exit code {code}: {output}"
             self.outcomes.append("collected" if code == 0 else "killed")
 
@@ -175,7 +176,8 @@ def concurrent_writers_and_readers_are_linearizable(setup: Setup) -> None:
             pool.submit(load.write_warm if n < WARM_WRITERS else load.write_cold, f"w{n}") for n in range(WRITERS)
         ]
         clients += [pool.submit(load.read, f"reader{n}") for n in range(readers)]
-        clients.append(pool.submit(load.collect, "collector", pause))
+        # The gate has no time for a collector that is killed again and again.
+        clients.append(pool.submit(load.collect, "collector", pause, has_faults=setup.is_full))
         deadline = time.monotonic() + (1800 if setup.is_full else 180)
         try:
             while goal - Counter(load.outcomes[:]) or not all(chaos.seen[fault] for fault in COMMIT_FAULTS):
