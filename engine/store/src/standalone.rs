@@ -10,6 +10,7 @@
 //! seg/<2 hex>/<64 hex>              a segment
 //! logs/<name>/entries/<position>    the creation of a database, a batch of transactions, or its deletion
 //! logs/<name>/roots/<number>        an index of the entries up to a position; only the highest number counts
+//! logs/<name>/priority              a writer's request that the others wait
 //! retired/<name>/<number>           the segments that only a replaced root needs, kept for a grace period
 //! ```
 //!
@@ -25,14 +26,14 @@ mod log_files;
 mod tests;
 mod view;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use bytes::Bytes;
-pub use index::IndexJob;
+pub use index::{IndexJob, StoredIndex};
 pub use log::{Appended, Head, Log};
 use log_files::{LOGS, Listing, LogFiles};
 
@@ -44,7 +45,6 @@ use crate::backend::shared::SharedBackend;
 use crate::backend::{Backend, STANDALONE_FORMAT};
 use crate::cache::{CachedPort, Caches};
 use crate::location::{Address, Location};
-use crate::store::Store;
 
 const FORMAT_FILE: &str = "format";
 
@@ -96,7 +96,7 @@ impl Default for Config {
 
 impl Standalone {
     /// Opens the store at `url` in one round trip, without writing. `memory:` is a new, empty store. Returns `None` if
-    /// the location is a web server or has another kind of store, which [`Store::open`] reads.
+    /// the location is a web server or has another kind of store, which [`crate::Store::open`] reads.
     ///
     /// # Errors
     /// `CONFIG` for an unsupported URL; backend errors.
@@ -158,12 +158,7 @@ impl Standalone {
         self.0.policy.is_remote
     }
 
-    /// This store as a read-only backup, with the same caches.
-    #[must_use]
-    pub fn store(&self) -> Store {
-        Store::of(self.view(), self.0.port.clone(), None)
-    }
-
+    /// This store as a read-only backup.
     pub(crate) fn view(&self) -> Arc<dyn Backend> {
         Arc::new(view::View::new(self.clone()))
     }
@@ -173,8 +168,7 @@ impl Standalone {
     /// # Errors
     /// If the backend fails.
     pub fn names(&self) -> Result<Vec<String>> {
-        let names: BTreeSet<String> = Listing::by_name(&self.0.backend.names(LOGS)?).into_keys().collect();
-        Ok(names.into_iter().collect())
+        Ok(self.0.backend.folders(LOGS)?.into_iter().filter(|name| log_files::is_name(name)).collect())
     }
 
     /// Reads the log of `name`, with everything that was acknowledged before the call. The database need not exist.

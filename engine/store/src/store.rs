@@ -93,10 +93,10 @@ impl Store {
 
     pub(crate) fn of(
         backend: Arc<dyn Backend>,
-        port: impl Into<Arc<CachedPort>>,
+        port: CachedPort,
         others: Option<Arc<RemoteSegments>>,
     ) -> Store {
-        let (port, claims, filling, known) = (port.into(), Arc::default(), Arc::default(), Arc::default());
+        let (port, claims, filling, known) = (Arc::new(port), Arc::default(), Arc::default(), Arc::default());
         Store { backend, port, others, lenders: None, claims, filling, known }
     }
 

@@ -27,6 +27,8 @@ use crate::databases::Databases;
 const IMMEDIATE_RETRIES: u32 = 3;
 /// The pause before further retries, which breaks a lockstep with another writer.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(32)).with_jitter();
+/// After losing for this long, a writer asks the others to wait.
+const PATIENCE: Duration = Duration::from_secs(1);
 /// The time after a failed index job in which no other starts automatically.
 const INDEX_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// With more unindexed datoms than this, transactions wait for an index job.
@@ -40,6 +42,8 @@ pub(super) enum Command {
     Transact(Box<Pending>),
     /// Publishes everything that has been acknowledged so far.
     Refresh(Reply<()>),
+    /// Makes everything that is published durable.
+    Sync(Reply<()>),
     /// Creates the database. The result is false if it exists.
     Create(Options, Reply<bool>),
     Delete(Reply<Incarnation>),
@@ -76,6 +80,8 @@ pub(super) struct Worker {
     queue: VecDeque<Pending>,
     /// The number of consecutive attempts that lost the fence.
     losses: u32,
+    /// When the first of them began.
+    losing_since: Instant,
     backoff: Backoff,
     indexing: Indexing,
 }
@@ -100,12 +106,22 @@ impl Worker {
     pub(super) fn new(name: String, log: Log, links: Links) -> Worker {
         let (is_overdue, allowed_from) = (log.is_index_due(), Some(Instant::now()));
         let indexing = Indexing { is_running: false, is_overdue, allowed_from, requests: Vec::new() };
-        Worker { name, log, links, queue: VecDeque::new(), losses: 0, backoff: BACKOFF, indexing }
+        Worker {
+            name,
+            log,
+            links,
+            queue: VecDeque::new(),
+            losses: 0,
+            losing_since: Instant::now(),
+            backoff: BACKOFF,
+            indexing,
+        }
     }
 
     /// Whether a turn without commands would make progress.
     pub(super) fn can_commit(&self) -> bool {
-        !self.queue.is_empty() && !(self.indexing.is_running && self.needs_index())
+        let awaits_job = self.indexing.is_running && self.needs_index();
+        !self.queue.is_empty() && !awaits_job
     }
 
     /// Executes `commands`, and makes one attempt to commit a group.
@@ -116,6 +132,7 @@ impl Worker {
             match command {
                 Command::Transact(pending) => self.queue.push_back(*pending),
                 Command::Refresh(reply) => refreshes.push(reply),
+                Command::Sync(reply) => drop(reply.send(self.log.sync())),
                 Command::Create(options, reply) => drop(reply.send(self.create(options))),
                 Command::Delete(reply) => drop(reply.send(self.delete())),
                 Command::Index(reply) => self.indexing.requests.push(reply),
@@ -128,6 +145,9 @@ impl Worker {
         }
         if self.can_commit() {
             self.commit();
+        }
+        if self.queue.is_empty() {
+            self.stop_competing();
         }
         if !refreshes.is_empty() {
             let is_confirmed = lock(&self.links.confirmed).started > started;
@@ -153,13 +173,18 @@ impl Worker {
     }
 
     fn commit(&mut self) {
+        match self.log.must_wait() {
+            Ok(false) => {}
+            Ok(true) => return std::thread::sleep(self.backoff.pause()),
+            Err(error) => return self.give_up(error),
+        }
         if self.losses > IMMEDIATE_RETRIES {
             std::thread::sleep(self.backoff.pause());
         }
         if (self.losses > IMMEDIATE_RETRIES || self.log.tip().is_none())
             && let Err(error) = self.refresh()
         {
-            return self.fail_all(&error);
+            return self.give_up(error);
         }
         let (started, attempt) = (Instant::now(), self.attempt(false));
         self.publish();
@@ -167,7 +192,7 @@ impl Worker {
         match appended {
             Ok(Appended::Committed) => {
                 *lock(&self.links.confirmed) = Confirmed::since(started);
-                (self.losses, self.backoff) = (0, BACKOFF);
+                self.stop_competing();
                 self.indexing.allowed_from.get_or_insert(started);
                 // Started before the acknowledgment, so that a process that then shuts down waits for it.
                 if self.log.is_index_due() || self.needs_index() {
@@ -176,9 +201,27 @@ impl Worker {
                 group.acknowledge(&self.links.engine, &mut self.queue);
             }
             // The next evaluation finds by their ids the transactions that were applied.
-            Ok(Appended::Lost | Appended::Unknown) => self.losses += 1,
+            Ok(Appended::Lost | Appended::Unknown) => self.lost(started),
             Err(error) => group.fail(&write_failed(error), &mut self.queue),
         }
+    }
+
+    /// Records that the attempt that began at `started` has lost the fence.
+    fn lost(&mut self, started: Instant) {
+        self.losses += 1;
+        if self.losses == 1 {
+            self.losing_since = started;
+        } else if self.losing_since.elapsed() > PATIENCE {
+            // The others notice the request only after their next commit, so it must last for several attempts.
+            if let Err(error) = self.log.request_priority(4 * started.elapsed() + PATIENCE / 4) {
+                tracing::debug!(database = self.name, %error, "could not request priority");
+            }
+        }
+    }
+
+    fn stop_competing(&mut self) {
+        (self.losses, self.backoff) = (0, BACKOFF);
+        self.log.release_priority();
     }
 
     /// Evaluates a group and appends it. `None` if there is no database. `is_confirmed` is true if the tip is known to
@@ -193,6 +236,11 @@ impl Worker {
             Ok(Appended::Lost) if group.bodies.is_empty() => self.attempt(true),
             appended => Some((group, appended)),
         }
+    }
+
+    /// Fails the queue before an attempt. An earlier attempt may have committed some of it.
+    fn give_up(&mut self, error: Error) {
+        self.fail_all(&if self.losses > 0 { write_failed(error) } else { error });
     }
 
     fn fail_all(&mut self, error: &Error) {
@@ -268,7 +316,7 @@ impl Worker {
             // The other root may cover less.
             Ok(false) => self.indexing.requests.extend(requests),
             Err(error) => {
-                tracing::warn!(database = self.name, %error, "index build failed");
+                tracing::error!(database = self.name, %error, "index build failed");
                 let mut delay = INDEX_RETRY_DELAY;
                 if self.is_overfull() {
                     self.fail_all(&error);

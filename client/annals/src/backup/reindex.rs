@@ -12,7 +12,7 @@ use annals_db::build::{build, open};
 use annals_db::segment::port::missing;
 use annals_db::segment::{Build, Hash, Segment};
 use annals_db::{Db, Incarnation, Index, Lineage, T, TxBody};
-use annals_store::standalone::{Config, IndexJob, Log, Standalone};
+use annals_store::standalone::{Config, IndexJob, Standalone, StoredIndex};
 use annals_store::{Caches, Location, Position, RemoteSegments, Store};
 use annals_wire::v1;
 use bytes::Bytes;
@@ -66,16 +66,24 @@ struct State {
     tail: Vec<Bytes>,
 }
 
-/// Rebuilds and compares the indexes of the database `name`.
-pub async fn run(source: &Source, name: &str, reporter: &Reporter) -> Result<Reindexed, Error> {
+/// Rebuilds and compares the indexes of the database `name`: those of `stored`, or else the newest in `source`.
+pub async fn run(
+    source: &Source,
+    name: &str,
+    stored: Option<&StoredIndex>,
+    reporter: &Reporter,
+) -> Result<Reindexed, Error> {
     let (transfer, fetch) = (reporter.start_transfer(), source.segments()?);
     let count = transfer.counter();
     let fetch: Arc<RemoteSegments> = Arc::new(move |names| {
         fetch(names).inspect(|found| found.iter().for_each(|(_, stored)| count(stored.len() as u64)))
     });
-    let old = match source {
-        Source::Cluster(cluster) => in_cluster(&cluster.client, name, &fetch).await?,
-        Source::Store(store) => {
+    let old = match (source, stored) {
+        (_, Some(&StoredIndex { incarnation, root, .. })) => {
+            State { name: name.to_owned(), incarnation, root, tail: Vec::new() }
+        }
+        (Source::Cluster(cluster), None) => in_cluster(&cluster.client, name, &fetch).await?,
+        (Source::Store(store), None) => {
             let (store, name) = (store.clone(), name.to_owned());
             blocking(move || in_store(&store, &name)).await?
         }
@@ -83,19 +91,18 @@ pub async fn run(source: &Source, name: &str, reporter: &Reporter) -> Result<Rei
     blocking(move || rebuild(old, fetch)).await
 }
 
-/// The log of the database `name`, if `location` is a standalone store. It is indexed first, because only an index that
-/// is stored can be replaced.
-pub async fn standalone_log(location: &Location, name: &str) -> Result<Option<Log>, Error> {
+/// The newest index of the database `name`, if `location` is a standalone store. The log is indexed first if that is
+/// possible, so that the comparison covers all of it.
+pub async fn standalone_index(location: &Location, name: &str) -> Result<Option<StoredIndex>, Error> {
     let (url, name) = (location.url(), name.to_owned());
     blocking(move || {
         let caches = Caches { memory_bytes: CACHE_BYTES, disk: None };
         let Some(store) = Standalone::open(&url, &Config { caches, ..Config::default() })? else {
             return Ok(None);
         };
-        let log = store.log(&name)?;
-        match log.index_job().map(IndexJob::run) {
-            Some(Err(error)) if !is_lost(&error) => Err(error),
-            _ => Ok(Some(log)),
+        match store.log(&name).and_then(|log| log.index_job().map(IndexJob::run).transpose()) {
+            Err(error) if !is_lost(&error) => Err(error),
+            _ => store.stored_index(&name),
         }
     })
     .await
@@ -112,9 +119,9 @@ impl Reindexed {
     }
 
     /// Replaces the old indexes in a standalone store. Returns false if another process has replaced them meanwhile.
-    pub async fn install(&self, mut log: Log) -> Result<bool, Error> {
-        let (old, new, scratch) = (self.old.root, self.root, self.scratch.clone());
-        blocking(move || log.replace_index(old, new, &scratch)).await
+    pub async fn install(&self, old: StoredIndex) -> Result<bool, Error> {
+        let (new, scratch) = (self.root, self.scratch.clone());
+        blocking(move || old.replace(new, &scratch)).await
     }
 
     /// Adds the rebuilt database to the backup in `to`, as its newest restore point.

@@ -23,11 +23,11 @@ pub async fn run(profile: Option<&Path>, stores: &[String], arguments: ReindexAr
     let ReindexArguments { database, to } = arguments;
     let (source, reporter) = (open_selected_source(profile, stores)?, reporter());
     let to = to.as_deref().map(location::destination).transpose()?;
-    let log = match stores.first().filter(|_| to.is_none()) {
-        Some(store) => reindex::standalone_log(&Location::from_argument(store)?, &database).await?,
+    let stored = match stores.first() {
+        Some(store) => reindex::standalone_index(&Location::from_argument(store)?, &database).await?,
         None => None,
     };
-    let rebuilt = reindex::run(&source, &database, &reporter).await?;
+    let rebuilt = reindex::run(&source, &database, stored.as_ref(), &reporter).await?;
     let (t, lost) = (rebuilt.t.0, print(&rebuilt.indexes)?);
     expect_trusted(&rebuilt)?;
     if let Some(to) = &to {
@@ -41,8 +41,8 @@ pub async fn run(profile: Option<&Path>, stores: &[String], arguments: ReindexAr
     if lost.is_empty() {
         line(format_args!("the indexes of {database} at t {t} are equal to those rebuilt from its log"))?;
     }
-    if let Some(log) = log {
-        if rebuilt.install(log).await? {
+    if let Some(stored) = stored.filter(|_| to.is_none()) {
+        if rebuilt.install(stored).await? {
             line("the rebuilt indexes have replaced the old ones")?;
             return Ok(ExitCode::SUCCESS);
         }

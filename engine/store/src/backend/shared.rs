@@ -1,5 +1,6 @@
 //! The operations that let several processes write to one backend without a lock or a coordinator.
 
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -30,6 +31,11 @@ pub(crate) trait SharedBackend: Backend {
     /// Like [`Backend::names`], but `None` if that takes more than one request.
     fn few_names(&self, folder: &str) -> Result<Option<Vec<String>>> {
         self.names(folder).map(Some)
+    }
+
+    /// The subdirectories of a directory, including every one that has some file throughout the call.
+    fn folders(&self, folder: &str) -> Result<BTreeSet<String>> {
+        Ok(self.names(folder)?.iter().filter_map(|name| Some(name.split_once('/')?.0.to_owned())).collect())
     }
 
     /// The relative names of the files in a directory, with the times at which they were written.

@@ -8,12 +8,10 @@ use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
 use annals_db::segment::Hash;
-use annals_edn::{Code, Error};
 
 use super::Standalone;
 use super::format::{RootFile, decode_retired, encode_retired};
-use super::log_files::{self, Listing, LogFiles};
-use crate::backend::remote::is_remote;
+use super::log_files::{self, Listing, LogFiles, is_gone};
 use crate::backend::shared::SharedBackend;
 use crate::collect::Collected;
 use crate::traffic::{Event, happened};
@@ -38,10 +36,18 @@ impl Standalone {
         // The order matters. A job that wrote a listed segment extends a root that is read afterwards, or an older one.
         // A new root then takes the number that the job needs, unless the job has already published.
         let segments = backend.segments()?;
-        let mut needed = HashSet::new();
-        for name in self.names()? {
-            needed.extend(self.needed_by(&name, grace, dry_run)?);
+        let names = self.names()?;
+        if !dry_run {
+            // This comes first, because the new indexes may need the space.
+            let then =
+                SystemTime::now().checked_sub(grace.max(MIN_DRAFT_AGE)).unwrap_or(SystemTime::UNIX_EPOCH);
+            backend.remove(backend.leftovers(then)?)?;
+            names.iter().try_for_each(|name| remove_expired(&LogFiles::new(self.0.clone(), name)?, grace))?;
         }
+        // One unreadable database does not keep the others from being indexed.
+        let of_each: Vec<_> = names.iter().map(|name| self.needed_by(name, grace, dry_run)).collect();
+        let needed: HashSet<Hash> =
+            of_each.into_iter().collect::<Result<Vec<_>>>()?.into_iter().flatten().collect();
         let listed: HashSet<Hash> = segments.iter().map(|segment| segment.hash).collect();
         let (mut collected, mut garbage) = (Collected::default(), Vec::new());
         for segment in segments {
@@ -60,9 +66,6 @@ impl Standalone {
                 collected.kept += 1;
                 collected.kept_bytes += segment.bytes;
             }
-            let then =
-                SystemTime::now().checked_sub(grace.max(MIN_DRAFT_AGE)).unwrap_or(SystemTime::UNIX_EPOCH);
-            backend.remove(backend.leftovers(then)?)?;
         }
         Ok(collected)
     }
@@ -142,8 +145,4 @@ fn reachable(files: &LogFiles, root: &RootFile) -> Result<HashSet<Hash>> {
 /// Without a grace period, the store's clock may be ahead of this one.
 fn has_expired(written: SystemTime, grace: Duration) -> bool {
     written.elapsed().unwrap_or_default() >= grace
-}
-
-fn is_gone(error: &Error) -> bool {
-    matches!(error.code(), Code::DataLoss | Code::SegmentUnavailable) && !is_remote(error)
 }

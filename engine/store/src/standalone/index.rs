@@ -4,20 +4,18 @@
 //! that file has been created, the segments of all other jobs for it are garbage forever, even if such a job is frozen
 //! and later creates the file again as a stray.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_db::build::{SegmentSink, build};
-use annals_db::layout::Position;
 use annals_db::segment::{Build, Hash, Segment, SegmentPort};
 use annals_edn::{Code, Error};
 use uuid::Uuid;
 
-use super::collect;
 use super::format::{Index, RootFile};
 use super::log::{Head, Log};
 use super::log_files::LogFiles;
+use super::{Standalone, collect};
 use crate::Result;
 use crate::store::Store;
 use crate::traffic::{Event, happened};
@@ -27,6 +25,15 @@ use crate::walk::{AT_A_TIME, Walk};
 pub struct IndexJob {
     successor: Successor,
     head: Option<Head>,
+}
+
+/// The newest index of a database, whose segments may be lost.
+pub struct StoredIndex {
+    /// The database.
+    pub incarnation: Incarnation,
+    /// The root segment.
+    pub root: Hash,
+    successor: Successor,
 }
 
 /// The root file that a job competes for.
@@ -51,30 +58,6 @@ impl Log {
             .then(|| IndexJob { successor: self.successor(self.position()), head: self.head().cloned() })
     }
 
-    /// Replaces the index `old` with `rebuilt`, whose other segments are in `source` and have a random build number.
-    /// Returns false if `old` is no longer the newest.
-    ///
-    /// # Errors
-    /// `DIVERGED` if `rebuilt` is not the state after an entry of this log; errors from `source` and the backend.
-    pub fn replace_index(&mut self, old: Hash, rebuilt: Hash, source: &Store) -> Result<bool> {
-        self.refresh()?;
-        let Some(old) = self.head().and_then(|head| head.db.base()).filter(|base| base.hash == old) else {
-            return Ok(false);
-        };
-        let (new, lineage) = source.open_root(old.incarnation(), rebuilt)?;
-        let position = self.position_of(old, Position { t: new.t(), lineage });
-        let position =
-            position.ok_or_else(|| Error::new(Code::Diverged, "the rebuilt index does not match the log"))?;
-        let shared: HashSet<Hash> = old.reachable()?.into_iter().collect();
-        self.successor(position).publish(self.files().store.policy.grace, |sink| {
-            for hash in new.reachable()?.into_iter().filter(|hash| !shared.contains(hash)) {
-                sink.put(hash, &source.stored_anywhere(&hash)?)?;
-            }
-            sink.flush()?;
-            describe(&*source.port(), old.incarnation(), rebuilt).map(Some)
-        })
-    }
-
     /// Ensures that the next root file has been created, so that no job that has already started can publish later.
     pub(super) fn supersede_jobs(&self, grace: Duration) -> Result<()> {
         match (self.index_job(), &self.root().index) {
@@ -88,6 +71,53 @@ impl Log {
 
     fn successor(&self, position: u64) -> Successor {
         Successor { files: self.files().clone(), number: self.root().number + 1, position }
+    }
+}
+
+impl Standalone {
+    /// The newest index of `name`, which is found without reading a segment; `None` if it has none.
+    ///
+    /// # Errors
+    /// `DB_NAME`; `DATA_LOSS` if the root file is corrupt; backend errors.
+    pub fn stored_index(&self, name: &str) -> Result<Option<StoredIndex>> {
+        let files = LogFiles::new(self.0.clone(), name)?;
+        let number = files.list()?.root();
+        if number == 0 {
+            return Ok(None);
+        }
+        let RootFile { position, index, .. } = match files.read_root(number) {
+            Err(_) if files.list()?.root() > number => return self.stored_index(name),
+            root => root?,
+        };
+        let successor = Successor { files, number: number + 1, position };
+        Ok(index.map(|Index { incarnation, root, .. }| StoredIndex { incarnation, root, successor }))
+    }
+}
+
+impl StoredIndex {
+    /// Replaces this index with `rebuilt`, whose new segments are in `source` and have a random build number. Returns
+    /// false if this index is no longer the newest.
+    ///
+    /// # Errors
+    /// `DIVERGED` if `rebuilt` covers other transactions; errors from `source` and the backend.
+    pub fn replace(self, rebuilt: Hash, source: &Store) -> Result<bool> {
+        let (new, _) = source.open_root(self.incarnation, rebuilt)?;
+        let files = &self.successor.files;
+        self.successor.publish(files.store.policy.grace, |sink| {
+            let old = files.store.port.get(&[self.root])?.pop();
+            if !matches!(old.as_deref(), Some(Segment::Root(_, old)) if (old.t, old.lineage) == (new.t(), new.root.lineage))
+            {
+                return Err(Error::new(Code::Diverged, "the rebuilt index does not match the log"));
+            }
+            for hashes in new.reachable()?.chunks(AT_A_TIME) {
+                let present = files.backend().have(hashes)?;
+                for (hash, _) in hashes.iter().zip(present).filter(|(_, is_present)| !is_present) {
+                    sink.put(*hash, &source.stored_anywhere(hash)?)?;
+                }
+            }
+            sink.flush()?;
+            describe(&*source.port(), self.incarnation, rebuilt).map(Some)
+        })
     }
 }
 
@@ -122,15 +152,22 @@ impl Successor {
         let (files, backend) = (&self.files, self.files.backend());
         let mut sink = RecordingSink { into: backend.sink(), written: Vec::new() };
         let index = match write(&mut sink) {
-            // The segments that this job reads may have been collected.
-            Err(_) if files.list()?.root() >= self.number => {
-                return collect::remove_segments(backend, &sink.written).map(|()| false);
+            Ok(index) => index,
+            Err(error) => {
+                collect::remove_segments(backend, &sink.written)?;
+                // If another job was first, the segments that this one reads may have been collected.
+                return if files.list()?.root() >= self.number { Ok(false) } else { Err(error) };
             }
-            index => index?,
         };
         let root = RootFile { number: self.number, position: self.position, index };
         let bytes = root.encode();
-        let is_ours = backend.create_or_get(&files.root(self.number), &bytes)? == bytes;
+        let is_ours = match backend.create_or_get(&files.root(self.number), &bytes) {
+            // A full disk must not fill up further. After any other error, the request may still take effect.
+            Err(error) if error.code() == Code::DiskFull && files.list()?.root() < self.number => {
+                return collect::remove_segments(backend, &sink.written).and(Err(error));
+            }
+            held => held? == bytes,
+        };
         let listing = files.list_all()?;
         // If there is a newer root, the file may be a stray, and it is unknown whether this job's segments are in use.
         if listing.root() != self.number {

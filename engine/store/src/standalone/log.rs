@@ -5,18 +5,20 @@
 //! it.** The newest root is never deleted, so such a position has never been collected, and its file is the first that
 //! was ever created there. The same holds for a root file that is still the newest after it was read.
 //!
-//! [`refresh`] applies that rule to reads, and this file to writes. [`state`] applies entries to a database value.
+//! [`refresh`] applies that rule to reads, and this file to writes. [`state`] applies entries to a database value, and
+//! [`priority`] keeps writers from starving.
 
+mod priority;
 mod refresh;
 mod state;
 
 use std::sync::Arc;
 
 use annals_db::layout::Position;
-use annals_db::segment::Base;
-use annals_db::{Incarnation, Lineage, Options, TxBody};
+use annals_db::{Incarnation, Options, TxBody};
 use annals_edn::{Code, Error};
 use bytes::Bytes;
+use priority::Priority;
 pub use state::Head;
 use state::State;
 use uuid::Uuid;
@@ -44,6 +46,7 @@ pub struct Log {
     unindexed: Vec<(u64, Bytes)>,
     /// their total size
     unindexed_bytes: u64,
+    priority: Priority,
 }
 
 /// The outcome of [`Log::append`].
@@ -68,6 +71,7 @@ impl Log {
             tip,
             unindexed: Vec::new(),
             unindexed_bytes: 0,
+            priority: Priority::default(),
         };
         log.load(hint)?;
         Ok(log)
@@ -192,27 +196,13 @@ impl Log {
         self.unindexed[self.unindexed.len() - count..].iter().map(|(_, body)| body.clone()).collect()
     }
 
-    /// The position of the entry after which the database, whose index is `base`, was in the state `wanted`.
-    pub(super) fn position_of(&self, base: &Base, wanted: Position) -> Option<u64> {
-        let (mut position, mut at) =
-            (self.root.position, Position { t: base.t(), lineage: Lineage(base.root.lineage) });
-        for entry in self.unindexed.chunk_by(|x, y| x.0 == y.0) {
-            if at == wanted {
-                break;
-            }
-            for (of, body) in entry {
-                (position, at) = (*of, at.after(std::slice::from_ref(body)));
-            }
-        }
-        (at == wanted).then_some(position)
-    }
-
     /// Creates the entry after the tip. Returns [`Appended::Unknown`] whenever a root covers its position.
     fn write(&mut self, entry: &Entry) -> Result<Appended> {
         let position = self.tip.position + 1;
         let (file, bytes) = (self.files.entry(position), entry.encode(position));
         let held = self.files.backend().create_or_get(&file, &bytes)?;
         let listing = self.files.list()?;
+        self.priority.is_listed = listing.has_priority;
         if let Some(error) = self.rollback(&listing)? {
             // It would be an entry after a gap in the log that has replaced this one.
             return self
@@ -259,7 +249,10 @@ impl Log {
     }
 
     /// Makes the confirmed entries durable: their writer may have died before it did.
-    fn sync(&self) -> Result<()> {
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn sync(&self) -> Result<()> {
         self.files.backend().sync(&self.files.entries_folder())
     }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::Shared;
 use super::format::{Index, RootFile};
+use crate::backend::remote::is_remote;
 use crate::backend::shared::SharedBackend;
 use crate::{Result, cache};
 
@@ -16,6 +17,7 @@ pub(super) const LOGS: &str = "logs";
 /// Sorts before [`ROOTS`], so a listing that misses a collected entry includes the root that covers it.
 const ENTRIES: &str = "entries";
 const ROOTS: &str = "roots";
+const PRIORITY: &str = "priority";
 const RETIRED: &str = "retired";
 /// Numbers in file names are padded to this width, so that listings are in numeric order.
 const DIGITS: usize = 20;
@@ -34,6 +36,8 @@ pub(super) struct Listing {
     /// `None` if only the roots were listed
     pub(super) entries: Option<BTreeSet<u64>>,
     pub(super) roots: BTreeSet<u64>,
+    /// whether a writer has requested priority; always false in a directory
+    pub(super) has_priority: bool,
 }
 
 impl LogFiles {
@@ -63,6 +67,10 @@ impl LogFiles {
         format!("{LOGS}/{}/{ROOTS}", self.name)
     }
 
+    pub(super) fn priority(&self) -> String {
+        format!("{LOGS}/{}/{PRIORITY}", self.name)
+    }
+
     pub(super) fn retired_folder(&self) -> String {
         format!("{RETIRED}/{}", self.name)
     }
@@ -84,16 +92,16 @@ impl LogFiles {
         if self.store.policy.is_remote {
             return self.list_all();
         }
-        Ok(Listing { entries: None, roots: self.numbers(&self.roots_folder())? })
+        Ok(Listing { roots: self.numbers(&self.roots_folder())?, ..Listing::default() })
     }
 
     /// Lists the entries and then the roots.
     pub(super) fn list_all(&self) -> Result<Listing> {
         if !self.store.policy.is_remote {
             let entries = Some(self.numbers(&self.entries_folder())?);
-            return Ok(Listing { entries, roots: self.numbers(&self.roots_folder())? });
+            return Ok(Listing { entries, roots: self.numbers(&self.roots_folder())?, has_priority: false });
         }
-        let mut listing = Listing { entries: Some(BTreeSet::new()), roots: BTreeSet::new() };
+        let mut listing = Listing { entries: Some(BTreeSet::new()), ..Listing::default() };
         for file in self.backend().names(&format!("{LOGS}/{}", self.name))? {
             listing.add(&file);
         }
@@ -126,11 +134,26 @@ impl LogFiles {
         Ok(cache::open_root(self.store.port.clone(), index.incarnation, index.root)?.0)
     }
 
+    /// The error for the newest index, if opening it failed with `error`. No retry can find a segment that it has lost.
+    pub(super) fn unreadable_index(&self, error: Error) -> Error {
+        if !is_gone(&error) {
+            return error;
+        }
+        let message = format!("the index of database '{}' cannot be read: {}", self.name, error.message());
+        Error::new(Code::DataLoss, message)
+            .with("database", &self.name)
+            .hint("rebuild it with 'annals --store LOCATION reindex DATABASE'")
+    }
+
     /// The error for a file that the log needs.
     pub(super) fn lost(&self, file: &str, how: &str) -> Error {
         Error::new(Code::DataLoss, format!("{}: {file} is {how}", self.store.location))
             .with("database", &self.name)
-            .hint("put the file back, or restore the database from a backup; exclude the store from lifecycle rules")
+            .hint(format!(
+                "put the file back, and exclude the store from lifecycle rules; to give the database up, stop all \
+                 processes and delete {LOGS}/{}",
+                self.name
+            ))
     }
 }
 
@@ -148,6 +171,7 @@ impl Listing {
     }
 
     fn add(&mut self, file: &str) {
+        self.has_priority |= file == PRIORITY;
         match file.split_once('/').and_then(|(folder, name)| Some((folder, number(name)?))) {
             Some((ENTRIES, position)) => self.entries.get_or_insert_default().insert(position),
             Some((ROOTS, number)) => {
@@ -169,13 +193,18 @@ impl Listing {
     }
 }
 
+/// Whether a file is missing or corrupt, as opposed to its backend being unavailable.
+pub(super) fn is_gone(error: &Error) -> bool {
+    matches!(error.code(), Code::DataLoss | Code::SegmentUnavailable) && !is_remote(error)
+}
+
 /// The number in the name of a file.
 pub(super) fn number(name: &str) -> Option<u64> {
     let is_number = name.len() == DIGITS && name.bytes().all(|digit| digit.is_ascii_digit());
     name.parse().ok().filter(|_| is_number)
 }
 
-fn is_name(name: &str) -> bool {
+pub(super) fn is_name(name: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }

@@ -196,17 +196,19 @@ fn a_rebuilt_index_replaces_only_the_root_that_it_was_built_for() {
     index(&mut log);
     commit(&mut log, &note("b"));
     let head = log.head().unwrap().clone();
-    let (old, incarnation) = (head.db.base().unwrap().hash, head.db.incarnation());
-    let bodies = head.db.log(T(1), T(4), 9).unwrap();
+    let (lineage, incarnation) = (Lineage(head.db.base().unwrap().root.lineage), head.db.incarnation());
+    let bodies = head.db.log(T(1), T(3), 9).unwrap();
     let db =
         bodies.iter().fold(Db::empty(incarnation, Options::default()), |db, body| db.apply(body).unwrap());
     let rebuilt =
         |lineage| build(&db, Build { incarnation, raft_index: 1 }, lineage, &mut scratch.sink()).unwrap();
     commit(&mut log, &note("c"));
-    let error = log.replace_index(old, rebuilt(Lineage::default()), &scratch).unwrap_err();
+    let stored = || store.stored_index("shop").unwrap().unwrap();
+    let error = stored().replace(rebuilt(Lineage::default()), &scratch).unwrap_err();
     assert_eq!(error.code(), Code::Diverged);
-    let root = rebuilt(head.lineage);
-    assert_eq!([(); 2].map(|()| log.replace_index(old, root, &scratch).unwrap()), [true, false]);
+    let root = rebuilt(lineage);
+    assert_eq!([stored(), stored()].map(|old| old.replace(root, &scratch).unwrap()), [true, false]);
+    log.refresh().unwrap();
     assert_eq!(log.head().unwrap().db.base().unwrap().hash, root);
     assert_eq!(notes_in(&open(dir.path())), ["a", "b", "c"]);
 }
@@ -222,7 +224,7 @@ fn excised_data_leaves_the_store() {
     assert!(has_secret());
     commit(&mut log, r#"[{:db/excise [:n/text "Qz7secret"]}]"#);
     assert!(log.is_index_due());
-    let view = store.store();
+    let view = Store::open(&url_of(dir.path())).unwrap();
     let (db, _) = view.open_newest(view.list().unwrap()[0].incarnation).unwrap().unwrap();
     assert!(!db.has_excised(), "a copy gets an index without the data");
     store.collect(Some(Duration::ZERO), false).unwrap();
@@ -247,10 +249,45 @@ fn a_missing_or_corrupt_file_is_never_taken_for_the_end_of_the_log() {
     assert!(error().message().ends_with("entries/00000000000000000003 is missing"));
     assert_eq!(store.collect(None, false).unwrap_err().code(), Code::DataLoss);
 
-    let view = store.store();
+    let view = Store::open(&url_of(dir.path())).unwrap();
     let opened =
         |kept: &crate::Kept| view.open_newest(kept.incarnation).map(drop).map_err(|error| error.code());
     assert_eq!(view.list().unwrap().iter().map(opened).collect::<Vec<_>>(), [Ok(()), Err(Code::DataLoss)]);
+}
+
+#[test]
+fn garbage_collection_spares_a_log_that_it_cannot_read_or_must_follow_a_link_to() {
+    let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let store = open(dir.path());
+    index(&mut shop(&store, &["a"]));
+    let moved = elsewhere.path().join("shop");
+    fs::rename(dir.path().join("logs/shop"), &moved).unwrap();
+    std::os::unix::fs::symlink(&moved, dir.path().join("logs/shop")).unwrap();
+    store.collect(Some(Duration::ZERO), false).unwrap();
+
+    let (root, bytes) = files(&moved).remove(0);
+    fs::remove_file(&root).unwrap();
+    let mut other = store.log("toys").unwrap();
+    assert!(other.create(Options::default()).unwrap());
+    assert_eq!(store.collect(Some(Duration::ZERO), false).unwrap_err().code(), Code::DataLoss);
+    assert!(store.stored_index("toys").unwrap().is_some());
+    fs::write(root, bytes).unwrap();
+    assert_eq!(notes_in(&open(dir.path())), ["a"]);
+}
+
+#[test]
+fn writers_wait_for_a_request_for_priority_until_it_ends_or_expires() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut slow = shop(&open(dir.path()), &[]);
+    let mut fast = open(dir.path()).log("shop").unwrap();
+    slow.request_priority(Duration::from_secs(3600)).unwrap();
+    fast.request_priority(Duration::from_secs(3600)).unwrap();
+    fast.release_priority();
+    assert_eq!([slow.must_wait().unwrap(), fast.must_wait().unwrap()], [false, true]);
+    slow.release_priority();
+    assert!(!fast.must_wait().unwrap());
+    slow.request_priority(Duration::ZERO).unwrap();
+    assert!(!fast.must_wait().unwrap() && !dir.path().join("logs/shop/priority").exists());
 }
 
 #[test]

@@ -27,13 +27,17 @@ fn rebuilt_digests(printed: &str) -> Vec<&str> {
     rows(printed).iter().map(|row| row[3]).collect()
 }
 
-/// Deletes every other index leaf of a store, and corrupts the rest.
-fn damage_indexes(store: &Path) {
-    let is_leaf = |stored: &[u8]| matches!(Segment::decode(&Hash::of(stored), stored), Ok(Segment::Leaf(_)));
-    let mut leaves = files(&store.join("seg"));
-    leaves.retain(|file| is_leaf(&std::fs::read(file).expect("it is readable")));
-    assert!(leaves.len() >= 4, "{leaves:?}");
-    for (at, file) in leaves.iter().enumerate() {
+fn is_leaf(segment: &Segment) -> bool {
+    matches!(segment, Segment::Leaf(_))
+}
+
+/// Deletes every other one of the `chosen` segments of a store, and corrupts the rest.
+fn damage(store: &Path, chosen: impl Fn(&Segment) -> bool) {
+    let is_chosen = |stored: &[u8]| Segment::decode(&Hash::of(stored), stored).is_ok_and(|it| chosen(&it));
+    let mut segments = files(&store.join("seg"));
+    segments.retain(|file| is_chosen(&std::fs::read(file).expect("it is readable")));
+    assert!(segments.len() >= 4, "{segments:?}");
+    for (at, file) in segments.iter().enumerate() {
         let damaged = if at % 2 == 0 { std::fs::remove_file(file) } else { std::fs::write(file, "corrupt") };
         damaged.expect("it is writable");
     }
@@ -98,7 +102,7 @@ fn lost_index_segments_of_a_standalone_store_are_replaced() {
     store.transact("shop", FACTS);
     store.transact("shop", r#"[{:db/id :ann :name "Anne"}]"#);
     let (history, intact) = (store.ok(&HISTORY), store.ok(&["reindex", "shop"]));
-    damage_indexes(&folder.path().join("standalone"));
+    damage(&folder.path().join("standalone"), is_leaf);
     store.fails(&HISTORY, "segment");
     let repaired = store.ok(&["reindex", "shop"]);
     assert!(repaired.contains("unreadable") && repaired.contains("have replaced"), "{repaired}");
@@ -106,6 +110,18 @@ fn lost_index_segments_of_a_standalone_store_are_replaced() {
     store.transact("shop", r#"[{:db/id :ann :name "Annie"}]"#);
     store.ok(&["gc"]);
     assert!(store.ok(&["reindex", "shop"]).contains("at t 6 are equal"));
+
+    // Without the schema and the statistics, the database cannot even be opened.
+    store.transact("shop", r#"[{:db/id :ann :name "Nan"}]"#);
+    let history = store.ok(&HISTORY);
+    damage(&folder.path().join("standalone"), |it| !matches!(it, Segment::Root(..) | Segment::LogLeaf(_)));
+    assert!(store.fails(&HISTORY, "reindex").contains("DATA_LOSS"));
+    store.ok(&["db", "create", "empty"]);
+    assert!(store.ok(&["db", "list"]).contains("empty"));
+    for database in ["shop", "empty"] {
+        assert!(store.ok(&["reindex", database]).contains("have replaced"));
+    }
+    assert_eq!(store.ok(&HISTORY), history);
 }
 
 #[test]
@@ -117,7 +133,7 @@ fn lost_index_segments_of_a_cluster_are_replaced_through_a_backup() {
     admin.ok(&["backup", "shop", "unused"]);
     admin.transact("shop", r#"[{:db/id :ann :name "Anne"}]"#);
     let history = admin.ok(&HISTORY);
-    damage_indexes(&folder.path().join("store"));
+    damage(&folder.path().join("store"), is_leaf);
     admin.fails(&["reindex", "shop"], "run this command with '--to DIRECTORY'");
     admin.ok(&["reindex", "shop", "--to", "rebuilt"]);
     admin.ok(&["db", "delete", "shop"]);

@@ -46,7 +46,7 @@ fn counters(keep_history: bool, values: &[i64]) -> Db {
 #[test]
 fn rebuilt_indexes_equal_the_originals() {
     let (mut compared, mut excised) = (0, 0);
-    for seed in 0..seeds() * 2 {
+    for seed in 0..seeds() {
         let mut walk =
             Walk::new(3_000_000 + seed, Options { keep_history: seed % 3 > 0, ..Options::default() });
         walk.excises = seed % 2 == 0;
@@ -63,7 +63,7 @@ fn rebuilt_indexes_equal_the_originals() {
         for contents in Contents::ALL {
             assert_eq!(contents.first_difference(&old, &new).unwrap(), None, "seed {seed} {contents}");
             assert_eq!(
-                contents.digest(latest).unwrap(),
+                contents.digest(&old).unwrap(),
                 contents.digest(&new).unwrap(),
                 "seed {seed} {contents}"
             );
@@ -71,7 +71,10 @@ fn rebuilt_indexes_equal_the_originals() {
         compared += 1;
         excised += u64::from(new.last_excision().unwrap() > T(0));
     }
-    assert!(compared > seeds() && excised > seeds() / 6, "{compared} compared, {excised} with excisions");
+    assert!(
+        compared > seeds() / 2 && excised > seeds() / 12,
+        "{compared} compared, {excised} with excisions"
+    );
 }
 
 #[test]

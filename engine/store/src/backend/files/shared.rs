@@ -3,6 +3,7 @@
 //! A file is synced before it gets its name, so that no crash leaves a partial log entry. Its directory is synced
 //! afterwards, which also makes the names of all earlier entries durable.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
@@ -87,6 +88,26 @@ impl SharedBackend for Files {
         match sync_folders([path.as_path()]) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(trouble(&path, &error)),
             _ => Ok(()),
+        }
+    }
+
+    /// A walk over the files could miss all of a subdirectory's while they are replaced.
+    fn folders(&self, folder: &str) -> Result<BTreeSet<String>> {
+        let path = self.dir.join(folder);
+        let list = || {
+            let mut names = BTreeSet::new();
+            for entry in fs::read_dir(&path)? {
+                let entry = entry?;
+                // This includes symbolic links.
+                if !entry.file_type()?.is_file() {
+                    names.insert(entry.file_name().to_string_lossy().into_owned());
+                }
+            }
+            Ok::<_, io::Error>(names)
+        };
+        match list() {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
+            names => names.map_err(|error| trouble(&path, &error)),
         }
     }
 

@@ -32,6 +32,7 @@ impl Log {
     /// `DATA_LOSS` or `DIVERGED` if files are missing, corrupt or replaced; backend errors.
     pub fn refresh(&mut self) -> Result<()> {
         let listing = self.files.list()?;
+        self.priority.is_listed = listing.has_priority;
         self.rollback(&listing)?.map_or(Ok(()), Err)?;
         if listing.root() == self.root.number && listing.last().is_some_and(|last| last <= self.tip.position)
         {
@@ -43,9 +44,13 @@ impl Log {
     /// The first read. It lists the entries even in a directory, so that a gap is not mistaken for the end of the log.
     pub(super) fn load(&mut self, hint: Option<Listing>) -> Result<()> {
         let is_current = hint.is_none();
+        // In a directory, this shows that the log has had files.
+        let roots = self.files.roots_folder();
+        let was_indexed = !self.files.store.policy.is_remote && self.files.backend().contains(&roots)?;
         let listing = hint.map_or_else(|| self.files.list_all(), Ok)?;
+        self.priority.is_listed = listing.has_priority;
         if listing.root() == 0 && listing.last() == Some(0) {
-            return Ok(());
+            return if was_indexed { Err(self.files.lost(&roots, "empty")) } else { Ok(()) };
         }
         self.catch_up(listing, is_current).map(drop)
     }
@@ -62,10 +67,12 @@ impl Log {
                 Some(index) => both(files.backend(), || files.list(), || files.open(index).map(Some)),
                 None => (files.list(), Ok(None)),
             };
-            let later = later?;
+            // The index may have been collected after that listing.
+            let later = if base.is_err() { files.list()? } else { later? };
             if later.root() == listing.root() {
                 if let Some(root) = root? {
-                    self.install(root, base?)?;
+                    let base = base.map_err(|error| files.unreadable_index(error))?;
+                    self.install(root, base)?;
                 }
                 applied.extend(self.confirm(entries)?);
                 let position = self.confirmed.position;
