@@ -1,15 +1,15 @@
 //! The databases in stores, opened by name on first use, and the writer of those in standalone stores.
 //!
-//! A database of a standalone store follows its log: it is refreshed when a caller needs that, and polled while a reader
-//! waits for a later t. A database of any other store is read once. No task runs while there are no callers, apart from
-//! an index job, which may be interrupted at any point.
+//! A database is refreshed when a caller needs that, and polled while a reader waits for a later t. No task runs while
+//! there are no callers, apart from an index job, which may be interrupted at any point.
 //!
 //! Layout: `source` is one store, and `names` assigns the names of several. `open_log` queues the requests for one
 //! standalone database, and its `worker` serves them, evaluating each `group` of transactions. `writes` and `stream`
-//! are the operations of the API.
+//! are the operations of the API. `open_copy` follows a database in any other kind of store.
 
 mod group;
 mod names;
+mod open_copy;
 mod open_log;
 mod source;
 mod stream;
@@ -30,6 +30,7 @@ use crate::databases::{Database, Databases, Roots};
 use crate::maintenance;
 use group::Engine;
 use names::Alias;
+use open_copy::OpenCopy;
 pub(crate) use open_log::Freshness;
 use open_log::OpenLog;
 use source::{Contents, Source};
@@ -42,7 +43,7 @@ pub struct Stores(Arc<Shared>);
 pub(crate) enum Mode {
     /// Standalone stores can be written.
     Standalone,
-    /// All stores are read-only.
+    /// All stores are read-only, and reads do not refresh those that are not standalone.
     ReadOnly,
     /// All stores are read-only, and these databases of a cluster take precedence over theirs.
     WithCluster(Arc<Databases>),
@@ -64,8 +65,8 @@ struct Shared {
 enum Entry {
     /// It is in a standalone store. The log outlives a deletion of its database.
     Log(Arc<OpenLog>),
-    /// It is in the source with this index, which is of another kind.
-    Copy(usize),
+    /// It is in a store of another kind.
+    Copy(Arc<OpenCopy>),
 }
 
 impl Stores {
@@ -104,7 +105,8 @@ impl Stores {
             let asked = Instant::now();
             match self.entry(name).await? {
                 Entry::Log(log) => log.refresh(freshness, asked).await,
-                Entry::Copy(_) => Ok(()),
+                Entry::Copy(_) if matches!(self.0.mode, Mode::ReadOnly) => Ok(()),
+                Entry::Copy(copy) => copy.refresh(freshness, asked).await,
             }
         };
         tokio::time::timeout(timeout, refreshed).await.map_err(|_| too_slow(timeout))??;
@@ -137,7 +139,9 @@ impl Stores {
         for (name, alias) in self.0.aliases()? {
             if self.opened(&name).is_none() {
                 match self.0.open(&name, &alias, false) {
-                    Err(error) if error.code() == Code::DataLoss => self.0.catalog.give_up(name, error),
+                    Err(error) if matches!(error.code(), Code::DataLoss | Code::Diverged) => {
+                        self.0.catalog.give_up(name, error);
+                    }
                     opened => drop(opened?),
                 }
             }
@@ -183,8 +187,7 @@ impl Stores {
         work: impl FnOnce(&Stores) -> Result<A> + Send + 'static,
     ) -> Result<A> {
         let stores = self.clone();
-        let done = tokio::task::spawn_blocking(move || work(&stores)).await;
-        done.unwrap_or_else(|panic| Err(Error::new(Code::Internal, format!("a store task failed: {panic}"))))
+        blocking(move || work(&stores)).await
     }
 }
 
@@ -203,17 +206,17 @@ impl Shared {
                 }
                 Entry::Log(OpenLog::new(name, log, store.is_remote(), started, &self.catalog, &self.engine))
             }
-            Contents::Copy(copy) => {
-                match copy.open(&alias.name) {
-                    Ok(Some((db, lineage))) => self.catalog.add(Database::new(name.to_owned(), db, lineage)),
-                    Ok(None) => return Ok(None),
-                    Err(error) => {
-                        self.catalog.give_up(name.to_owned(), error);
-                        return Ok(None);
-                    }
+            Contents::Copy(copy) => match copy.open(&alias.name) {
+                Ok(Some(value)) => {
+                    let store = (alias.source, copy.store.clone());
+                    Entry::Copy(OpenCopy::new(name, store, value, started, &self.catalog))
                 }
-                Entry::Copy(alias.source)
-            }
+                Ok(None) => return Ok(None),
+                Err(error) => {
+                    self.catalog.give_up(name.to_owned(), error);
+                    return Ok(None);
+                }
+            },
         };
         lock(&self.opened).insert(name.to_owned(), entry.clone());
         Ok(Some(entry))
@@ -227,6 +230,11 @@ impl Roots for NoFeed {
     fn open(&self, _: Incarnation, _: &[u8]) -> Result<(Base, Lineage)> {
         Err(Error::new(Code::Internal, "a database of a store has no feed"))
     }
+}
+
+async fn blocking<A: Send + 'static>(work: impl FnOnce() -> Result<A> + Send + 'static) -> Result<A> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|panic| Err(Error::new(Code::Internal, format!("a store task failed: {panic}"))))
 }
 
 fn lock<A>(mutex: &Mutex<A>) -> MutexGuard<'_, A> {

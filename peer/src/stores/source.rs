@@ -28,7 +28,7 @@ pub(super) enum Contents {
 
 /// The databases that a store of another kind had when it was opened.
 pub(super) struct Snapshot {
-    store: Store,
+    pub(super) store: Store,
     exists: bool,
     /// If several databases have the same name, the last one is used.
     by_name: BTreeMap<String, Incarnation>,

@@ -68,6 +68,10 @@ impl Stores {
         let database = self.current_as(&call.database, &call.incarnation, timeout).await?;
         let db = database.db();
         let t = self.blocking(move |_| author.find_in(&db, tx_id)).await?.map(|known| known.t);
+        // The caller will not send it again, and its writer may have died before it was durable.
+        if let (Some(_), Some(Entry::Log(log))) = (t, self.opened(&call.database)) {
+            tokio::time::timeout(timeout, log.call(Command::Sync)).await.map_err(|_| too_slow(timeout))??;
+        }
         Ok(v1::TxStatusResponse { t, incarnation: incarnation_to_wire(database.incarnation) })
     }
 
@@ -163,7 +167,7 @@ impl Stores {
     fn log_of(&self, entry: Entry) -> Result<Arc<OpenLog>> {
         match entry {
             Entry::Log(log) => Ok(log),
-            Entry::Copy(source) => Err(self.0.sources[source].not_standalone()),
+            Entry::Copy(copy) => Err(self.0.sources[copy.source].not_standalone()),
         }
     }
 

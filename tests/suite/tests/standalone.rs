@@ -80,6 +80,32 @@ async fn concurrent_writers_lose_no_increment() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_transactions_do_not_starve_a_large_one() {
+    let (fixture, busy) = Fixture::new().await;
+    let (slow, rows) = (fixture.client().await, (0..5000).map(|n| format!(r#"{{:k/name "{n}"}}"#)));
+    let large = format!("[{}]", rows.collect::<String>());
+    let small = async {
+        loop {
+            busy.transact("db", "[]").await.unwrap();
+        }
+    };
+    tokio::select! {
+        committed = slow.transact("db", &large) => drop(committed.unwrap()),
+        () = small => {}
+    }
+    assert_eq!(long(&busy, "db", COUNT).await, 5001);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_value_learns_of_an_excision_by_another_process() {
+    let (fixture, client) = Fixture::new().await;
+    let held = client.db("db").await.unwrap();
+    fixture.client().await.transact("db", r#"[{:db/excise [:k/name "c"]}]"#).await.unwrap();
+    let hidden = async { while held.query(VALUE, &[]).await.is_ok_and(|found| found == Edn::long(0)) {} };
+    tokio::time::timeout(DEFAULT_TIMEOUT, hidden).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stale_writer_neither_rejects_nor_repeats_a_transaction() {
     let ((fixture, stale), id) = (Fixture::new().await, TxId::random());
     let other = fixture.client().await;

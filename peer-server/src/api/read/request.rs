@@ -360,10 +360,13 @@ impl<'a> Resolver<'a> {
     /// database of that name, so on a miss the peer catches up first.
     async fn known(&self, wanted: &v1::DatabaseValue) -> Result<Arc<Database>> {
         let peer = &self.api.peer;
-        // A read at a fixed t needs nothing newer from a store.
+        // A read at a fixed t needs no later transactions from a store, but must learn of new indexes and excisions.
         let is_pinned = self.fixed.is_some() || matches!(level_of(wanted), Some(Level::ExactlyT(_)));
-        if !is_pinned || peer.database(&wanted.name).is_err() {
-            peer.refresh(&wanted.name, self.deadline.saturating_duration_since(Instant::now())).await?;
+        let timeout = self.deadline.saturating_duration_since(Instant::now());
+        if is_pinned && peer.stores_of(&wanted.name).is_some() {
+            peer.recent(&wanted.name, Duration::from_secs(1), timeout).await?;
+        } else {
+            peer.refresh(&wanted.name, timeout).await?;
         }
         let here = peer.database(&wanted.name);
         let is_meant = |database: &Arc<Database>| {
