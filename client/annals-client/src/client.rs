@@ -42,7 +42,6 @@ pub(crate) struct Shared {
     pub(crate) peers: Pool,
     pub(crate) transactors: Pool,
     pub(crate) basis: SessionBasis,
-    is_standalone: bool,
 }
 
 impl Shared {
@@ -96,16 +95,14 @@ impl Client {
             Some(profile) => Pool::new(TRANSACTOR, profile.transactors.clone(), profile.tls()?),
             None => Pool::in_process(pipe.clone()),
         };
-        let (peers, basis) = (Pool::in_process(pipe), SessionBasis::default());
-        Ok(Client {
-            shared: Arc::new(Shared { peers, transactors, basis, is_standalone: cluster.is_none() }),
-        })
+        let (peers, basis) = (Pool::in_process(pipe, cluster.is_none()), SessionBasis::default());
+        Ok(Client { shared: Arc::new(Shared { peers, transactors, basis }) })
     }
 
     /// Whether this client uses only stores, and no cluster.
     #[must_use]
     pub fn is_standalone(&self) -> bool {
-        self.shared.is_standalone
+        self.shared.peers.is_standalone
     }
 
     fn of(profile: &Profile, identity: TlsIdentity, bearer: Option<Bearer>) -> Client {
@@ -114,8 +111,7 @@ impl Client {
         };
         let (peers, transactors) =
             (pool("peer server", &profile.endpoints), pool(TRANSACTOR, &profile.transactors));
-        let basis = SessionBasis::default();
-        Client { shared: Arc::new(Shared { peers, transactors, basis, is_standalone: false }) }
+        Client { shared: Arc::new(Shared { peers, transactors, basis: SessionBasis::default() }) }
     }
 
     /// Registers a callback for slow calls. Calls wait for unavailable servers; once a call has waited for a few

@@ -25,6 +25,9 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 /// How long a call waits before it reports the reason. A leader election takes less time.
 const NOTIFY_DELAY: Duration = Duration::from_secs(3);
 
+/// How often a call without a cluster looks for a missing segment. By then it has seen any index that replaced its own.
+const SEGMENT_ATTEMPTS: usize = 8;
+
 /// The kind of the pool of transactors.
 pub(crate) const TRANSACTOR: &str = "transactor";
 
@@ -34,6 +37,8 @@ pub struct Pool {
     endpoints: Vec<String>,
     connections: Connections,
     has_certificate: bool,
+    /// Whether the only endpoint is in this process and has no cluster.
+    pub(crate) is_standalone: bool,
     bearer: Option<Bearer>,
     preferred: AtomicUsize,
     on_wait: OnceLock<fn(&Error)>,
@@ -69,6 +74,7 @@ impl Pool {
             endpoints,
             connections,
             has_certificate,
+            is_standalone: false,
             bearer: None,
             preferred: AtomicUsize::new(0),
             on_wait: OnceLock::new(),
@@ -77,9 +83,9 @@ impl Pool {
     }
 
     /// Creates a pool of one server in this process. Its calls need no credential, like those with a certificate.
-    pub(crate) fn in_process(pipe: Pipe) -> Pool {
+    pub(crate) fn in_process(pipe: Pipe, is_standalone: bool) -> Pool {
         let pool = Pool::new("peer", vec!["this process".to_owned()], TlsIdentity::none());
-        Pool { connections: Connections::in_process(pipe), has_certificate: true, ..pool }
+        Pool { connections: Connections::in_process(pipe), has_certificate: true, is_standalone, ..pool }
     }
 
     /// Sets the credential that [`Pool::authorized`] adds to requests.
@@ -309,6 +315,10 @@ impl Attempts<'_> {
         self.retry_delay = self.retry_delay.into_iter().chain(retry_delay(&error)).min();
         let pause = if all_failed { self.pause() } else { Duration::ZERO };
         let code = error.code();
+        if self.is_lost_segment(&error) {
+            return Err(error
+                .hint("'annals verify LOCATION' checks the store, and 'annals reindex' rebuilds an index"));
+        }
         if code == Code::UnknownOutcome {
             self.unknown_outcome = Some(error);
         }
@@ -330,6 +340,15 @@ impl Attempts<'_> {
             tokio::time::sleep(pause).await;
         }
         Ok(())
+    }
+
+    /// Whether the store has confirmed that it lacks a segment, and no member of a cluster can bring it back.
+    fn is_lost_segment(&self, error: &Error) -> bool {
+        self.pool.is_standalone
+            && self.failed >= SEGMENT_ATTEMPTS
+            && self.unknown_outcome.is_none()
+            && error.code() == Code::SegmentUnavailable
+            && error.details().iter().any(|(name, _)| name == "segment")
     }
 
     /// The pause after a round: the backoff, or the servers' retry delay if that is longer.
