@@ -27,7 +27,7 @@ use annals_client::{Code, Error};
 const INDEX_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Runs store I/O on a thread that may block.
-async fn blocking<T: Send + 'static>(
+pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     let done = tokio::task::spawn_blocking(work).await;

@@ -16,6 +16,8 @@ mod db;
 mod dev;
 #[cfg(feature = "dev")]
 mod doctor;
+#[cfg(feature = "dev")]
+mod embedded;
 mod entity;
 mod explain;
 mod export;
@@ -98,8 +100,11 @@ fn internal(error: std::io::Error) -> Error {
 }
 
 async fn dispatch(arguments: Arguments) -> Outcome {
-    let (embedded, target) = (embedded(&arguments).await?, target_options(&arguments));
-    let profile = arguments.profile.as_deref();
+    #[cfg(feature = "dev")]
+    let embedded = embedded::client(&arguments).await?;
+    #[cfg(not(feature = "dev"))]
+    let embedded: Option<Client> = None;
+    let (profile, target) = (arguments.profile.as_deref(), target_options(&arguments));
     let connect = |profile| embedded.clone().map_or_else(|| connect(profile), Ok);
     match arguments.command {
         #[cfg(feature = "dev")]
@@ -140,7 +145,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Cert { command } => cert::run(command),
         Command::Access { command } => access::run(&connect(profile)?, command).await,
         Command::Cluster { command } => cluster::run(&connect(profile)?, command).await,
-        Command::Db { command } => db::run(&connect(profile)?, command).await,
+        Command::Db { command } => db::run(&connect(profile)?, &target, command).await,
         Command::Transact(command) => transact::run(&connect(profile)?, &command).await,
         Command::Tx { command } => tx::run(&connect(profile)?, command).await,
         Command::Import(command) => import::run(&connect(profile)?, &target, &command).await,
@@ -161,36 +166,6 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Completions { shell } => manual::completions(shell),
         Command::Man { directory } => manual::pages(&directory),
     }
-}
-
-/// The client of `--store`, which runs in this process. With `--profile`, it is also a peer of that cluster.
-#[cfg(feature = "dev")]
-async fn embedded(arguments: &Arguments) -> Result<Option<Client>, Error> {
-    let Some((first, others)) = arguments.store.split_first() else { return Ok(None) };
-    // These read the store themselves.
-    if matches!(arguments.command, Command::Publish(_) | Command::Reindex(_)) {
-        return Ok(None);
-    }
-    if matches!(arguments.command, Command::Backup(_) | Command::Restore(_) | Command::Fork(_)) {
-        return Err(Error::new(
-            Code::Config,
-            "this command works on a cluster, so it does not accept --store",
-        )
-        .hint(
-            "to copy a store, run 'annals clone FROM TO'; to load it into a cluster, 'annals restore FROM'",
-        ));
-    }
-    let config = match arguments.profile.as_deref() {
-        Some(profile) => annalsdb::Config::peer(Profile::find(Some(profile))?).with_store(first)?,
-        None => annalsdb::Config::standalone(first)?,
-    };
-    let config = others.iter().try_fold(config, |config, store| config.with_store(store))?;
-    config.connect().await.map(Some)
-}
-
-#[cfg(not(feature = "dev"))]
-async fn embedded(_: &Arguments) -> Result<Option<Client>, Error> {
-    Ok(None)
 }
 
 /// The options that select the same cluster or store in a suggested command.

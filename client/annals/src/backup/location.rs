@@ -27,6 +27,17 @@ pub fn open(location: &Location) -> Result<Store, Error> {
         .hint("'annals backup DATABASE LOCATION' creates one"))
 }
 
+/// Opens the existing store of `--store`.
+pub fn open_store(argument: &str) -> Result<Store, Error> {
+    let location = Location::from_argument(argument)?;
+    open(&location).map_err(|error| match error.code() {
+        Code::FileNotFound => Error::new(Code::FileNotFound, format!("no store found in {location}")).hint(
+            "specify a standalone store, a backup, or the directory 'store' in a member's data directory",
+        ),
+        _ => error,
+    })
+}
+
 /// Prepares a location for copying, and creates a backup there if it has none.
 pub fn create_if_missing(location: &Location, reporter: &Reporter) -> Result<(), Error> {
     let store = Store::open(&location.url())?;

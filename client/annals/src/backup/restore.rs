@@ -73,7 +73,7 @@ pub(super) fn verified_end(store: &Store, database: &Kept) -> Result<T, Error> {
     let end = newest_root(database).and_then(|_| store.verify_tail(database.incarnation))?;
     if end == T(0) {
         let message = format!("database '{}' has no transactions", database.name);
-        return Err(Error::new(Code::InvalidArgument, message).hint("use 'annals db create' instead"));
+        return Err(Error::new(Code::InvalidArgument, message).hint("there is nothing to copy yet"));
     }
     Ok(end)
 }

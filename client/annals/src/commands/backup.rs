@@ -135,7 +135,7 @@ pub fn open_source(profile: Option<&Path>, from: &str) -> Result<Source, Error> 
 pub fn open_selected_source(profile: Option<&Path>, stores: &[String]) -> Result<Source, Error> {
     match (profile, stores) {
         (_, []) => open_cluster(profile).map(Source::Cluster),
-        (None, [store]) => open_backup(store).map(Source::Store),
+        (None, [store]) => location::open_store(store).map(Source::Store),
         _ => Err(Error::new(Code::Config, "this command takes a single source")
             .hint("specify either --profile or one --store")),
     }

@@ -6,10 +6,11 @@ use annals_client::{Client, Edn};
 use annals_wire::v1;
 
 use crate::args::{DbCommand, Flexibility};
-use crate::commands::{Outcome, entity, from_group_or_peers, read};
+use crate::commands::{Outcome, entity, from_group_or_peers, is_standalone, read};
 use crate::output::print;
 
-pub async fn run(client: &Client, command: DbCommand) -> Outcome {
+/// `target` has the options that select the cluster and the stores.
+pub async fn run(client: &Client, target: &[(&str, String)], command: DbCommand) -> Outcome {
     match command {
         DbCommand::Create { name, schema_flexibility, keep_history, if_not_exists } => {
             let flexibility = match schema_flexibility {
@@ -23,7 +24,14 @@ pub async fn run(client: &Client, command: DbCommand) -> Outcome {
             client.create_database(&name, options, if_not_exists).await?;
         }
         DbCommand::List => {
-            let databases = from_group_or_peers(client.list_databases(), client.databases_of_peers()).await?;
+            let databases = if is_standalone(target) {
+                client.list_databases().await?
+            } else if target.iter().any(|(option, _)| *option == "--store") {
+                // The transactors do not know the databases of stores.
+                client.databases_of_peers().await?
+            } else {
+                from_group_or_peers(client.list_databases(), client.databases_of_peers()).await?
+            };
             print(databases.iter().map(|database| format!("{}\n", database.name)).collect::<String>())?;
         }
         DbCommand::Stats { name, view, format } => {

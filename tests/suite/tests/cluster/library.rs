@@ -5,6 +5,7 @@ use std::process::Command;
 use annals_suite::harness::annals;
 use annalsdb::{Client, Code, Config, Edn, Profile, connect, register_function};
 
+use crate::publishing::Annals;
 use crate::server::{Folder, errors};
 
 const SCHEMA: &str = "[{:db/ident :note/title :db/valueType :db.type/string :db/cardinality :db.cardinality/one
@@ -124,4 +125,38 @@ async fn a_query_joins_a_cluster_with_a_store_without_a_temporary_directory() {
         .output()
         .expect("the command runs");
     assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), joined.to_string(), "{}", errors(&output));
+
+    let both = ["--profile", &profile, "--store", &store];
+    assert_eq!(Annals(&folder, &both).ok(&["db", "list"]), "archive\ntoday\n");
+    Annals(&folder, &both).fails(&["db", "delete", "today"], "--profile or --store, but not both");
+    Annals(&folder, &both).fails(&["--store", "misspelled", "db", "list"], "no store found");
+    Annals(&folder, &both[2..]).fails(&["clone", "cluster", "copy"], "does not accept --store");
+    Annals(&folder, &both[2..]).ok(&["backup", "list", &store]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_follows_a_published_copy() {
+    let (folder, plan) = (Folder::new("library-copy"), [Edn::string("plan")]);
+    let target = |name| folder.path().join(name).to_string_lossy().into_owned();
+    let publish = || Annals(&folder, &["--store", "source"]).ok(&["publish", "notes", "copy"]);
+    let writer = connect(&target("source")).await.expect("a store");
+    notes(&writer, "notes", 1).await;
+    publish();
+    let reader = connect(&target("copy")).await.expect("a copy");
+    let mut watched = reader.subscribe("notes", STARS, &[plan[0].to_string()]);
+    assert_eq!(watched.next().await.expect("a result").result.answer(), Edn::long(1));
+    for stars in [2, 3, 4] {
+        let edit = format!(r#"[{{:note/title "plan" :note/stars {stars}}}]"#);
+        writer.transact("notes", &edit).await.expect("an edit");
+        if stars == 3 {
+            writer.checkpoint("notes", annalsdb::DEFAULT_TIMEOUT).await.expect("an index");
+        }
+        publish();
+        if stars > 2 {
+            let db = reader.db("notes").await.expect("a value");
+            assert_eq!(db.query(STARS, &plan).await.expect("a result"), Edn::long(stars));
+        }
+        assert_eq!(watched.next().await.expect("an update").result.answer(), Edn::long(stars));
+        assert_eq!(reader.transact("notes", &edit).await.expect_err("read-only").code(), Code::Unsupported);
+    }
 }

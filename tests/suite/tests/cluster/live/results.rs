@@ -94,7 +94,8 @@ async fn write(admin: Client, mut random: fastrand::Rng, count: usize) -> u64 {
 async fn follow(mut stream: Stream, mut random: fastrand::Rng, t: u64) -> Stream {
     let id = *random.choice(stream.subscriptions.keys()).expect("a subscription");
     let old = stream.unsubscribe(id);
-    let fresh = Subscription::of(v1::Subscription { resume_token: Default::default(), ..old.message.clone() });
+    let fresh =
+        Subscription::of(v1::Subscription { resume_token: Default::default(), ..old.message.clone() });
     stream.subscribe(if random.bool() { old } else { fresh });
     let barrier = stream.request_basis(t);
     loop {
