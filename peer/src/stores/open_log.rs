@@ -3,10 +3,12 @@
 //! Callers add requests to an inbox. The first one starts a blocking task that runs the [`Worker`] until it has nothing
 //! to do, so a request costs two thread switches, and those that arrive during a commit share the next one. A request
 //! whose caller no longer waits is dropped, which is how deadlines end retries.
+//!
+//! Concurrent callers that each wait for their commit would form two groups that take turns, because the next commit
+//! starts before the callers of the last one can send again. The task therefore waits briefly for them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
@@ -30,6 +32,8 @@ const REMOTE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// What a queued transaction counts in addition to its data.
 const OVERHEAD_BYTES: usize = 512;
+/// After a turn of the worker, the next one waits for expected transactions for half as long, but at most this long.
+const MAX_GROUP_DELAY: Duration = Duration::from_millis(5);
 
 /// How recent a database value must be.
 #[derive(Clone, Copy)]
@@ -45,10 +49,11 @@ pub(crate) enum Freshness {
 /// The handle of one database in a standalone store.
 pub(super) struct OpenLog {
     inbox: Mutex<Inbox>,
+    /// Notified when the inbox expects no more transactions.
+    complete: Condvar,
     /// Only the running task locks it.
     worker: Mutex<Worker>,
     confirmed: Arc<Mutex<Confirmed>>,
-    queued_bytes: AtomicUsize,
     is_remote: bool,
 }
 
@@ -56,10 +61,17 @@ pub(super) struct OpenLog {
 struct Inbox {
     commands: Vec<Command>,
     is_running: bool,
+    /// The number and total size of the reservations.
+    callers: usize,
+    queued_bytes: usize,
+    /// The highest number of reservations since the last turn began.
+    peak_callers: usize,
+    /// The latest start of the next turn.
+    deadline: Option<Instant>,
 }
 
 /// Space in the queue, which is released on drop.
-pub(super) struct Reservation<'a>(&'a AtomicUsize, usize);
+pub(super) struct Reservation<'a>(&'a Mutex<Inbox>, usize);
 
 impl OpenLog {
     /// Publishes the database of `log`, whose loading began at `started`, in `catalog`.
@@ -87,7 +99,7 @@ impl OpenLog {
                 }),
             };
             let worker = Mutex::new(Worker::new(name.to_owned(), log, links));
-            OpenLog { inbox: Mutex::default(), worker, confirmed, queued_bytes: 0.into(), is_remote }
+            OpenLog { inbox: Mutex::default(), complete: Condvar::new(), worker, confirmed, is_remote }
         });
         lock(&this.worker).publish();
         this
@@ -113,9 +125,14 @@ impl OpenLog {
 
     /// Reserves space for a transaction of `bytes`.
     pub(super) fn reserve(&self, bytes: usize) -> Result<Reservation<'_>> {
-        let reservation = Reservation(&self.queued_bytes, bytes + OVERHEAD_BYTES);
-        let before = self.queued_bytes.fetch_add(reservation.1, Ordering::Relaxed);
-        if before + reservation.1 > MAX_QUEUED_BYTES { Err(queue_full()) } else { Ok(reservation) }
+        let (mut inbox, bytes) = (lock(&self.inbox), bytes + OVERHEAD_BYTES);
+        if inbox.queued_bytes + bytes > MAX_QUEUED_BYTES {
+            return Err(queue_full());
+        }
+        inbox.queued_bytes += bytes;
+        inbox.callers += 1;
+        inbox.peak_callers = inbox.peak_callers.max(inbox.callers);
+        Ok(Reservation(&self.inbox, bytes))
     }
 
     /// Queues a transaction behind all that were queued before.
@@ -130,6 +147,8 @@ impl OpenLog {
             drop(inbox);
             let this = self.clone();
             tokio::task::spawn_blocking(move || this.run());
+        } else if !inbox.expects_more() {
+            self.complete.notify_one();
         }
     }
 
@@ -140,12 +159,23 @@ impl OpenLog {
             if inbox.commands.is_empty() && !worker.can_commit() {
                 return inbox.is_running = false;
             }
-            let commands = std::mem::take(&mut inbox.commands);
+            if !worker.can_commit() {
+                inbox = self.wait_for_group(inbox);
+            }
+            inbox.peak_callers = inbox.callers;
+            let (commands, started) = (std::mem::take(&mut inbox.commands), Instant::now());
             drop(inbox);
             if catch_unwind(AssertUnwindSafe(|| worker.turn(commands))).is_err() {
                 worker.abandon();
             }
+            lock(&self.inbox).deadline = Some(Instant::now() + MAX_GROUP_DELAY.min(started.elapsed() / 2));
         }
+    }
+
+    fn wait_for_group<'a>(&self, inbox: MutexGuard<'a, Inbox>) -> MutexGuard<'a, Inbox> {
+        let delay = inbox.deadline.map_or(Duration::ZERO, |at| at.saturating_duration_since(Instant::now()));
+        let waited = self.complete.wait_timeout_while(inbox, delay, |inbox| inbox.expects_more());
+        waited.unwrap_or_else(PoisonError::into_inner).0
     }
 
     /// Refreshes periodically until it is dropped. All readers that wait share the refreshes.
@@ -162,8 +192,18 @@ impl OpenLog {
     }
 }
 
+impl Inbox {
+    /// Whether recent callers have yet to send a transaction. Other commands are never delayed.
+    fn expects_more(&self) -> bool {
+        self.commands.len() < self.peak_callers
+            && self.commands.iter().all(|command| matches!(command, Command::Transact(_)))
+    }
+}
+
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(self.1, Ordering::Relaxed);
+        let mut inbox = lock(self.0);
+        inbox.queued_bytes -= self.1;
+        inbox.callers -= 1;
     }
 }
