@@ -24,7 +24,7 @@ use args::Arguments;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = parse_arguments();
     #[cfg(feature = "dev")]
     if matches!(&arguments.command, args::Command::PeerServer(server) if server.flags.asks_for_help()) {
         // This prints the help and exits.
@@ -34,4 +34,30 @@ fn main() -> ExitCode {
         Ok(code) => code,
         Err(failure) => failure.report(),
     }
+}
+
+/// Parses the arguments, and turns off transparent huge pages for commands that only stream from a server. They would
+/// double the heap of such a command, because it then grows by 2 MiB at a time. That begins during parsing.
+#[cfg(target_os = "linux")]
+fn parse_arguments() -> Arguments {
+    use args::Command::{Datoms, Export, IndexPull, IndexRange, Log, Query};
+    use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
+
+    let changed =
+        transparent_huge_pages_are_disabled() == Ok(false) && disable_transparent_huge_pages(true).is_ok();
+    let arguments = Arguments::parse();
+    let streams =
+        matches!(arguments.command, Query(_) | Datoms(_) | IndexRange(_) | IndexPull(_) | Log(_) | Export(_));
+    #[cfg(feature = "dev")]
+    let streams = streams && arguments.store.is_empty();
+    if changed && !streams {
+        // A failure only costs speed.
+        let _ = disable_transparent_huge_pages(false);
+    }
+    arguments
+}
+
+#[cfg(not(target_os = "linux"))]
+fn parse_arguments() -> Arguments {
+    Arguments::parse()
 }
