@@ -25,6 +25,7 @@ mod places;
 mod point_queries;
 mod random;
 mod report;
+mod standalone;
 mod storage;
 mod store;
 mod stored;
@@ -132,7 +133,8 @@ struct Run {
     #[arg(long)]
     opponents: bool,
     /// The baselines to run; postgres needs its server installed [default: duckdb,postgres,kuzu with the application
-    /// suite, zero for the live suite, otherwise datalevin,datomic,duckdb,sqlite,etcd]
+    /// suite, zero for the live suite, sqlite,datalevin for the standalone suite, otherwise
+    /// datalevin,datomic,duckdb,sqlite,etcd]
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     systems: Vec<String>,
     /// Directory for the baselines, their data and the stored data sets [default: target/opponents]
@@ -168,6 +170,8 @@ enum Suite {
     Growth,
     /// size on disk, time to the first result, and copy time
     Storage,
+    /// durable commits to a directory, compared with SQLite and Datalevin, and the memory of a thin client
+    Standalone,
     /// one durable node, over gRPC and TLS
     Wire,
     /// the latency of point reads during and after a bulk load and a burst of updates
@@ -231,6 +235,7 @@ fn run(run: &Run) -> Result<()> {
             Suite::Writes => suites::writes(&mut report)?,
             Suite::Growth => suites::growth(&mut report, run.largest)?,
             Suite::Storage => storage::storage(&mut report)?,
+            Suite::Standalone => standalone::standalone(&mut report, &work)?,
             Suite::Wire => wire::wire(&mut report)?,
             Suite::Bursts => bursts::bursts(&mut report, run.largest)?,
             Suite::Connections => connections::connections(&mut report)?,
@@ -258,6 +263,7 @@ fn run(run: &Run) -> Result<()> {
 fn install_opponents(run: &Run, report: &mut Report, work: &Path, timing: Timing) -> Result<Opponents> {
     let mut systems = match run.systems[..] {
         [] if run.suites == [Suite::Live] => Vec::new(),
+        [] if run.suites == [Suite::Standalone] => opponents::EMBEDDED.map(String::from).to_vec(),
         [] if run.suites.contains(&Suite::Application) => {
             workload::baselines::SYSTEMS.map(String::from).to_vec()
         }
@@ -271,5 +277,8 @@ fn install_opponents(run: &Run, report: &mut Report, work: &Path, timing: Timing
     // Only Datomic reads the exported business data, which is large.
     let needs_business =
         run.suites.contains(&Suite::Analytics) && systems.iter().any(|system| system == "datomic");
-    Opponents::install(report, &systems, work, timing, if needs_business { run.largest } else { 0 })
+    if systems != [opponents::ZERO] && run.suites != [Suite::Standalone] {
+        suites::export(&work.join("data"), if needs_business { run.largest } else { 0 })?;
+    }
+    Opponents::install(report, &systems, work, timing)
 }

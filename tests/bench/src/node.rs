@@ -80,14 +80,16 @@ impl Node {
         Ok(Profile { endpoints, ..Profile::load(&self.profile())? })
     }
 
+    /// The `annals` command with this node's profile.
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.annals);
+        command.arg("--profile").arg(self.profile());
+        command
+    }
+
     /// Runs `annals` with `arguments` as this node's client; what it prints.
     pub fn annals(&self, arguments: &[&str], files: &[PathBuf]) -> Result<String> {
-        let ran = Command::new(&self.annals)
-            .arg("--profile")
-            .arg(self.profile())
-            .args(arguments)
-            .args(files)
-            .output()?;
+        let ran = self.command().args(arguments).args(files).output()?;
         let errors = String::from_utf8_lossy(&ran.stderr);
         ensure!(ran.status.success(), "annals {} failed: {errors}", arguments.join(" "));
         Ok(String::from_utf8(ran.stdout)?)

@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::measure::Timing;
 use crate::report::{Report, line_of};
-use crate::suites;
+use crate::standalone;
 
 /// Those that are run unless others are named.
 pub const SYSTEMS: [&str; 5] = ["datalevin", "datomic", "duckdb", "sqlite", ETCD];
@@ -21,9 +21,11 @@ pub const SYSTEMS: [&str; 5] = ["datalevin", "datomic", "duckdb", "sqlite", ETCD
 const ETCD: &str = "etcd";
 /// Takes part only in the live suite.
 pub const ZERO: &str = "zero";
+/// The baselines of the standalone suite.
+pub const EMBEDDED: [&str; 2] = ["sqlite", "datalevin"];
 /// The suites that they have.
-pub const SUITES: [&str; 8] =
-    ["people20k", "rules", "debian", "mbrainz", "analytics", "reads", "writes", "storage"];
+pub const SUITES: [&str; 9] =
+    ["people20k", "rules", "debian", "mbrainz", "analytics", "reads", "writes", "storage", standalone::SUITE];
 
 /// The systems that are installed, and where.
 pub struct Opponents {
@@ -33,23 +35,18 @@ pub struct Opponents {
 }
 
 impl Opponents {
-    /// Writes the data for them, a business of `largest` datoms among them, and installs those of
-    /// `systems` that can be had, in `work`, where they are found again by later runs.
+    /// Installs the available `systems` in `work`, where later runs reuse them.
     ///
     /// # Errors
-    /// Data that cannot be written, a script that cannot be started.
+    /// A directory that cannot be created, a script that cannot be started.
     pub fn install(
         report: &mut Report,
         systems: &[String],
         work: &Path,
         timing: Timing,
-        largest: u64,
     ) -> Result<Opponents> {
         let work = work.to_path_buf();
         std::fs::create_dir_all(&work)?;
-        if systems != [ZERO] {
-            suites::export(&work.join("data"), largest)?;
-        }
         let mut opponents = Opponents { work, systems: Vec::new(), timing };
         for system in systems {
             let log = opponents.log(system)?;
@@ -149,6 +146,7 @@ impl Opponents {
 fn takes_part(system: &str, suite: &str) -> bool {
     match suite {
         "storage" => system == "datalevin",
+        standalone::SUITE => EMBEDDED.contains(&system),
         "analytics" => system == "datomic",
         _ => ![ETCD, ZERO, "kuzu"].contains(&system),
     }
