@@ -93,7 +93,7 @@ impl Client {
     pub fn in_process(pipe: Pipe, cluster: Option<&Profile>) -> Result<Client> {
         let transactors = match cluster {
             Some(profile) => Pool::new(TRANSACTOR, profile.transactors.clone(), profile.tls()?),
-            None => Pool::in_process(pipe.clone()),
+            None => Pool::in_process(pipe.clone(), true),
         };
         let (peers, basis) = (Pool::in_process(pipe, cluster.is_none()), SessionBasis::default());
         Ok(Client { shared: Arc::new(Shared { peers, transactors, basis }) })
