@@ -176,8 +176,11 @@ def _matches(step: Step, got: Any) -> bool:
     return bool(plain(expected) == got)
 
 
-def _outcomes_match(expected: list[int | str], got: list[int | str]) -> bool:
-    """Concurrent transactions may be committed in any order, but each has a `t` of its own."""
+def _outcomes_match(expected: list[int | str | list[str]], got: list[int | str]) -> bool:
+    """Concurrent transactions may be committed in any order, but each has a `t` of its own. A list is a choice."""
+    if len(expected) != len(got):
+        return False
+    expected = [y if isinstance(x, list) and y in x else x for x, y in zip(expected, got, strict=True)]
     ts = [outcome for outcome in got if isinstance(outcome, int)]
     codes = [None if outcome == "any" or isinstance(outcome, int) else outcome for outcome in expected]
     if codes != [None if isinstance(outcome, int) else outcome for outcome in got]:
