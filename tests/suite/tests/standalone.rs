@@ -105,6 +105,20 @@ async fn a_database_value_learns_of_an_excision_by_another_process() {
     tokio::time::timeout(DEFAULT_TIMEOUT, hidden).await.unwrap();
 }
 
+#[tokio::test]
+async fn dropping_a_client_ends_its_tasks() {
+    let (_fixture, client) = Fixture::new().await;
+    assert_eq!(long(&client, "db", VALUE).await, 0);
+    drop(client);
+    let ended = async {
+        while tokio::runtime::Handle::current().metrics().num_alive_tasks() > 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    // This is shorter than the lifetime of the call that transactions share.
+    tokio::time::timeout(Duration::from_secs(20), ended).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stale_writer_neither_rejects_nor_repeats_a_transaction() {
     let ((fixture, stale), id) = (Fixture::new().await, TxId::random());

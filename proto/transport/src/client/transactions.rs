@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::mem;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -124,9 +124,18 @@ impl Transactions {
             shared.close();
             let state = State { is_open: true, authorization: authorization.cloned(), ..State::default() };
             *shared = Arc::new(Shared(Mutex::new(state)));
-            tokio::spawn(run(self.clone(), shared.clone()));
+            tokio::spawn(run(self.0.channel.clone(), Arc::downgrade(&self.0), shared.clone()));
         }
         shared.clone()
+    }
+}
+
+/// An idle call would keep the connection open, and with it a server in this process.
+impl Drop for Endpoint {
+    fn drop(&mut self) {
+        if let Ok(shared) = self.shared.get_mut() {
+            shared.close();
+        }
     }
 }
 
@@ -160,10 +169,10 @@ impl Drop for End {
 }
 
 /// One shared call, from its first transaction to its last answer.
-async fn run(transactions: Transactions, shared: Arc<Shared>) {
+async fn run(channel: Channel, endpoint: Weak<Endpoint>, shared: Arc<Shared>) {
     let mut end = End { shared: shared.clone(), status: None };
-    let mut client = TransactServiceClient::new(transactions.0.channel.clone())
-        .max_decoding_message_size(ANSWER_BYTES + ENVELOPE_BYTES);
+    let mut client =
+        TransactServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES + ENVELOPE_BYTES);
     let mut request = Request::new(Outbound(shared.clone()));
     if let Some(authorization) = shared.state().authorization.clone() {
         request.metadata_mut().insert(AUTHORIZATION, authorization);
@@ -173,7 +182,9 @@ async fn run(transactions: Transactions, shared: Arc<Shared>) {
         match answers {
             Ok(answers) => shared.receive(answers.into_inner()).await,
             Err(status) if status.code() == tonic::Code::Unimplemented => {
-                transactions.0.alone.store(true, Ordering::Relaxed);
+                if let Some(endpoint) = endpoint.upgrade() {
+                    endpoint.alone.store(true, Ordering::Relaxed);
+                }
                 None
             }
             Err(status) => Some(status),
