@@ -1,7 +1,7 @@
 //! Lets a writer that keeps losing the fence ask the others to wait. Without this, a stream of small transactions would
 //! starve a large one. The request is advisory and expires, so safety does not depend on it.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::Log;
 use crate::Result;
 
-/// The longest that a writer waits for another, which may have died.
+/// The longest that a writer waits for another, which may have died, even if their clocks disagree.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 
 /// What one process knows about the file that holds the request.
@@ -29,10 +29,11 @@ impl Log {
     /// # Errors
     /// If the backend fails.
     pub fn request_priority(&mut self, duration: Duration) -> Result<()> {
-        let request = || format!("{} {}\n", duration.as_millis(), Uuid::new_v4().simple()).into();
-        let request = self.priority.own.take().unwrap_or_else(request);
+        let expiry = UNIX_EPOCH.elapsed().unwrap_or_default() + duration.min(MAX_WAIT);
+        let request = format!("{} {}\n", expiry.as_millis(), Uuid::new_v4().simple()).into();
         let held = self.files.backend().create_or_get(&self.files.priority(), &request)?;
-        (self.priority.is_listed, self.priority.own) = (true, (held == request).then_some(request));
+        let is_own = held == request || self.priority.own.as_ref() == Some(&held);
+        (self.priority.is_listed, self.priority.own) = (true, is_own.then_some(held));
         Ok(())
     }
 
@@ -58,7 +59,7 @@ impl Log {
             return Ok(false);
         };
         let since = known.filter(|(known, _)| *known == held).map_or_else(Instant::now, |(_, since)| since);
-        if since.elapsed() >= duration_of(&held).unwrap_or_default().min(MAX_WAIT) {
+        if since.elapsed() >= MAX_WAIT || expiry_of(&held).is_none_or(|expiry| expiry <= SystemTime::now()) {
             return backend.remove(file).map(|()| false);
         }
         (self.priority.own, self.priority.other) = (None, Some((held, since)));
@@ -66,6 +67,7 @@ impl Log {
     }
 }
 
-fn duration_of(request: &[u8]) -> Option<Duration> {
-    Some(Duration::from_millis(str::from_utf8(request).ok()?.split_once(' ')?.0.parse().ok()?))
+fn expiry_of(request: &[u8]) -> Option<SystemTime> {
+    UNIX_EPOCH
+        .checked_add(Duration::from_millis(str::from_utf8(request).ok()?.split_once(' ')?.0.parse().ok()?))
 }
