@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use annals_edn::{Code, Edn, Error, Keyword, Node, read_one};
+use annals_edn::{Code, Edn, Error, Keyword, Kind, Node, read_one};
 use annals_peer::Database;
 use annals_peer::databases::incarnation_of;
 use annals_peer::db::{Db, EntityId, Incarnation, Partition, Point, T};
@@ -29,6 +29,9 @@ use crate::scheduler::{Job, Work};
 /// The default and the maximum timeout of a read.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(3600);
+/// How often reads at a fixed t check a store for a new index, and how long they wait for that.
+const PINNED_STALENESS: Duration = Duration::from_secs(1);
+const PINNED_REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of filters on one database value.
 const MAX_FILTERS: usize = 16;
 /// How long a read waits for a basis that this peer has not reached.
@@ -364,7 +367,11 @@ impl<'a> Resolver<'a> {
         let is_pinned = self.fixed.is_some() || matches!(level_of(wanted), Some(Level::ExactlyT(_)));
         let timeout = self.deadline.saturating_duration_since(Instant::now());
         if is_pinned && peer.stores_of(&wanted.name).is_some() {
-            peer.recent(&wanted.name, Duration::from_secs(1), timeout).await?;
+            // If the store is unavailable, the cache may still suffice.
+            match peer.recent(&wanted.name, PINNED_STALENESS, timeout.min(PINNED_REFRESH_TIMEOUT)).await {
+                Err(error) if error.kind() != Kind::Unavailable => return Err(error),
+                _ => {}
+            }
         } else {
             peer.refresh(&wanted.name, timeout).await?;
         }
