@@ -23,7 +23,7 @@ pub async fn run(profile: Option<&Path>, stores: &[String], arguments: ReindexAr
     let ReindexArguments { database, to } = arguments;
     let (source, reporter) = (open_selected_source(profile, stores)?, reporter());
     let to = to.as_deref().map(location::destination).transpose()?;
-    let stored = match stores.first() {
+    let stored = match stores.first().filter(|_| to.is_none()) {
         Some(store) => reindex::standalone_index(&Location::from_argument(store)?, &database).await?,
         None => None,
     };
@@ -41,7 +41,7 @@ pub async fn run(profile: Option<&Path>, stores: &[String], arguments: ReindexAr
     if lost.is_empty() {
         line(format_args!("the indexes of {database} at t {t} are equal to those rebuilt from its log"))?;
     }
-    if let Some(stored) = stored.filter(|_| to.is_none()) {
+    if let Some(stored) = stored {
         if rebuilt.install(stored).await? {
             line("the rebuilt indexes have replaced the old ones")?;
             return Ok(ExitCode::SUCCESS);

@@ -99,11 +99,11 @@ impl StoredIndex {
     /// false if this index is no longer the newest.
     ///
     /// # Errors
-    /// `DIVERGED` if `rebuilt` covers other transactions; errors from `source` and the backend.
+    /// `DIVERGED` if `rebuilt` covers other transactions; `DATA_LOSS` if the entries after it are unreadable; errors from `source` and the backend.
     pub fn replace(self, rebuilt: Hash, source: &Store) -> Result<bool> {
         let (new, _) = source.open_root(self.incarnation, rebuilt)?;
         let files = &self.successor.files;
-        self.successor.publish(files.store.policy.grace, |sink| {
+        let is_replaced = self.successor.publish(files.store.policy.grace, |sink| {
             let old = files.store.port.get(&[self.root])?.pop();
             if !matches!(old.as_deref(), Some(Segment::Root(_, old)) if (old.t, old.lineage) == (new.t(), new.root.lineage))
             {
@@ -117,7 +117,8 @@ impl StoredIndex {
             }
             sink.flush()?;
             describe(&*source.port(), self.incarnation, rebuilt).map(Some)
-        })
+        })?;
+        Log::read(files.clone(), None).map(|_| is_replaced)
     }
 }
 

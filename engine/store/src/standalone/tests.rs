@@ -265,6 +265,10 @@ fn garbage_collection_spares_a_log_that_it_cannot_read_or_must_follow_a_link_to(
     std::os::unix::fs::symlink(&moved, dir.path().join("logs/shop")).unwrap();
     store.collect(Some(Duration::ZERO), false).unwrap();
 
+    fs::rename(&moved, elsewhere.path().join("unmounted")).unwrap();
+    store.collect(Some(Duration::ZERO), false).unwrap_err();
+    fs::rename(elsewhere.path().join("unmounted"), &moved).unwrap();
+
     let (root, bytes) = files(&moved).remove(0);
     fs::remove_file(&root).unwrap();
     let mut other = store.log("toys").unwrap();

@@ -116,12 +116,18 @@ fn lost_index_segments_of_a_standalone_store_are_replaced() {
     let history = store.ok(&HISTORY);
     damage(&folder.path().join("standalone"), |it| !matches!(it, Segment::Root(..) | Segment::LogLeaf(_)));
     assert!(store.fails(&HISTORY, "reindex").contains("DATA_LOSS"));
+    store.fails(&["reindex", "shop", "--to", "rescue"], "DATA_LOSS");
     store.ok(&["db", "create", "empty"]);
     assert!(store.ok(&["db", "list"]).contains("empty"));
     for database in ["shop", "empty"] {
         assert!(store.ok(&["reindex", database]).contains("have replaced"));
     }
     assert_eq!(store.ok(&HISTORY), history);
+
+    store.transact("shop", "[]");
+    let entry = files(&folder.path().join("standalone/logs/shop/entries")).remove(0);
+    std::fs::write(entry, "garbage").expect("it is writable");
+    store.fails(&["reindex", "shop"], "is corrupt");
 }
 
 #[test]

@@ -94,21 +94,19 @@ impl SharedBackend for Files {
     /// A walk over the files could miss all of a subdirectory's while they are replaced.
     fn folders(&self, folder: &str) -> Result<BTreeSet<String>> {
         let path = self.dir.join(folder);
-        let list = || {
-            let mut names = BTreeSet::new();
-            for entry in fs::read_dir(&path)? {
-                let entry = entry?;
-                // This includes symbolic links.
-                if !entry.file_type()?.is_file() {
-                    names.insert(entry.file_name().to_string_lossy().into_owned());
-                }
-            }
-            Ok::<_, io::Error>(names)
+        let mut names = BTreeSet::new();
+        let entries = match fs::read_dir(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(names),
+            entries => entries.map_err(|error| trouble(&path, &error))?,
         };
-        match list() {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
-            names => names.map_err(|error| trouble(&path, &error)),
+        for entry in entries {
+            let entry = entry.map_err(|error| trouble(&path, &error))?;
+            // This follows a symbolic link, and fails if its target is missing.
+            if fs::metadata(entry.path()).map_err(|error| trouble(&entry.path(), &error))?.is_dir() {
+                names.insert(entry.file_name().to_string_lossy().into_owned());
+            }
         }
+        Ok(names)
     }
 
     fn write_times(&self, folder: &str) -> Result<Vec<(String, SystemTime)>> {
