@@ -276,10 +276,12 @@ async fn removing_a_signing_key_ends_the_streams_of_tokens() {
 async fn a_server_without_rules_does_not_let_a_certificate_change_them() {
     let access = AccessControl::new(TIMEOUT);
     let stand = start(&access).await;
-    let admin = stand.channel(&TlsIdentity::load(stand.client_files("root", &[Role::Admin])).unwrap());
-    let update = async || call(&admin, "annals.v1.AccessService/UpdateAccess").await.unwrap_err().code();
+    let identity = TlsIdentity::load(stand.client_files("root", &[Role::Admin])).unwrap();
+    // The server closes the connection after `ACCESS_STALE`, so each call has its own.
+    let admin = || stand.channel(&identity);
+    let update = async || call(&admin(), "annals.v1.AccessService/UpdateAccess").await.unwrap_err().code();
     assert_eq!(update().await, Code::AccessStale);
-    assert!(pull(&admin, "", "").await.is_ok());
+    pull(&admin(), "", "").await.unwrap();
     install(&access, &[], &[]);
     assert_eq!(update().await, Code::Unsupported, "it is admitted, but this server lacks the service");
 }
