@@ -176,7 +176,8 @@ impl Worker {
         match self.log.must_wait() {
             Ok(false) => {}
             Ok(true) => return std::thread::sleep(self.backoff.pause()),
-            Err(error) => return self.give_up(error),
+            // Priority is only advice.
+            Err(error) => tracing::debug!(database = self.name, %error, "could not check for priority"),
         }
         if self.losses > IMMEDIATE_RETRIES {
             std::thread::sleep(self.backoff.pause());
