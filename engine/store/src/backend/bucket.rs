@@ -191,7 +191,9 @@ impl Backend for Bucket {
 }
 
 async fn get(objects: Objects, path: Path, timeouts: Timeouts) -> Response<Bytes> {
-    let bytes = timeouts.respond(objects.get(&path)).await?.bytes().await?;
+    let body = timeouts.respond(objects.get(&path)).await?.bytes().await;
+    // An interrupted body is resumed, which fails with any status if the object is gone by then. A retry finds out.
+    let bytes = body.map_err(|error| Failure::new(Cause::Unreachable, Failure::from(error).message))?;
     traffic::transferred(Request::Get, bytes.len());
     Ok(bytes)
 }
