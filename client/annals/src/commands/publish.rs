@@ -29,7 +29,7 @@ pub async fn run(profile: Option<&Path>, stores: &[String], arguments: PublishAr
         Publication::start(source, &arguments.database, to.clone(), reporter()).await?;
     report(&copied, &to);
     note(format_args!(
-        "Whoever can read this copy can read all of '{}', including its history and log: policies do not apply to it.\n{}",
+        "Any reader of this copy can read all of '{}', including its history and log: policies do not apply to it.\n{}",
         copied.name, link.advice
     ));
     line(link.url)?;
