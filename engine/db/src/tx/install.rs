@@ -3,6 +3,7 @@
 //! compared with the old one.
 
 mod alter;
+mod names;
 
 use annals_edn::{Code, Error, Keyword};
 
@@ -41,6 +42,7 @@ pub(super) fn install(db: &Db, body: &mut TxBody, places: &FactPlaces) -> Result
         refusals.check(step)?;
     }
     refusals.check(installer.check_listed())?;
+    refusals.check(names::check(db, body, places))?;
     refusals.check(principal::check_definition(&after))?;
     refusals.finish()?;
     let facts = installer.facts;
