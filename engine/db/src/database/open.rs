@@ -13,8 +13,9 @@ use crate::datoms::datom::Datom;
 use crate::datoms::id::{EntityId, Partition, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Key, Range};
+use crate::datoms::value::Value;
 use crate::novelty::{LayerView, Tuning};
-use crate::schema::{Schema, bootstrap};
+use crate::schema::{Schema, TupleKind, bootstrap};
 use crate::segment::{Base, CountingPort, Reads};
 use crate::sources::schema_history::SchemaHistory;
 use crate::sources::{IndexedState, Sources, fresh_layers};
@@ -137,6 +138,9 @@ impl Db {
         let mut changes: Vec<(T, Vec<Datom>)> = changes.into_iter().collect();
         changes.compact().sort_unstable_by_key(|(t, _)| *t);
         let mut schema = Schema::bootstrap();
+        if !self.options().keep_history {
+            (schema, changes) = self.without_history(changes);
+        }
         for (t, datoms) in changes {
             let body = TxBody {
                 t,
@@ -153,6 +157,24 @@ impl Db {
         }
         let avet = self.base().map_or_else(|| self.sources.schemas.avet.clone(), |base| base.avet.clone());
         Ok(SchemaHistory::rebuilt(self.sources.basis, schema, avet))
+    }
+
+    /// Without history, the datoms that installed an attribute may be gone, so those that remain are applied at once. The
+    /// former names are those of the index, because no ident was retracted between a basis that it can serve and its t.
+    fn without_history(&self, changes: Vec<(T, Vec<Datom>)>) -> (Arc<Schema>, Vec<(T, Vec<Datom>)>) {
+        let indexed = self.sources.schemas.at(self.base_t());
+        let indexed = indexed.as_ref().map_or(self.schema(), |history| &history.schema);
+        let mut schema = Schema::clone(&Schema::bootstrap());
+        indexed.names.former().for_each(|(ident, e)| schema.names.remember(e, ident.clone()));
+        let mut datoms: Vec<Datom> = changes.into_iter().flat_map(|(_, datoms)| datoms).collect();
+        for datom in datoms.iter_mut().filter(|datom| datom.a == bootstrap::attr::TUPLE_ATTRS) {
+            let attribute = datom.e.as_attr().and_then(|a| indexed.attribute(a));
+            if let Some(TupleKind::Composite(members)) = attribute.and_then(|a| a.tuple.as_ref()) {
+                let name = |a: &crate::AttrId| Some(Value::Keyword(indexed.attribute(*a)?.ident.clone()));
+                datom.v = Value::Tuple(members.iter().map(name).collect());
+            }
+        }
+        (Arc::new(schema), vec![(self.sources.basis, datoms)])
     }
 
     fn gather(
