@@ -18,6 +18,12 @@ type Transaction struct {
 	Datoms []Datom
 }
 
+// NeedsResync reports whether a row-level policy hides some of what changed for the caller, so that a copy of the data
+// must be read again.
+func (t Transaction) NeedsResync() bool {
+	return len(t.Datoms) > 0 && t.Datoms[len(t.Datoms)-1].A == "annals/resync"
+}
+
 // Follow iterates over every transaction after a t, or after [Now], and then waits for more. It resumes after a
 // failure without a gap or a repetition. An error is the last element.
 func (db *Database) Follow(ctx context.Context, afterT int64) iter.Seq2[Transaction, error] {

@@ -20,6 +20,15 @@ pub struct Transaction {
     pub datoms: Vec<Edn>,
 }
 
+impl Transaction {
+    /// True if a row-level policy keeps the stream from describing all that has changed for the caller. A consumer that
+    /// keeps a copy must then read it again. The last datom of such a transaction has the attribute `:annals/resync`.
+    #[must_use]
+    pub fn needs_resync(&self) -> bool {
+        self.datoms.last().and_then(|datom| datom.as_vector()?.get(1)) == Some(&Edn::keyword("annals/resync"))
+    }
+}
+
 /// An endless stream of transactions. Dropping it ends the call.
 pub struct Follow {
     client: Client,

@@ -61,6 +61,12 @@ impl Schema {
         self.names.ident(e)
     }
 
+    /// The former idents that still resolve, in arbitrary order. O(idents).
+    #[doc(hidden)]
+    pub fn former_idents(&self) -> impl Iterator<Item = (&Keyword, EntityId)> {
+        self.names.former()
+    }
+
     /// All attributes, in arbitrary order.
     pub fn attributes(&self) -> impl Iterator<Item = &Arc<Attribute>> {
         self.attributes.values()

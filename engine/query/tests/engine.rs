@@ -42,8 +42,12 @@ mod pages;
 mod plans;
 #[path = "engine/policies.rs"]
 mod policies;
+#[path = "engine/policy_feed.rs"]
+mod policy_feed;
 #[path = "engine/policy_model.rs"]
 mod policy_model;
+#[path = "engine/policy_safety.rs"]
+mod policy_safety;
 #[path = "differential/random.rs"]
 mod random;
 #[path = "engine/refusals.rs"]

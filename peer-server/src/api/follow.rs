@@ -1,4 +1,5 @@
-//! Follows the log of a database: every transaction in order, with the datoms that the caller can read.
+//! Follows the log of a database: every transaction in order, with the datoms that the caller can read. Under a policy,
+//! a [`FeedReader`](annals_peer::query::policy::FeedReader) selects them.
 //!
 //! A [`Follower`] alternates between waiting for the next t, which occupies no worker, and reading the log up to it. It
 //! holds one chunk at a time, however large a transaction or the backlog is. It fails when the database is deleted, or
@@ -6,9 +7,11 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_peer::db::T;
 use annals_transport::Caller;
 use annals_wire::error::retry_delay;
 use annals_wire::error_location::FIELD;
@@ -45,6 +48,10 @@ pub struct Follower {
     requested_t: u64,
     /// The last t that has been returned completely.
     through_t: u64,
+    /// The basis when it started. Earlier transactions are replayed.
+    start_t: u64,
+    /// The last t at which the consumer is known to have read the database itself.
+    synced_t: Arc<AtomicU64>,
     reading: Option<Peekable<Events>>,
 }
 
@@ -108,8 +115,18 @@ impl Follower {
         }
         database.seen_incarnation.clear();
         let (api, caller, through_t) = (api.clone(), caller.clone(), after.map_or(t, |(after, _)| after));
-        let mut follower =
-            Follower { api, caller, database, row_format, requested_t: through_t, through_t, reading: None };
+        let (requested_t, synced_t) = (through_t, Arc::new(AtomicU64::new(through_t)));
+        let mut follower = Follower {
+            api,
+            caller,
+            database,
+            row_format,
+            requested_t,
+            through_t,
+            start_t: t,
+            synced_t,
+            reading: None,
+        };
         follower.check(&incarnation)?;
         if let Some((after, field)) = after.filter(|(after, _)| *after > t) {
             let message = format!("{field} is {after}, but the database is only at t {t}");
@@ -214,8 +231,10 @@ impl Follower {
             }),
             ..v1::LogRequest::default()
         };
-        self.reading = Some(self.api.log(&self.caller, request).await?.peekable());
-        self.requested_t = last;
+        // A read that is cancelled here must not advance the position.
+        let synced_t = Arc::new(AtomicU64::new(self.synced_t.load(Ordering::Acquire)));
+        let events = self.api.feed(&self.caller, request, (T(self.start_t), synced_t.clone())).await?;
+        (self.reading, self.requested_t, self.synced_t) = (Some(events.peekable()), last, synced_t);
         Ok(())
     }
 

@@ -18,9 +18,14 @@ pub mod stream;
 mod unary;
 pub mod workers;
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Acquire;
+
 use annals_edn::{Code, Error};
 use annals_peer::db::components::NamedIndex;
 use annals_peer::db::{Db, T};
+use annals_peer::query::policy::FeedReader;
 pub use annals_results::QUERY_BYTES;
 use annals_transport::Caller;
 use annals_wire::v1;
@@ -80,6 +85,34 @@ impl Api {
     /// As for [`Api::query`].
     pub async fn log(&self, caller: &Caller, request: v1::LogRequest) -> Result<Events> {
         self.read(caller, AnyRead::Log(request)).await
+    }
+
+    /// Streams a range of the log for a change feed that started at the basis `start`. Under a policy, `synced` is the
+    /// position of a [`FeedReader`], which the read advances.
+    pub(super) async fn feed(
+        &self,
+        caller: &Caller,
+        request: v1::LogRequest,
+        (start, synced): (T, Arc<AtomicU64>),
+    ) -> Result<Events> {
+        let name = request.database.as_ref().map(|database| database.name.clone()).unwrap_or_default();
+        let feed = |db: &Db| {
+            let Some(read) = caller.policy(&name).and_then(|policy| policy.read.clone()) else {
+                return Ok(None);
+            };
+            let present = self.peer.database(&name)?.db();
+            if present.incarnation() != db.incarnation() {
+                return Err(Error::new(
+                    Code::DbNotFound,
+                    format!("database '{name}' has been deleted and recreated"),
+                ));
+            }
+            let (actor, position) = (policy::actor_of(caller.principal()), (start, T(synced.load(Acquire))));
+            let reader = FeedReader::new(&self.plans.policies, present, read, actor, position)?;
+            Ok(Some(log::RestrictedFeed { reader, plans: self.plans.clone(), synced }))
+        };
+        let (read, _) = self.resolve_log(caller, request, feed).await?;
+        self.start(read).await
     }
 
     /// Streams the result of any of the four resumable reads.
@@ -164,7 +197,7 @@ impl Api {
         match request {
             AnyRead::Query(request) => self.resolve_query(caller, request).await,
             AnyRead::Datoms(request) => self.resolve_datoms(caller, request).await,
-            AnyRead::Log(request) => self.resolve_log(caller, request).await,
+            AnyRead::Log(request) => self.resolve_log(caller, request, |_| Ok(None)).await,
             AnyRead::IndexPull(request) => self.resolve_index_pull(caller, request).await,
         }
     }
@@ -207,7 +240,12 @@ impl Api {
         Ok(resolved(&context, resolver, ("index-pull", selector), Box::new(start)))
     }
 
-    async fn resolve_log(&self, caller: &Caller, request: v1::LogRequest) -> Result<(Read, Dependencies)> {
+    async fn resolve_log(
+        &self,
+        caller: &Caller,
+        request: v1::LogRequest,
+        feed: impl FnOnce(&Db) -> Result<Option<log::RestrictedFeed>>,
+    ) -> Result<(Read, Dependencies)> {
         let context = ReadContext::new(self, &request, caller)?;
         let mut resolver = context.resolver();
         let db = resolver.database(request.database.as_ref()).await?;
@@ -216,7 +254,8 @@ impl Api {
         let start = start.map(|point| log_point(&db, point)).transpose()?;
         let end = end.map(|point| log_point(&db, point)).transpose()?;
         let (start, end) = (start.unwrap_or_default(), end.unwrap_or(T(u64::MAX)));
-        let log = log::Log::new(db, start, end, &context.window())?;
+        let feed = feed(&db)?;
+        let log = log::Log::new(db, start, end, &context.window())?.following(feed);
         Ok(resolved(&context, resolver, ("log", String::new()), Box::new(move |_| Ok(boxed(log)))))
     }
 

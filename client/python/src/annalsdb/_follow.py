@@ -15,6 +15,11 @@ class Transaction(NamedTuple):
     t: int
     datoms: list[Datom]
 
+    @property
+    def needs_resync(self) -> bool:
+        """True if a policy hides some of what changed for the caller, so a copy of the data must be read again."""
+        return bool(self.datoms) and self.datoms[-1].a == "annals/resync"
+
 
 class Follow(_calls.Call[Transaction]):
     """Holds back the datoms of a transaction until the server has sent all of them."""

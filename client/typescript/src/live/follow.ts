@@ -11,6 +11,8 @@ export interface Transaction {
   t: number;
   /** The datoms that the caller can read. */
   datoms: Datom[];
+  /** Set if a row-level policy hides some of what changed for the caller, so a copy of the data must be read again. */
+  needsResync?: true;
 }
 
 /** @internal Yields complete transactions until the consumer stops or the client is closed. */
@@ -43,7 +45,9 @@ export async function* follow(
     for await (const { datoms, throughT, incarnation } of pool.drive<FollowResponse>(call, options)) {
       for (const [t, ...datom] of datoms ? decode.rows(datoms) : []) {
         if (received.at(-1)?.t !== t) received.push({ t: t as number, datoms: [] });
-        received[received.length - 1].datoms.push(datom as Datom);
+        const last = received[received.length - 1];
+        last.datoms.push(datom as Datom);
+        if ((datom as Datom)[1].text === "annals/resync") last.needsResync = true;
       }
       reached = { incarnation: Uint8Array.from(incarnation), t: throughT };
       clientBasis.advance(reached);

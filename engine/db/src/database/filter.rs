@@ -112,6 +112,20 @@ impl Db {
         Ok(datoms.into_iter().zip(keep).filter_map(|(datom, keep)| keep.then_some(datom)).collect())
     }
 
+    /// The datoms among `datoms` that every filter keeps. The caller vouches that the reader may see them.
+    ///
+    /// # Errors
+    /// If a filter fails.
+    #[doc(hidden)]
+    pub fn pass_filters(&self, mut datoms: Vec<Datom>) -> Result<Vec<Datom>> {
+        let whole = self.unfiltered();
+        for filter in self.filters.iter().flat_map(|filters| filters.iter()) {
+            let mut keep = filter.keep(&whole, &Batch::of_datoms(&datoms))?.into_iter();
+            datoms.retain(|_| keep.next() == Some(true));
+        }
+        Ok(datoms)
+    }
+
     /// Clamps the transaction range `start..end` to the view: after `since`, and up to `as_of` and the basis.
     #[must_use]
     pub fn log_range(&self, start: T, end: T) -> (T, T) {

@@ -4,6 +4,7 @@
 //! [`Actor`]. [`Policies`] owns a bounded cache of compiled predicates, and keeps no database value alive. Errors for
 //! the caller never contain stored data.
 
+mod feed;
 mod read;
 mod write;
 
@@ -15,6 +16,7 @@ use annals_edn::{Code, Edn, Error};
 use rustc_hash::FxHashMap;
 
 use super::predicate::{DatomPredicate, OnFailure, Purpose, States, is_transient};
+pub use feed::FeedReader;
 use read::ReadPolicy;
 
 /// The maximum number of cached predicates. When it is reached, the cache is cleared and refills on demand.
@@ -68,6 +70,16 @@ impl Policies {
     pub fn arguments(&self, present: &Db, read: &[Edn], actor: &Actor) -> Option<Edn> {
         let of = |predicate| self.compiled(predicate, present).ok()?.arguments_for(actor).map(Edn::vector);
         read.iter().map(of).collect::<Option<_>>().map(Edn::vector)
+    }
+
+    /// Likely mistakes in `predicate`, as defined in `present`, and in the claims of `actor`. There are none if it cannot
+    /// be compiled. They may quote its definition, so only administrators may see them.
+    #[must_use]
+    pub fn warnings(&self, predicate: &Edn, present: &Db, actor: &Actor) -> Vec<String> {
+        let present = present.present().acting(actor);
+        self.compiled(predicate, &present)
+            .and_then(|compiled| compiled.warnings(&present, actor))
+            .unwrap_or_default()
     }
 
     /// Evaluates one predicate, as defined in `definitions`, on each of `datoms`. `$` is `db`. `$before` and `$after`

@@ -3,12 +3,14 @@
 //! A predicate is compiled once ([`DatomPredicate`]), bound to a caller and a database value ([`BoundPredicate`]), and
 //! then evaluated on batches. Every predicate has a query that defines its meaning ([`call`], [`by_query`]). One that
 //! only follows references from the datom to constants also has a [`shape`], which is evaluated by index lookups
-//! ([`by_lookups`]) and gives the same result much faster. [`memo`] remembers verdicts.
+//! ([`by_lookups`]) and gives the same result much faster. [`memo`] remembers verdicts. [`safety`] makes a policy fail
+//! closed.
 
 mod by_lookups;
 mod by_query;
 mod call;
 pub(super) mod memo;
+mod safety;
 mod shape;
 
 use std::sync::Arc;
@@ -25,6 +27,8 @@ use crate::values::identify;
 use by_lookups::{Lookups, Test};
 use by_query::{KnownVerdicts, PreparedQueries};
 use call::{CallQuery, Given};
+pub(super) use safety::Reads;
+use safety::Safety;
 use shape::Shape;
 
 /// What a predicate is used for.
@@ -65,6 +69,10 @@ pub(super) struct DatomPredicate {
     prepared: PreparedQueries,
     /// its body may call `annals/principal` or `annals/claim`
     reads_actor: bool,
+    /// only a policy has this
+    safety: Option<Safety>,
+    /// the same predicate with former names, which must hold too
+    former: Vec<Arc<DatomPredicate>>,
 }
 
 /// The values of the inputs of a predicate's query.
@@ -74,6 +82,7 @@ type Inputs = SmallVec<[Datum; 2]>;
 pub(super) struct BoundPredicate {
     predicate: Arc<DatomPredicate>,
     evaluator: Evaluator,
+    former: Vec<BoundPredicate>,
 }
 
 enum Evaluator {
@@ -106,15 +115,37 @@ impl DatomPredicate {
     /// `INVALID_VIEW` if it is not a datom predicate, `UNKNOWN_FUNCTION`, `NOT_A_DATA_FUNCTION`, `ARGS_MISMATCH`, or an
     /// error in the function body.
     pub(super) fn compile(present: &Db, predicate: &Edn, purpose: Purpose) -> Result<DatomPredicate, Error> {
+        let of_call = |call| DatomPredicate::of_call(present, predicate, purpose, call);
+        let written = of_call(CallQuery::of(present, predicate, purpose)?)?;
+        if purpose == Purpose::Filter {
+            return Ok(written);
+        }
+        let prepared = written.prepare(States::of(present))?;
+        let (safety, rewritten) =
+            Safety::of(present, &written.call, prepared.checked()).map_err(|error| written.blamed(error))?;
+        let former = rewritten.former.into_iter().map(|call| of_call(call).map(Arc::new));
+        let former = former.collect::<Result<_, Error>>()?;
+        let current = rewritten.current.map_or(Ok(written), of_call)?;
+        Ok(DatomPredicate { safety: Some(safety), former, ..current })
+    }
+
+    fn of_call(
+        present: &Db,
+        predicate: &Edn,
+        purpose: Purpose,
+        call: CallQuery,
+    ) -> Result<DatomPredicate, Error> {
         let mut compiled = DatomPredicate {
             name: predicate.to_string(),
             purpose,
-            call: CallQuery::of(present, predicate, purpose)?,
+            call,
             schema: present.schema().clone(),
             identifiers: Vec::new(),
             shape: None,
             prepared: PreparedQueries::default(),
             reads_actor: true,
+            safety: None,
+            former: Vec::new(),
         };
         let prepared = compiled.prepare(States::of(present)).map_err(|error| compiled.blamed(error))?;
         let (checked, rows) = (prepared.checked(), compiled.call.rows_input());
@@ -140,6 +171,39 @@ impl DatomPredicate {
     /// The predicate as written.
     pub(super) fn name(&self) -> &str {
         &self.name
+    }
+
+    /// The parts of a datom that the result depends on.
+    pub(super) fn columns(&self) -> Columns {
+        self.call.columns
+    }
+
+    /// The stored functions that it consists of.
+    pub(super) fn functions(&self) -> &[Function] {
+        &self.call.functions
+    }
+
+    /// The facts that a policy reads.
+    pub(super) fn reads(&self) -> Reads {
+        self.safety.as_ref().map(Safety::reads).unwrap_or_default()
+    }
+
+    /// Likely mistakes in a policy and in the claims of `actor`.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub(super) fn warnings(&self, present: &Db, actor: &Actor) -> Result<Vec<String>, Error> {
+        let Some(safety) = &self.safety else { return Ok(Vec::new()) };
+        let value = |given: &Given| given.value(Some(actor)).unwrap_or(Datum::Nil);
+        let written: Inputs = self.call.given.iter().map(value).collect();
+        let inputs = self.resolved(States::of(present), written.clone())?;
+        let mut warnings = Vec::new();
+        for warning in safety.warnings(present, &self.call, actor, &written, &inputs) {
+            if !warnings.contains(&warning) {
+                warnings.push(warning);
+            }
+        }
+        Ok(warnings)
     }
 
     /// True if `present` has the schema and the functions that this was compiled with.
@@ -168,18 +232,28 @@ impl DatomPredicate {
         actor: Option<&Actor>,
     ) -> Result<BoundPredicate, Error> {
         let evaluator = self.evaluator(states, actor).map_err(|error| self.blamed(error))?;
-        Ok(BoundPredicate { predicate: self, evaluator })
+        let former = self.former.iter().map(|former| former.clone().bind(states, actor));
+        let former = former.collect::<Result<_, Error>>()?;
+        Ok(BoundPredicate { predicate: self, evaluator, former })
+    }
+
+    /// `inputs`, with the identifiers among them replaced by entity ids.
+    fn resolved(&self, states: States<'_>, mut inputs: Inputs) -> Result<Inputs, Error> {
+        for (input, source) in inputs.iter_mut().zip(&self.identifiers) {
+            if let Some(source) = source {
+                *input = resolved(states.all()[usize::from(source.0)], input.clone())?;
+            }
+        }
+        Ok(inputs)
     }
 
     fn evaluator(&self, states: States<'_>, actor: Option<&Actor>) -> Result<Evaluator, Error> {
         let never = Ok(Evaluator::Lookups(Test::Const(false)));
-        let mut inputs = Inputs::new();
-        for (given, source) in self.call.given.iter().zip(&self.identifiers) {
-            let Some(value) = given.value(actor) else { return never };
-            inputs.push(match source {
-                Some(source) => resolved(states.all()[usize::from(source.0)], value)?,
-                None => value,
-            });
+        let written: Option<Inputs> = self.call.given.iter().map(|given| given.value(actor)).collect();
+        let Some(written) = written else { return never };
+        let inputs = self.resolved(states, written.clone())?;
+        if self.safety.as_ref().is_some_and(|safety| !safety.admits(states.db, actor, &written, &inputs)) {
+            return never;
         }
         if let Some(shape) = &self.shape
             && self.allows_lookups(states)?
@@ -252,6 +326,15 @@ impl BoundPredicate {
         rows: &Batch,
         on_failure: OnFailure,
     ) -> Result<Vec<bool>, Error> {
+        let mut keep = self.evaluate(states, rows, on_failure)?;
+        for former in &self.former {
+            let more = former.evaluate(states, rows, on_failure)?;
+            keep.iter_mut().zip(more).for_each(|(keep, more)| *keep &= more);
+        }
+        Ok(keep)
+    }
+
+    fn evaluate(&self, states: States<'_>, rows: &Batch, on_failure: OnFailure) -> Result<Vec<bool>, Error> {
         match &self.evaluator {
             Evaluator::Lookups(test) if self.columns() == Columns::E => {
                 test.select_unordered(Lookups { db: states.db, rows: None }, &rows.e)
@@ -272,7 +355,7 @@ impl BoundPredicate {
     /// # Errors
     /// As [`BoundPredicate::keep`].
     pub(super) fn keep_entities(&self, db: &Db, entities: &[u64]) -> Result<Vec<bool>, Error> {
-        if let Evaluator::Lookups(test) = &self.evaluator {
+        if let (Evaluator::Lookups(test), []) = (&self.evaluator, &self.former[..]) {
             return test.select_unordered(Lookups { db, rows: None }, entities);
         }
         let rows = Batch { rows: entities.len(), e: entities.to_vec(), ..Batch::new(None) };
@@ -285,8 +368,8 @@ impl BoundPredicate {
     /// As [`BoundPredicate::keep`].
     pub(super) fn keep_entity(&self, db: &Db, e: u64) -> Result<bool, Error> {
         match &self.evaluator {
-            Evaluator::Lookups(test) => test.holds(Lookups { db, rows: None }, e),
-            Evaluator::Query(..) => Ok(self.keep_entities(db, &[e])? == [true]),
+            Evaluator::Lookups(test) if self.former.is_empty() => test.holds(Lookups { db, rows: None }, e),
+            _ => Ok(self.keep_entities(db, &[e])? == [true]),
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::run::budget::{QueryCtx, QueryLimits};
 use crate::syntax::ast::{Arg, Clause};
 use crate::syntax::check::{CheckedQuery, Role};
 use crate::syntax::stored::ask::BodyQuery;
+use crate::syntax::stored::renames::{follow_renames, following_renames};
 use crate::values::argument::Argument;
 use crate::values::variable::VarId;
 
@@ -55,6 +56,9 @@ impl StoredQuery {
     ) -> Result<X, Error> {
         let mut args = vec![Argument::Db(call.db.clone())];
         args.extend(ask.arguments(call.args).map(Argument::Form));
+        if let Some(Argument::Form(rules)) = args.get_mut(1).filter(|_| ask.rules().is_some()) {
+            follow_renames(rules, call.db.schema());
+        }
         let PreparedWithNote { prepared, note } = &*self.prepared(ask, call, &args)?;
         let first = args.len() - ask.params.len();
         for ((_, name), arg) in ask.params.iter().zip(&mut args[first..]) {
@@ -90,7 +94,7 @@ impl StoredQuery {
     ) -> Result<Arc<PreparedWithNote<PreparedForSchema>>, Error> {
         let schema = call.db.schema();
         let prepare = || {
-            let prepared = Prepared::new(&ask.query, args)?;
+            let prepared = Prepared::new(&following_renames(&ask.query, schema), args)?;
             let entities = entities(prepared.checked(), schema);
             Ok((prepared, PreparedForSchema { schema: schema.clone(), entities }))
         };

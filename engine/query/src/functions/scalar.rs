@@ -153,6 +153,7 @@ pub(super) static TABLE: &[Entry] = &[
     entry("or", 0, ANY, conditionals::or),
     entry("cond", 0, ANY, conditionals::cond),
     entry("compare", 2, 2, methods::compare_any),
+    entry("same-type", 1, ANY, methods::same_type),
     entry("quot", 2, 2, math::quot),
     entry("rem", 2, 2, math::rem),
     entry("mod", 2, 2, math::modulo),

@@ -42,7 +42,10 @@ pub(crate) fn index(db: &Db) -> Db {
             Ok(())
         }
     }
-    let (mut sink, job) = (Sink(Arc::default()), Build { incarnation: db.incarnation(), raft_index: 1 });
+    // An index shares segments with the previous one.
+    thread_local!(static SEGMENTS: Arc<MemoryPort> = Arc::default());
+    let (mut sink, job) =
+        (Sink(SEGMENTS.with(Arc::clone)), Build { incarnation: db.incarnation(), raft_index: db.basis().0 });
     let root = build(db, job, Lineage::default(), &mut sink).expect("it is indexed");
     db.adopt(Base::open(root, sink.0).expect("it opens")).expect("it is its own")
 }

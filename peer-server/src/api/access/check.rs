@@ -119,7 +119,7 @@ impl Check {
         Ok(response)
     }
 
-    /// Why predicates cannot be evaluated, or are always false.
+    /// Why predicates cannot be evaluated or are always false, and their likely mistakes.
     fn notes(&self) -> Vec<String> {
         let read =
             self.reading.iter().flat_map(|policy| policy.read.iter().flatten()).map(|call| (call, None));
@@ -133,6 +133,8 @@ impl Check {
             {
                 notes.push(format!("{call} cannot be evaluated: {}", describe(&error)));
             }
+            let warnings = self.policies().warnings(call, &self.db, self.actor());
+            notes.extend(warnings.iter().map(|warning| format!("warning: {call}: {warning}")));
         }
         notes
     }
@@ -198,6 +200,7 @@ impl Check {
 fn claims_in(call: &Edn) -> impl Iterator<Item = &str> {
     call.as_seq().into_iter().flatten().filter_map(|argument| match &argument.node {
         Node::Symbol(name) => name.as_str().strip_prefix("?claim/"),
+        Node::List(call) if call.first() == Some(&Edn::symbol("claim")) => call.get(1)?.as_str(),
         _ => None,
     })
 }

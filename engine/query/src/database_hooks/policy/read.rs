@@ -1,7 +1,8 @@
 //! The read policy of one request, as the restriction of a database value.
 
 use annals_db::database::Restriction;
-use annals_db::{Batch, Columns, Db};
+use annals_db::schema::TupleKind;
+use annals_db::{AttrId, Batch, Columns, Datom, Db, EntityId, T, Value, ValueRef};
 use annals_edn::Error;
 use smallvec::SmallVec;
 
@@ -18,6 +19,8 @@ pub(super) struct ReadPolicy {
     present: Db,
     predicates: SmallVec<[BoundPredicate; 1]>,
     columns: Columns,
+    /// whether the members of a composite can have other verdicts than the composite
+    checks_composites: bool,
     /// the verdicts by entity, if they depend on nothing else
     known: Memo,
 }
@@ -25,7 +28,50 @@ pub(super) struct ReadPolicy {
 impl ReadPolicy {
     pub(super) fn new(present: Db, predicates: SmallVec<[BoundPredicate; 1]>) -> ReadPolicy {
         let columns = predicates.iter().map(BoundPredicate::columns).fold(Columns::NONE, Columns::with);
-        ReadPolicy { present, predicates, columns, known: Memo::default() }
+        let checks_composites = !Columns::E.has(columns) && !present.schema().composites().is_empty();
+        let columns = if checks_composites { Columns::ALL } else { columns };
+        ReadPolicy { present, predicates, columns, checks_composites, known: Memo::default() }
+    }
+
+    fn keep_rows(&self, rows: &Batch) -> Result<Vec<bool>, Error> {
+        self.any(rows.rows, |predicate| predicate.keep(States::of(&self.present), rows, OnFailure::Hide))
+    }
+
+    /// Hides each composite that has a hidden member, whose value it would show.
+    fn hide_composites(&self, rows: &Batch, keep: &mut [bool]) -> Result<(), Error> {
+        let schema = self.present.schema();
+        let reads = |column| self.predicates.iter().any(|predicate| predicate.columns().has(column));
+        let (mut members, mut owners) = (Vec::new(), Vec::new());
+        for row in
+            (0..rows.rows).filter(|row| keep[*row] && schema.composites().contains(&AttrId(rows.a[*row])))
+        {
+            let tuple = schema.attribute(AttrId(rows.a[row])).and_then(|attribute| attribute.tuple.as_ref());
+            let (Some(TupleKind::Composite(attributes)), ValueRef::Tuple(slots)) = (tuple, rows.v.get(row))
+            else {
+                continue;
+            };
+            for (a, slot) in attributes.iter().zip(slots.iter()) {
+                // That a member is absent is hidden with its attribute.
+                let Some(v) = slot.clone().or((!reads(Columns::V)).then_some(Value::Boolean(false))) else {
+                    continue;
+                };
+                let e = EntityId(rows.e[row]);
+                let asserted = if reads(Columns::T) { self.present.holds(e, *a, &v.as_ref())? } else { None };
+                members.push(Datom {
+                    e,
+                    a: *a,
+                    v,
+                    t: asserted.unwrap_or(T(rows.t[row])),
+                    added: rows.added[row],
+                });
+                owners.push(row);
+            }
+        }
+        if !members.is_empty() {
+            let verdicts = self.keep_rows(&Batch::of_datoms(&members))?;
+            owners.into_iter().zip(verdicts).for_each(|(row, is_visible)| keep[row] &= is_visible);
+        }
+        Ok(())
     }
 
     /// For each of `rows` rows, whether `keep` is true for any predicate.
@@ -55,7 +101,11 @@ impl Restriction for ReadPolicy {
         if self.columns == Columns::E {
             return self.keep_entities(&rows.e);
         }
-        self.any(rows.rows, |predicate| predicate.keep(States::of(&self.present), rows, OnFailure::Hide))
+        let mut keep = self.keep_rows(rows)?;
+        if self.checks_composites {
+            self.hide_composites(rows, &mut keep)?;
+        }
+        Ok(keep)
     }
 
     fn keep_entities(&self, entities: &[u64]) -> Result<Vec<bool>, Error> {

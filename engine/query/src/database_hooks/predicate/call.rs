@@ -1,22 +1,26 @@
 //! The syntax of a datom predicate, and the query that defines its meaning.
 //!
 //! A predicate is either a call such as `(doc/visible? ?e "ana")`, whose arguments are constants, the datom variables
-//! `?e ?a ?v ?tx ?added` and, in a policy, `?principal` and `?claim/NAME`; or a bare name, which receives as many datom
-//! variables as the function has parameters. Its query is
+//! `?e ?a ?v ?tx ?added` and, in a policy, `?principal`, `?claim/NAME` and `(claim "NAME")`; or a bare name, which
+//! receives as many datom variables as the function has parameters. Its query is
 //! `[:find ?row :in $ % [[?row part …]] given … :where body]`, with only the parts that the body uses.
 
 use annals_db::{Actor, AttrId, Batch, Column, Columns, Db, EntityId, Function, Keyword, T, Value};
 use annals_edn::{Code, Edn, Error, Node, Symbol};
 
 use super::Purpose;
+use super::safety::number_forms;
 use crate::syntax::stored::link::link;
-use crate::syntax::stored::predicate::{Predicate, STATES};
+use crate::syntax::stored::predicate::{Predicate, STATES, claim_name};
 use crate::syntax::stored::template::variables;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
 
 /// The variable for the row number within the batch.
 const ROW: &str = "?annals/row";
+
+/// The depth to which the functions that a policy calls are inlined. Deeper ones are linked at run time.
+const MAX_INLINED_DEPTH: usize = 6;
 
 /// A component of a datom.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -38,6 +42,7 @@ const PARTS: [(Part, &str, Columns); 5] = [
 ];
 
 /// An argument that is the same for all datoms.
+#[derive(Clone)]
 pub(super) enum Given {
     Constant(Datum),
     Principal,
@@ -45,6 +50,7 @@ pub(super) enum Given {
 }
 
 /// A predicate as a query about numbered datoms.
+#[derive(Clone)]
 pub(super) struct CallQuery {
     pub query: Edn,
     pub rules: Edn,
@@ -58,6 +64,8 @@ pub(super) struct CallQuery {
     pub given: Vec<Given>,
     /// the stored functions that the query was built from
     pub functions: Vec<Function>,
+    /// the parameters that the body does not mention
+    pub unused: Vec<Symbol>,
 }
 
 impl Part {
@@ -98,15 +106,17 @@ impl Given {
 
     fn of(predicate: &Edn, arg: &Edn, purpose: Purpose) -> Result<Given, Error> {
         let mut names = Vec::new();
+        if let (Some(claim), Purpose::Policy) = (claim_name(arg), purpose) {
+            return Ok(Given::Claim(claim.to_owned()));
+        }
         match (arg.as_symbol(), purpose) {
             (Some(name), Purpose::Filter) => {
                 let message = format!("{name} is not a component of a datom");
                 Err(unfit(predicate, &message, purpose).with("argument", name))
             }
-            (Some(name), Purpose::Policy) => match name.as_str().strip_prefix("?claim/") {
-                Some(claim) => Ok(Given::Claim(claim.to_owned())),
-                None if name.as_str() == "?principal" => Ok(Given::Principal),
-                None => {
+            (Some(name), Purpose::Policy) => match name.as_str() {
+                "?principal" => Ok(Given::Principal),
+                _ => {
                     let message = format!("{name} is not a component of a datom, the principal or a claim");
                     Err(unfit(predicate, &message, purpose).with("argument", name))
                 }
@@ -133,7 +143,7 @@ impl CallQuery {
             Some(_) => Function::find(present, &Keyword::new(name.shared().clone()))?,
             None => None,
         };
-        let stored = function.as_ref().map(Predicate::of).transpose();
+        let stored = function.as_ref().map(|function| Predicate::of(function, present.schema())).transpose();
         let (body, args) = match (stored.map_err(|error| error.at(predicate.span))?, args) {
             (Some(stored), Some(args)) => (stored, args.to_vec()),
             (Some(stored), None) => {
@@ -154,12 +164,20 @@ impl CallQuery {
         body.check_arity(args.len()).map_err(|error| error.at(predicate.span))?;
         // Functions that it calls are also resolved at the basis, regardless of the view.
         let mut rules = Some(call.rules);
-        if let Some(linked) = link(&call.query, &mut rules, &[Argument::Db(present.clone())])? {
+        for _ in 0..if purpose == Purpose::Policy { MAX_INLINED_DEPTH } else { 1 } {
+            let Some(linked) = link(&call.query, &mut rules, &[Argument::Db(present.clone())])? else {
+                break;
+            };
             call.query = linked.query;
             call.functions.extend(linked.found.into_iter().map(|(_, function)| function));
         }
         call.rules = rules.unwrap_or_else(Edn::nil);
         call.functions.extend(function);
+        if purpose == Purpose::Policy {
+            let mut count = 0;
+            number_forms(&mut call.query, &mut count);
+            number_forms(&mut call.rules, &mut count);
+        }
         Ok(call)
     }
 
@@ -203,7 +221,16 @@ impl CallQuery {
             (Edn::keyword("where"), Edn::vector(clauses)),
         ]);
         let rules = body.rules.clone().unwrap_or_else(|| Edn::vector(Vec::new()));
-        Ok(CallQuery { query, rules, sources, parts, columns, given, functions: Vec::new() })
+        Ok(CallQuery {
+            query,
+            rules,
+            sources,
+            parts,
+            columns,
+            given,
+            functions: Vec::new(),
+            unused: body.unused(),
+        })
     }
 
     /// The position of the rows among the inputs.

@@ -8,6 +8,7 @@ use annals_db::{Db, Function as Stored, Keyword};
 use annals_edn::{Code, Edn, Error, Node, Symbol, read_one};
 
 use super::body::{Body, FunctionKind};
+use super::renames::following_renames;
 use crate::functions::{Aggregate, Function};
 use crate::syntax::parse::{STORED_AGGREGATE, called, parse_inputs, variable};
 use crate::values::argument::Argument;
@@ -214,7 +215,7 @@ impl Linker<'_> {
     fn stored(&self, name: &Symbol, args: &[Edn]) -> Result<Option<(Stored, Body)>, Error> {
         let ident = Keyword::new(name.shared().clone());
         let Some(stored) = Stored::find(self.db, &ident)? else { return Ok(None) };
-        let body = Body::parse(&read_one(&stored.body)?)?;
+        let body = Body::parse(&following_renames(&read_one(&stored.body)?, self.db.schema()))?;
         super::body::check_arity(&ident, &body, args.len())?;
         if body.names_states {
             let message = format!("{ident} reads $before or $after, so only a policy can call it");

@@ -1,12 +1,16 @@
 //! The parts of a predicate, from which filters and policies build a query about many datoms at once.
 
-use annals_db::Function;
+use annals_db::{Function, Schema};
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol, read_one};
 
 use super::body::{Body, FunctionKind};
+use super::renames::following_renames;
 
 /// The data sources that a write policy can read in addition to `$`.
 pub(crate) const STATES: [&str; 2] = ["$before", "$after"];
+
+/// The prefix of the variables that stand for claims in a policy.
+const CLAIM: &str = "?claim/";
 
 /// A function that returns true or nothing.
 pub(crate) struct Predicate {
@@ -25,8 +29,8 @@ impl Predicate {
     ///
     /// # Errors
     /// `NOT_A_DATA_FUNCTION` if the function is not a predicate, and errors in the body.
-    pub(crate) fn of(function: &Function) -> Result<Predicate, Error> {
-        let body = Body::parse(&read_one(&function.body)?)
+    pub(crate) fn of(function: &Function, schema: &Schema) -> Result<Predicate, Error> {
+        let body = Body::parse(&following_renames(&read_one(&function.body)?, schema))
             .map_err(|error| error.without_span().with("function", &function.name))?;
         let (FunctionKind::Predicate, Some(ask)) = (&body.kind, &body.ask) else {
             let message = format!("{} is not a predicate because it has :tx or :find", function.name);
@@ -47,24 +51,44 @@ impl Predicate {
     }
 
     /// The predicate whose only clause is the call `(name args…)`, and the arguments for its parameters: the distinct
-    /// symbols among `args`.
+    /// symbols and claims among `args`.
     pub(crate) fn built_in(name: &Symbol, args: &[Edn]) -> (Predicate, Vec<Edn>) {
-        let mut symbols: Vec<Edn> = Vec::new();
+        let mut passed: Vec<Edn> = Vec::new();
         for arg in args {
-            if arg.as_symbol().is_some() && !symbols.contains(arg) {
-                symbols.push(arg.clone());
+            if (arg.as_symbol().is_some() || claim_name(arg).is_some()) && !passed.contains(arg) {
+                passed.push(arg.clone());
             }
         }
-        let call = std::iter::once(Edn::new(Node::Symbol(name.clone()))).chain(args.iter().cloned());
+        let param = |arg: &Edn| {
+            claim_name(arg).map_or_else(|| arg.clone(), |name| Edn::symbol(format!("{CLAIM}{name}")))
+        };
+        let call = std::iter::once(Edn::new(Node::Symbol(name.clone()))).chain(args.iter().map(param));
         let clauses = vec![Edn::vector(vec![Edn::list(call.collect())])];
-        let params = symbols.iter().cloned().map(Some).collect();
-        (Predicate { params, clauses, rules: None, names_states: false, stored: None }, symbols)
+        let params = passed.iter().map(param).map(Some).collect();
+        (Predicate { params, clauses, rules: None, names_states: false, stored: None }, passed)
+    }
+
+    /// The variables of the parameters that no clause mentions.
+    pub(crate) fn unused(&self) -> Vec<Symbol> {
+        let declared = self.stored.iter().flat_map(|(_, body)| &body.params);
+        declared
+            .filter(|param| self.params[param.number].is_none())
+            .flat_map(|param| param.vars.clone())
+            .collect()
     }
 
     /// # Errors
     /// `ARGS_MISMATCH` for another number of arguments than it takes.
     pub(crate) fn check_arity(&self, given: usize) -> Result<(), Error> {
         self.stored.as_ref().map_or(Ok(()), |(name, body)| super::body::check_arity(name, body, given))
+    }
+}
+
+/// The claim that an argument of a policy stands for: `?claim/NAME` or `(claim "NAME")`.
+pub(crate) fn claim_name(arg: &Edn) -> Option<&str> {
+    match arg.as_list() {
+        Some([head, name]) if *head == Edn::symbol("claim") => name.as_str(),
+        _ => arg.as_symbol()?.as_str().strip_prefix(CLAIM),
     }
 }
 

@@ -12,6 +12,7 @@ use annals_wire::{Cell, Rows, v1};
 use super::format::{Format, Syntax};
 use super::{Basis, or_nil, problem, text_or_nil};
 use crate::Result;
+use crate::api::read::cursor::log::RESYNC;
 use crate::api::read::stream::Event;
 use crate::http::buffering::Encoder;
 use crate::http::native::operations::{CSV, NDJSON};
@@ -19,6 +20,8 @@ use crate::http::native::request::places::Places;
 
 /// The columns of a datom: e, a, v, tx and added.
 const DATOM_COLUMNS: usize = 5;
+/// The column a of the log, whose first column is t.
+const LOG_ATTRIBUTE_COLUMN: usize = 2;
 /// The column tx of the log, whose first column is t.
 const LOG_TX_COLUMN: usize = 4;
 
@@ -45,6 +48,8 @@ pub struct Items {
     is_empty: bool,
     /// The t of the transaction whose datoms are being written.
     open: Option<i64>,
+    /// Whether the consumer must read again after that transaction.
+    needs_resync: bool,
 }
 
 /// What surrounds each item.
@@ -166,8 +171,15 @@ impl Items {
             return Err(unexpected_columns());
         }
         for row in 0..rows.len() {
-            if self.is_log {
-                self.enter_transaction(out, rows, row)?;
+            if self.framing == Framing::Events
+                && matches!(rows.cell(row, LOG_ATTRIBUTE_COLUMN), Cell::Keyword(RESYNC))
+            {
+                self.open_transaction(out, rows, row)?;
+                self.needs_resync = true;
+            } else if self.is_log {
+                if !self.open_transaction(out, rows, row)? {
+                    out.push(self.syntax.separator());
+                }
                 self.row.write(out, self.syntax, rows, row)?;
             } else {
                 self.begin_item(out);
@@ -181,7 +193,12 @@ impl Items {
     /// Ends the transaction that is being written, if any.
     pub fn finish(&mut self, out: &mut Vec<u8>) {
         if self.open.take().is_some() {
-            out.extend_from_slice(b"]}");
+            out.push(b']');
+            if std::mem::take(&mut self.needs_resync) {
+                self.syntax.field(out, "resync");
+                self.syntax.plain(out, &Edn::bool(true));
+            }
+            out.push(b'}');
             self.end_item(out);
         }
     }
@@ -191,7 +208,7 @@ impl Items {
     }
 
     fn new(syntax: Syntax, framing: Framing, row: RowLayout) -> Items {
-        Items { syntax, framing, row, is_log: false, is_empty: true, open: None }
+        Items { syntax, framing, row, is_log: false, is_empty: true, open: None, needs_resync: false }
     }
 
     fn of(syntax: Syntax, framing: Framing, header: &v1::ResultHeader) -> Items {
@@ -206,12 +223,11 @@ impl Items {
         Items::new(syntax, framing, row)
     }
 
-    /// Writes what precedes a datom of the log.
-    fn enter_transaction(&mut self, out: &mut Vec<u8>, rows: &Rows<'_>, row: usize) -> Result<()> {
+    /// Starts the transaction of a datom of the log. Returns false if it has been started already.
+    fn open_transaction(&mut self, out: &mut Vec<u8>, rows: &Rows<'_>, row: usize) -> Result<bool> {
         let Cell::Long(t) = rows.cell(row, 0) else { return Err(unexpected_columns()) };
         if self.open == Some(t) {
-            out.push(self.syntax.separator());
-            return Ok(());
+            return Ok(false);
         }
         self.finish(out);
         self.begin_item(out);
@@ -222,7 +238,7 @@ impl Items {
         self.syntax.open(out, &[("t", Edn::long(t)), ("tx", rows.edn(row, LOG_TX_COLUMN)?)]);
         self.syntax.field(out, "datoms");
         out.push(b'[');
-        Ok(())
+        Ok(true)
     }
 
     fn begin_item(&mut self, out: &mut Vec<u8>) {

@@ -8,4 +8,9 @@ import java.util.List;
  * @param t its number
  * @param datoms what it changed, as far as the caller can read it
  */
-public record Transaction(long t, List<Datom> datoms) {}
+public record Transaction(long t, List<Datom> datoms) {
+    /** Whether a row-level policy hides some of what changed for the caller, so a copy of the data must be read again. */
+    public boolean needsResync() {
+        return !datoms.isEmpty() && datoms.get(datoms.size() - 1).a().name().equals("annals/resync");
+    }
+}

@@ -1,0 +1,341 @@
+//! The types that claims must have where they are used.
+//!
+//! A value of another type equals nothing and sorts before or after everything. That is harmless where the predicate
+//! needs a match, but grants access under a negation and in a comparison. If the right type is known in advance, the
+//! claim is checked once per request. Otherwise the clause is rewritten to fail on a mismatch, which hides the datom.
+
+use annals_db::{Actor, Db, Value, ValueType};
+
+use super::flow::{Atom, Flow, Form, Site, Values, is_identity};
+use super::rewrite::{self, Edit, Edits};
+use crate::functions::Function;
+use crate::syntax::ast::{Binding, VarId};
+use crate::values::datum::{Datum, show};
+
+/// The uses of the claims of one predicate.
+pub(super) struct ClaimTypes(Vec<Requirement>);
+
+/// One use of a fixed variable that is computed from a claim.
+struct Requirement {
+    var: VarId,
+    expected: Expected,
+    /// a mismatch could make the predicate true
+    is_critical: bool,
+    guards: Vec<Function>,
+}
+
+#[derive(Clone, Copy)]
+enum Expected {
+    /// Comparable with this operand.
+    Like(Operand, Relation),
+    /// An entity id, an ident or a lookup ref.
+    Identifier,
+    /// A set or a map whose keys can equal this operand.
+    Keyed(Operand),
+    /// A key of the sets or maps in this fixed variable.
+    KeyOf(VarId),
+    Collection,
+    Boolean,
+    /// Anything that is not a boolean written as a string.
+    Condition,
+}
+
+/// What a claim is compared with.
+#[derive(Clone, Copy)]
+enum Operand {
+    Type(ValueType),
+    Fixed(VarId),
+    Unknown,
+}
+
+/// How two values are compared. All numbers can be ordered, but an integer equals no double or decimal.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Relation {
+    Equality,
+    Order,
+}
+
+struct Collector<'a> {
+    flow: &'a Flow,
+    edits: &'a mut Edits,
+    requirements: Vec<Requirement>,
+}
+
+impl ClaimTypes {
+    /// Collects the requirements of `flow`, and adds the edits for those that depend on stored values.
+    pub(super) fn of(flow: &Flow, edits: &mut Edits) -> ClaimTypes {
+        let mut collector = Collector { flow, edits, requirements: Vec::new() };
+        flow.atoms.iter().for_each(|atom| collector.atom(atom));
+        ClaimTypes(collector.requirements)
+    }
+
+    /// False if a claim has a type with which it could wrongly grant access.
+    pub(super) fn admit(&self, flow: &Flow, db: &Db, actor: Option<&Actor>, inputs: &[Datum]) -> bool {
+        let mut critical = self.0.iter().filter(|requirement| requirement.is_critical).peekable();
+        critical.peek().is_none() || {
+            let values = flow.values(actor, inputs);
+            critical.all(|requirement| requirement.mismatch(db, &values).is_none())
+        }
+    }
+
+    /// A message for each claim that has the wrong type.
+    pub(super) fn mismatches(&self, flow: &Flow, db: &Db, values: &Values) -> Vec<String> {
+        let message = |requirement: &Requirement| {
+            // The claims of a JWT are not known when a grant is checked.
+            let value = requirement.mismatch(db, values).filter(|value| **value != Datum::Nil)?;
+            let effect =
+                if requirement.is_critical { "the predicate is false" } else { "it matches nothing" };
+            let (name, expected) =
+                (flow.var(requirement.var).describe(), requirement.expected.describe(values));
+            Some(format!("{name} must be {expected}, but the claim gives it {}, so {effect}", show(value)))
+        };
+        self.0.iter().filter_map(message).collect()
+    }
+}
+
+impl Requirement {
+    fn mismatch<'v>(&self, db: &Db, values: &'v Values) -> Option<&'v Datum> {
+        let passes = |guard: &Function, value: &Datum| {
+            guard.call(std::slice::from_ref(value)).is_ok_and(|result| result.truthy())
+        };
+        let is_used = |value: &&Datum| self.guards.iter().all(|guard| passes(guard, value));
+        values.of(self.var).iter().filter(is_used).find(|value| !self.expected.accepts(db, value, values))
+    }
+}
+
+impl Expected {
+    fn accepts(self, db: &Db, value: &Datum, values: &Values) -> bool {
+        match (self, value) {
+            (Expected::Like(operand, relation), _) => operand.accepts(value, relation, values),
+            (Expected::Identifier, Datum::Value(value)) => is_identifier(db, value),
+            (Expected::Keyed(operand), _) => keys(value)
+                .is_some_and(|keys| keys.iter().all(|key| operand.accepts(key, Relation::Equality, values))),
+            (Expected::KeyOf(var), _) => {
+                let keys: Vec<Datum> = values.of(var).iter().filter_map(keys).flatten().collect();
+                is_like_any(value, &keys, Relation::Equality)
+            }
+            (Expected::Collection, _) => value.items().is_some(),
+            (Expected::Condition, Datum::Value(Value::String(text))) => {
+                !["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word))
+            }
+            (Expected::Condition, _) | (Expected::Boolean, Datum::Nil | Datum::Value(Value::Boolean(_))) => {
+                true
+            }
+            (Expected::Identifier | Expected::Boolean, _) => false,
+        }
+    }
+
+    fn describe(self, values: &Values) -> String {
+        let like = |others: &[Datum]| others.first().map_or_else(String::new, show);
+        match self {
+            Expected::Like(Operand::Type(ValueType::Ref), _) => "an entity id".to_owned(),
+            Expected::Like(Operand::Type(ty), _) => format!("of the type {}", ty.name()),
+            Expected::Like(Operand::Fixed(var), _) => format!("of the same type as {}", like(values.of(var))),
+            Expected::Like(Operand::Unknown, _) => "a value".to_owned(),
+            Expected::Identifier => "an entity id, an ident or a lookup ref".to_owned(),
+            Expected::Keyed(Operand::Type(ty)) => format!("a set of values of the type {}", ty.name()),
+            Expected::Keyed(_) => "a set of values like the one sought".to_owned(),
+            Expected::KeyOf(var) => format!("of the same type as the keys of {}", like(values.of(var))),
+            Expected::Collection => "a collection".to_owned(),
+            Expected::Boolean | Expected::Condition => "a boolean".to_owned(),
+        }
+    }
+}
+
+impl Operand {
+    fn of(flow: &Flow, var: VarId) -> Operand {
+        match flow.var(var) {
+            variable if variable.is_fixed => Operand::Fixed(var),
+            variable => variable.value_type().map_or(Operand::Unknown, Operand::Type),
+        }
+    }
+
+    fn accepts(self, value: &Datum, relation: Relation, values: &Values) -> bool {
+        match self {
+            Operand::Type(ty) => type_of(value).is_some_and(|own| relation.relates(own, ty)),
+            Operand::Fixed(var) => is_like_any(value, values.of(var), relation),
+            Operand::Unknown => *value != Datum::Nil,
+        }
+    }
+}
+
+impl Relation {
+    /// How a function compares its arguments, if it does.
+    pub(super) fn of(function: Function) -> Option<Relation> {
+        match function.name() {
+            "=" | "not=" | ".equals" | "distinct?" => Some(Relation::Equality),
+            "<" | "<=" | ">" | ">=" | "compare" | ".compareTo" | "min" | "max" => Some(Relation::Order),
+            _ => None,
+        }
+    }
+
+    /// Whether the result of comparing values of these types depends on the values.
+    pub(super) fn relates(self, x: ValueType, y: ValueType) -> bool {
+        use ValueType::{BigDec, BigInt, Double, Float, Long, Ref};
+        let category = |ty| match (ty, self) {
+            (Long | Ref | BigInt, _) | (Float | Double | BigDec, Relation::Order) => Long,
+            (Float, Relation::Equality) => Double,
+            _ => ty,
+        };
+        category(x) == category(y)
+    }
+}
+
+impl Collector<'_> {
+    fn atom(&mut self, Atom { form, site }: &Atom) {
+        match form {
+            Form::Pattern { terms: [e, a, v, tx], attribute } => {
+                for var in [e, a, tx] {
+                    self.require(*var, Expected::Identifier, site.is_negative, site);
+                }
+                let operand = attribute.as_ref().and_then(|a| a.value_type).map(Operand::Type);
+                match operand {
+                    Some(Operand::Type(ValueType::Ref)) => {
+                        self.require(*v, Expected::Identifier, site.is_negative, site);
+                    }
+                    None if self.flow.var(*a).literal.is_none() => {}
+                    _ => self.compare(*v, operand, Relation::Equality, site.is_negative, site),
+                }
+            }
+            Form::Call { function, args, result, is_predicate } => {
+                self.conditions(*function, args, (result, *is_predicate), site);
+                self.call(*function, args, (result, *is_predicate), site);
+            }
+            Form::Opaque(_) => {}
+        }
+    }
+
+    fn call(
+        &mut self,
+        function: Function,
+        args: &[VarId],
+        (result, is_predicate): (&Binding, bool),
+        site: &Site,
+    ) {
+        // Whether the predicate can become true because the call is false, or because it is true.
+        let (if_false, if_true) = (site.is_negative || !is_predicate, site.is_positive || !is_predicate);
+        let operand = |var: &VarId| Operand::of(self.flow, *var);
+        match (function.name(), args, Relation::of(function)) {
+            (name, _, Some(relation)) => {
+                let is_critical = match name {
+                    "=" | ".equals" => if_false,
+                    "not=" | "distinct?" => if_true,
+                    _ => true,
+                };
+                for (x, y) in
+                    args.iter().flat_map(|x| args.iter().map(move |y| (x, y))).filter(|(x, y)| x != y)
+                {
+                    // The values of all attributes differ in type, whatever the claim.
+                    let is_any_value = self.flow.var(*y).is_any_value && !site.is_attribute_named;
+                    if relation == Relation::Order || !is_any_value {
+                        self.compare(*x, Some(Operand::of(self.flow, *y)), relation, is_critical, site);
+                    }
+                }
+            }
+            ("contains?", [keyed, key], _) => {
+                let (key_operand, keyed_is_fixed) = (operand(key), self.flow.var(*keyed).is_fixed);
+                // A vector or a string would be searched for a position.
+                self.require(*keyed, Expected::Keyed(Operand::Unknown), true, site);
+                self.require(*keyed, Expected::Keyed(key_operand), if_false, site);
+                if keyed_is_fixed {
+                    self.require(*key, Expected::KeyOf(*keyed), if_false, site);
+                }
+            }
+            ("get", [keyed, key, ..], _) => {
+                self.require(*keyed, Expected::Collection, site.is_negative, site);
+                if self.flow.var(*keyed).is_fixed {
+                    self.require(*key, Expected::KeyOf(*keyed), site.is_negative, site);
+                }
+            }
+            ("true?" | "false?", [flag], _) => self.require(*flag, Expected::Boolean, if_false, site),
+            ("get-else", [.., default], _) => {
+                if let Binding::Scalar(value) = result {
+                    let stored = self.flow.var(*value).value_type().map(Operand::Type);
+                    for var in [*value, *default].into_iter().filter(|_| stored.is_some()) {
+                        self.compare(var, stored, Relation::Equality, site.is_negative, site);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Adds the values that are used as conditions, where any string is true.
+    fn conditions(&mut self, function: Function, args: &[VarId], result: (&Binding, bool), site: &Site) {
+        let (result, is_predicate) = result;
+        let tested = match function.name() {
+            "not" | "boolean" | "if" | "if-not" | "when" | "when-not" => &args[..args.len().min(1)],
+            name if is_predicate && (is_identity(function) || matches!(name, "and" | "or")) => args,
+            _ => &[],
+        };
+        for var in tested.iter().copied().chain(result.vars().filter(|_| is_predicate)) {
+            // An argument is never missing here, so testing it makes sense only for a boolean.
+            let is_argument = self.flow.inputs.contains(&var);
+            self.require(var, if is_argument { Expected::Boolean } else { Expected::Condition }, true, site);
+        }
+    }
+
+    fn compare(
+        &mut self,
+        var: VarId,
+        other: Option<Operand>,
+        relation: Relation,
+        is_critical: bool,
+        site: &Site,
+    ) {
+        let (variable, other) = (self.flow.var(var), other.unwrap_or(Operand::Unknown));
+        self.require(var, Expected::Like(other, relation), is_critical, site);
+        let is_decided = variable.is_fixed && !matches!(other, Operand::Unknown);
+        if variable.is_claim && is_critical && !is_decided {
+            rewrite::add(self.edits, site.span, Edit::SameTypes);
+        }
+    }
+
+    fn require(&mut self, var: VarId, expected: Expected, is_critical: bool, site: &Site) {
+        if self.flow.var(var).is_claim && self.flow.var(var).is_fixed {
+            let guards = site.guards.iter().filter(|(_, of)| *of == var).map(|(guard, _)| *guard).collect();
+            self.requirements.push(Requirement { var, expected, is_critical, guards });
+        }
+    }
+}
+
+/// The type of a value that can be stored.
+pub(super) fn type_of(datum: &Datum) -> Option<ValueType> {
+    datum.value().map(Value::value_type)
+}
+
+/// The elements of a set, or the keys of a map.
+pub(super) fn keys(datum: &Datum) -> Option<Vec<Datum>> {
+    match datum {
+        Datum::Set(items) => Some(items.to_vec()),
+        Datum::Map(entries) => Some(entries.iter().map(|(key, _)| key.clone()).collect()),
+        _ => None,
+    }
+}
+
+/// Whether `value` is comparable with one of `others`, or there is nothing to compare it with.
+fn is_like_any(value: &Datum, others: &[Datum], relation: Relation) -> bool {
+    let is_like = |other: &Datum| match (type_of(value), type_of(other)) {
+        (Some(x), Some(y)) => relation.relates(x, y),
+        _ => std::mem::discriminant(value) == std::mem::discriminant(other),
+    };
+    let mut others = others.iter().filter(|other| **other != Datum::Nil).peekable();
+    others.peek().is_none() || others.any(is_like)
+}
+
+fn is_identifier(db: &Db, value: &Value) -> bool {
+    match value {
+        Value::Ref(_) | Value::Long(_) | Value::BigInt(_) | Value::Keyword(_) | Value::Symbol(_) => true,
+        Value::String(text) => text.starts_with(':'),
+        Value::Tuple(slots) => match &**slots {
+            [Some(Value::Keyword(ident)), Some(key)] => {
+                match db.schema().attribute_of(ident).and_then(|attribute| attribute.value_type) {
+                    Some(ValueType::Ref) => is_identifier(db, key),
+                    ty => ty.is_some_and(|ty| Relation::Equality.relates(ty, key.value_type())),
+                }
+            }
+            _ => false,
+        },
+        _ => false,
+    }
+}

@@ -1,0 +1,186 @@
+//! The change feed under a policy, applied to a copy and compared with what a query shows.
+
+use std::collections::{BTreeSet, HashSet};
+
+use annals_db::database::is_public;
+use annals_db::{AttrId, Datom, Db, EntityId, Incarnation, Index, Options, Partition, Range, T, Value};
+use annals_edn::read_all;
+use annals_query::policy::{FeedReader, Policies};
+
+use crate::policies::{actor, commit, datoms, try_commit};
+use crate::random::Random;
+use crate::support::index;
+
+const SCHEMA: &str = r#"[
+ {:db/ident :x/id :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
+ {:db/ident :x/tenant :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
+ {:db/ident :x/text :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
+ {:db/ident :x/note :db/valueType :db.type/string :db/cardinality :db.cardinality/many :db/noHistory true}
+ {:db/ident :x/list :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
+ {:db/ident :x/member :db/valueType :db.type/string :db/cardinality :db.cardinality/many}
+ {:db/ident :p/tenant? :db/fn {:params [?e] :where [[?e :x/tenant "a"]]}}
+ {:db/ident :p/text? :db/fn {:params [?e ?a] :where [(or-join [?e ?a] [?e :x/tenant "a"] [?a :db/ident :x/id])]}}
+ {:db/ident :p/added? :db/fn {:params [?e ?added] :where [[?e :x/tenant "a"] [(true? ?added)]]}}
+ {:db/ident :p/member?
+  :db/fn {:params [?e] :where [(or-join [?e] [?e :x/member "a"] (and [?e :x/list ?l] [?l :x/member "a"]))]}}
+ {:db/ident :p/unlisted? :db/fn {:params [?e] :where [[?e :x/list ?l] [?l :x/member "a"]]}}]"#;
+
+const POLICIES: [&str; 4] = ["p/tenant?", "p/text?", "(p/added? ?e ?added)", "p/member?"];
+
+type Fact = (EntityId, AttrId, Value);
+
+/// A consumer of the feed.
+struct Consumer {
+    policy: &'static str,
+    copy: HashSet<Fact>,
+    start: T,
+    synced: T,
+    through: T,
+    /// the basis of its last query
+    loaded: T,
+    resyncs: usize,
+}
+
+fn is_data(datom: &Datom) -> bool {
+    !is_public(datom.e, datom.a) && datom.e.partition() != Partition::TX
+}
+
+fn restricted(db: &Db, policy: &str) -> Db {
+    Policies::default().restrict(db, db, &read_all(policy).unwrap(), &actor("{}")).unwrap()
+}
+
+fn facts(db: &Db) -> HashSet<Fact> {
+    let all = datoms(db, &Range::all(Index::Eavt));
+    all.into_iter().filter(is_data).map(|datom| (datom.e, datom.a, datom.v)).collect()
+}
+
+impl Consumer {
+    /// Queries `db`, and follows it from there.
+    fn new(policy: &'static str, db: &Db) -> Consumer {
+        let (copy, t) = (facts(&restricted(db, policy)), db.basis());
+        Consumer { policy, copy, start: t, synced: t, through: t, loaded: t, resyncs: 0 }
+    }
+
+    fn reconnect(&mut self, db: &Db) {
+        (self.start, self.synced) = (db.basis(), self.through);
+    }
+
+    /// Applies the transactions up to the basis of `db`, and returns what was sent.
+    fn catch_up(&mut self, db: &Db) -> Vec<Datom> {
+        let (policies, read, mut sent) = (Policies::default(), read_all(self.policy).unwrap(), Vec::new());
+        let mut reader =
+            FeedReader::new(&policies, db.clone(), read, actor("{}"), (self.start, self.synced)).unwrap();
+        for body in db.log(T(self.through.0 + 1), T(u64::MAX), usize::MAX).unwrap() {
+            let (datoms, needs_resync) = reader.transaction(&policies, &body).unwrap();
+            sent.extend(datoms.iter().filter(|datom| is_data(datom)).cloned());
+            if body.t <= self.loaded {
+                continue;
+            }
+            for Datom { e, a, v, added, .. } in datoms.into_iter().filter(is_data) {
+                match added {
+                    true => self.copy.insert((e, a, v)),
+                    false => self.copy.remove(&(e, a, v)),
+                };
+            }
+            if needs_resync {
+                (self.copy, self.loaded) = (facts(&restricted(db, self.policy)), db.basis());
+                self.resyncs += 1;
+            }
+        }
+        (self.synced, self.through) = (reader.synced(), db.basis());
+        sent
+    }
+}
+
+fn change(random: &mut Random, serial: usize) -> String {
+    let (id, list, tenant) = (random.below(6), 10 + random.below(2), random.pick(&["a", "b"]));
+    match random.below(14) {
+        0..=3 => format!("{{:x/id {id} :x/tenant {tenant:?} :x/text \"{serial}\" :x/list [:x/id {list}]}}"),
+        4 | 5 => format!("[:db/add [:x/id {id}] :x/text \"{serial}\"]"),
+        6 => format!("[:db/add [:x/id {id}] :x/note \"{serial}\"]"),
+        7 => format!("[:db/retract [:x/id {id}] {}]", random.pick(&[":x/note", ":x/text", ":x/tenant"])),
+        8..=10 => format!("[:db/retractEntity [:x/id {id}]]"),
+        11 | 12 => format!("[:db/{} [:x/id {list}] :x/member \"a\"]", random.pick(&["add", "retract"])),
+        _ if random.chance(30) => format!("{{:db/excise [:x/id {id}]}}"),
+        _ => String::new(),
+    }
+}
+
+fn lists(options: Options) -> Db {
+    commit(&commit(&Db::empty(Incarnation(9), options), SCHEMA), r#"[{:x/id 10 :x/member "a"} {:x/id 11}]"#)
+}
+
+#[test]
+fn a_consumer_holds_exactly_what_it_can_read() {
+    let seeds = std::env::var("ANNALS_SEEDS").map_or(60, |seeds| seeds.parse().expect("a number"));
+    let mut deletions = 0;
+    for seed in 0..seeds {
+        let (random, policy) = (&mut Random(seed), POLICIES[seed as usize % POLICIES.len()]);
+        let mut db = lists(Options { keep_history: seed % 5 != 0, ..Options::default() });
+        let mut consumer = Consumer::new(policy, &db);
+        // What it could read while it was connected.
+        let (mut readable, mut is_connected) = (consumer.copy.clone(), true);
+        for step in 0..60 {
+            db = try_commit(&db, &format!("[{}]", change(random, step))).unwrap_or(db);
+            db = if random.chance(8) { index(&db) } else { db };
+            is_connected &= !random.chance(10);
+            if !is_connected && random.chance(30) {
+                consumer.reconnect(&db);
+                (readable, is_connected) = (HashSet::new(), true);
+            }
+            if is_connected {
+                let log = restricted(&db, policy).log(T(1), T(u64::MAX), usize::MAX).unwrap();
+                let logged = log.iter().flat_map(|body| &body.datoms);
+                readable.extend(logged.map(|datom| (datom.e, datom.a, datom.v.clone())));
+            }
+            if is_connected && random.chance(60) {
+                let sent = consumer.catch_up(&db);
+                deletions += sent.iter().filter(|datom| !datom.added).count();
+                let hidden =
+                    sent.iter().find(|datom| !readable.contains(&(datom.e, datom.a, datom.v.clone())));
+                assert_eq!(hidden, None, "seed {seed}, step {step}");
+                assert_eq!(consumer.copy, facts(&restricted(&db, policy)), "seed {seed}, step {step}");
+            }
+        }
+    }
+    assert!(deletions > seeds as usize, "only {deletions} retractions were sent");
+}
+
+#[test]
+fn ordinary_changes_need_no_resync_and_a_replay_shows_no_deleted_row() {
+    let mut db = commit(&lists(Options::default()), r#"[{:x/id 1 :x/tenant "a" :x/text "old"}]"#);
+    let (mut live, mut resumed) = (Consumer::new("p/tenant?", &db), Consumer::new("p/tenant?", &db));
+    for text in [
+        r#"[{:x/id 2 :x/tenant "a" :x/text "new"} {:x/id 3 :x/tenant "b" :x/text "other"}]"#,
+        r#"[{:x/id 2 :x/text "newer"} {:x/id 3 :x/tenant "c"}]"#,
+        "[[:db/retractEntity [:x/id 1]] [:db/retractEntity [:x/id 2]] [:db/retractEntity [:x/id 3]]]",
+    ] {
+        db = commit(&db, text);
+    }
+    let texts: BTreeSet<String> = live.catch_up(&db).iter().map(|datom| format!("{:?}", datom.v)).collect();
+    assert!(live.copy.is_empty() && live.resyncs == 0 && !texts.iter().any(|text| text.contains("other")));
+
+    resumed.reconnect(&db);
+    assert!(resumed.catch_up(&db).is_empty() && resumed.copy.is_empty() && resumed.resyncs == 1);
+
+    let mut replay = Consumer { through: T(0), loaded: T(0), ..Consumer::new("p/tenant?", &db) };
+    replay.reconnect(&db);
+    assert!(replay.catch_up(&db).is_empty() && replay.resyncs == 0);
+}
+
+#[test]
+fn a_row_that_became_hidden_without_changing_causes_one_resync_when_it_is_deleted() {
+    let mut db = lists(Options::default());
+    let mut consumer = Consumer::new("p/unlisted?", &db);
+    db = commit(&db, "[{:x/id 1 :x/list [:x/id 10]} {:x/id 2 :x/list [:x/id 10]}]");
+    consumer.catch_up(&db);
+    for (text, held, resyncs) in [
+        ("[[:db/retract [:x/id 10] :x/member \"a\"]]", 4, 0),
+        ("[[:db/retractEntity [:x/id 1]]]", 0, 1),
+        ("[[:db/retractEntity [:x/id 2]]]", 0, 1),
+    ] {
+        db = commit(&db, text);
+        assert_eq!(consumer.catch_up(&db), []);
+        assert_eq!((consumer.copy.len(), consumer.resyncs), (held, resyncs), "{text}");
+    }
+}
