@@ -6,6 +6,7 @@ mod grants;
 mod keys;
 mod listing;
 mod transfer;
+mod widening;
 
 use std::process::ExitCode;
 
@@ -52,11 +53,33 @@ pub async fn run(client: &Client, command: AccessCommand) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Applies `changes`, and returns how many had an effect.
+/// Applies `changes`, warns of the restrictions that they lift, and returns how many had an effect.
 async fn update(client: &Client, changes: Vec<Change>) -> Result<usize, Error> {
     changes.iter().try_for_each(validate)?;
+    let warnings = widening::warnings(&client.list_access().await?.grants, &changes);
     let response = client.update_access(changes).await?;
+    warn(&warnings);
     Ok(response.changed.into_iter().filter(|changed| *changed).count())
+}
+
+fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| note(format_args!("warning: {warning}")));
+}
+
+/// Warns that the grants of a deleted database also apply to the next one of its name.
+pub async fn warn_of_remaining_grants(client: &Client, database: &str) {
+    // The admin of one database cannot list grants.
+    let Ok(Ok(rules)) = tokio::time::timeout(grants::LOOKUP_TIMEOUT, client.list_access()).await else {
+        return;
+    };
+    let names = widening::naming(&rules.grants, database);
+    if !names.is_empty() {
+        note(format_args!(
+            "warning: these grants remain, and apply to any new database named {database}: {}; remove them with \
+             'annals access grant remove'",
+            names.join(", ")
+        ));
+    }
 }
 
 fn validate(change: &Change) -> Result<(), Error> {

@@ -77,7 +77,10 @@ fn transaction(file: &Path) -> Result<String, Failure> {
 fn print_checked(checked: &v1::CheckAccessResponse) -> std::io::Result<()> {
     field("role", role_name(checked.role()).unwrap_or("none"))?;
     print_grants(&checked.grants)?;
-    checked.notes.iter().try_for_each(|note| field("note", note))?;
+    for note in &checked.notes {
+        note.strip_prefix("warning: ")
+            .map_or_else(|| field("note", note), |warning| field("warning", warning))?;
+    }
     for fact in &checked.facts {
         field(if fact.visible { "visible" } else { "hidden" }, &format!("{}  {}", fact.fact, fact.reason))?;
     }

@@ -13,13 +13,15 @@ use crate::failure::Failure;
 use crate::output::note;
 
 /// The time allowed for looking up what a grant refers to. The grant exists by then, whatever the result.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of databases in which a policy for a prefix, or for all databases, is checked.
+const MAX_CHECKED_DATABASES: usize = 8;
 /// How often a peer server is asked about a new grant, which may not have reached it yet.
 const CHECK_ATTEMPTS: usize = 10;
 /// The pause between two attempts.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Finds the entity of a stored function.
-const FUNCTION_QUERY: &str = "[:find ?e . :in $ ?ident :where [?e :db/ident ?ident] [?e :db/fn]]";
+/// Finds the entity of a stored function, also by a former name.
+const FUNCTION_QUERY: &str = "[:find ?e . :in $ ?ident :where [(entid $ ?ident) ?e] [?e :db/fn]]";
 
 pub async fn create(client: &Client, arguments: GrantArguments) -> Result<(), Failure> {
     let GrantArguments { name, principal, role, when, rights, replace } = arguments;
@@ -94,8 +96,14 @@ pub async fn warn_of_missing(client: &Client, grant: &v1::Grant) {
         for database in grant.databases.iter().filter(|name| !name.ends_with('*')) {
             match client.sync(database, None, LOOKUP_TIMEOUT).await {
                 Ok(_) if grant.policy.is_some() => {
-                    let missing = warn_of_functions(client, database, &functions).await;
-                    if missing == 0 {
+                    let missing = missing_functions(client, database, &functions).await;
+                    for function in &missing {
+                        note(format_args!(
+                            "warning: the database {database} has no stored function {function}; requests that need \
+                             it fail"
+                        ));
+                    }
+                    if missing.is_empty() {
                         warn_of_policy(client, database, grant).await;
                     }
                 }
@@ -105,28 +113,47 @@ pub async fn warn_of_missing(client: &Client, grant: &v1::Grant) {
                 _ => {}
             }
         }
+        if grant.policy.is_some()
+            && (grant.databases.is_empty() || grant.databases.iter().any(|name| name.ends_with('*')))
+        {
+            warn_of_matching(client, grant, &functions).await;
+        }
     };
-    let _ = tokio::time::timeout(LOOKUP_TIMEOUT, look_up).await;
+    if tokio::time::timeout(LOOKUP_TIMEOUT, look_up).await.is_err() && grant.policy.is_some() {
+        note("warning: the policy could not be checked in time; run 'annals access check'");
+    }
 }
 
-/// Returns the number of missing functions.
-async fn warn_of_functions(client: &Client, database: &str, functions: &[String]) -> usize {
-    let mut missing = 0;
+/// Checks a policy in the first databases that its grant covers without naming them, and that have its functions.
+async fn warn_of_matching(client: &Client, grant: &v1::Grant, functions: &[String]) {
+    let databases = client.list_databases().await.unwrap_or_default();
+    let names = databases.iter().map(|database| &database.name);
+    let matching =
+        names.filter(|name| super::widening::covers(grant, name) && !grant.databases.contains(name));
+    for database in matching.take(MAX_CHECKED_DATABASES) {
+        if client.sync(database, None, LOOKUP_TIMEOUT).await.is_ok()
+            && missing_functions(client, database, functions).await.is_empty()
+        {
+            warn_of_policy(client, database, grant).await;
+        }
+    }
+}
+
+async fn missing_functions<'a>(client: &Client, database: &str, functions: &'a [String]) -> Vec<&'a str> {
+    let mut missing = Vec::new();
     for function in functions {
         let ident = [format!(":{function}")];
         let found =
             async { client.query(database, FUNCTION_QUERY, &ident, &Read::default()).await?.answer().await };
         if found.await.is_ok_and(|entity| entity.is_nil()) {
-            note(format_args!(
-                "warning: the database {database} has no stored function {function}; requests that need it fail"
-            ));
-            missing += 1;
+            missing.push(function.as_str());
         }
     }
     missing
 }
 
-/// Warns of predicates that cannot be evaluated in `database`, or that use a claim that the principal lacks.
+/// Warns of predicates that cannot be evaluated in `database`, have likely mistakes, or use a claim that the principal
+/// lacks.
 async fn warn_of_policy(client: &Client, database: &str, grant: &v1::Grant) {
     // The claims of a JWT are unknown, except that they satisfy the conditions of the grant.
     let is_jwt = grant.principal.starts_with("jwt:");
@@ -141,9 +168,12 @@ async fn warn_of_policy(client: &Client, database: &str, grant: &v1::Grant) {
             && checked.grants.contains(grant)
         {
             let is_problem = |text: &&String| {
-                text.contains(" cannot be evaluated") || !is_jwt && text.contains(" is always false")
+                text.starts_with("warning: ")
+                    || text.contains(" cannot be evaluated")
+                    || !is_jwt && text.contains(" is always false")
             };
             for problem in checked.notes.iter().filter(is_problem) {
+                let problem = problem.strip_prefix("warning: ").unwrap_or(problem);
                 note(format_args!("warning: in the database {database}, {problem}"));
             }
             return;
@@ -160,6 +190,8 @@ fn functions_of(policy: &v1::Policy) -> Vec<String> {
     };
     let predicates = [&policy.read, &policy.write].into_iter().filter_map(|call| read_one(call).ok());
     let mut names: Vec<String> = predicates.map(name).chain(policy.functions.iter().cloned()).collect();
+    // A name without a namespace is a built-in predicate, such as `=`.
+    names.retain(|name| name.contains('/') && !name.starts_with("clojure."));
     names.dedup();
     names
 }

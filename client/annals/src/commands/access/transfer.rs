@@ -112,6 +112,7 @@ pub async fn import(client: &Client, file: &Path) -> Result<(), Failure> {
     }
     let changes = rules.changes().map_err(|error| at(&name, &error))?;
     let (total, mut added) = (changes.len(), 0);
+    let warnings = super::widening::warnings(&client.list_access().await?.grants, &changes);
     for batch in batches(changes) {
         let response = client.update_access(batch).await.inspect_err(|_| {
             if added > 0 {
@@ -121,6 +122,7 @@ pub async fn import(client: &Client, file: &Path) -> Result<(), Failure> {
         added += response.changed.into_iter().filter(|changed| *changed).count();
     }
     note(format_args!("added {added} entries; {} already existed", total - added));
+    super::warn(&warnings);
     Ok(())
 }
 
