@@ -1,5 +1,6 @@
 //! The profile: the endpoints of a cluster and the client's credential.
 
+use std::fmt;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -7,6 +8,7 @@ use std::path::{Path, PathBuf};
 use annals_edn::{Code, Error};
 use annals_transport::client::Bearer;
 use annals_transport::process::settings::{ACCESS_KEY_VARIABLE, Kind, Origin, environment};
+use annals_transport::telemetry::secrets::{is_pem_text, shown};
 use annals_transport::{Settings, TlsFiles, TlsIdentity};
 use serde::{Deserialize, Serialize};
 
@@ -19,16 +21,17 @@ pub const DEFAULT_PROFILE: &str = ".annals/profile.toml";
 /// The value of [`Profile::key`] for an access key that the environment provides.
 const KEY_IN_ENVIRONMENT: &str = "$ANNALS_ACCESS_KEY";
 
-/// Endpoints and the location of the credential. It holds no secret. Paths are relative to the profile file.
+/// Endpoints and the credential. Paths are relative to the profile file. PEM text can be given instead of the path of a
+/// PEM file; `Debug` and errors never show it.
 ///
 /// | `cert` | `key` | Credential |
 /// |---|---|---|
-/// | a PEM file | a PEM file | The certificate |
+/// | a PEM file or text | a PEM file or text | The certificate |
 /// | empty | a profile file, or `$ANNALS_ACCESS_KEY` | The `access_key` of that file, or the variable |
 /// | empty | empty | None, for a server that runs with `--no-auth` |
 ///
 /// For a credential in memory, use [`Client::with_bearer`](crate::Client::with_bearer).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profile {
     /// The peer servers, as `host:port`. They receive queries and transactions.
@@ -113,6 +116,14 @@ impl Profile {
             return Err(Error::new(Code::Config, "the profile does not list any endpoints")
                 .with("field", "endpoints"));
         }
+        if endpoints.iter().chain(&transactors).any(|endpoint| may_be_key(endpoint)) {
+            return Err(Error::new(
+                Code::Config,
+                "an endpoint of the profile resembles a key, and is not shown",
+            )
+            .hint("use host:port, for example localhost:4400")
+            .with("field", "endpoints"));
+        }
         let resolved = |name: &str, mut path: PathBuf| {
             settings.resolve_path(name, &mut path);
             path
@@ -154,27 +165,29 @@ impl Profile {
         }
         let settings = match self.key == Path::new(KEY_IN_ENVIRONMENT) {
             true => with_key_variable(Settings::default())?,
+            false if is_pem_text(&self.key) => Settings::default(),
             false => Settings::file(&self.key)?,
         };
         // The parser's message could quote a private key.
         let AccessKey { access_key } = settings.read().map_err(|_| {
             Error::new(
                 Code::Config,
-                format!("the profile has no cert, and {} has no access key", self.key.display()),
+                format!("the profile has no cert, and {} has no access key", shown(&self.key)),
             )
             .hint("set cert to use a certificate")
         })?;
         Ok(Some(access_key))
     }
 
-    /// Writes the profile atomically. An access key from a file is written too, and only the owner can then read the
-    /// profile. One from the environment is not.
+    /// Writes the profile atomically. PEM text and an access key from a file are written too, and only the owner can
+    /// then read the profile. An access key from the environment is not written.
     ///
     /// # Errors
     /// `STORAGE` if the directory is not writable; those of [`Profile::bearer`].
     pub fn save(&self, file: &Path) -> Result<()> {
         let access_key = if self.key == Path::new(KEY_IN_ENVIRONMENT) { None } else { self.access_key()? };
-        let mode = if access_key.is_some() { 0o600 } else { 0o666 };
+        let has_text = [&self.ca, &self.cert, &self.key].into_iter().any(|value| is_pem_text(value));
+        let mode = if access_key.is_some() || has_text { 0o600 } else { 0o666 };
         let Profile { endpoints, transactors, ca, cert, key } = self.clone();
         let (cert, key) = (!is_empty(&cert)).then_some((cert, key)).unzip();
         let contents = ProfileFile { endpoints, transactors, ca, cert, key, access_key };
@@ -188,6 +201,24 @@ impl Profile {
             Error::new(Code::Storage, format!("cannot write the profile {}: {error}", file.display()))
         })
     }
+}
+
+impl fmt::Debug for Profile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Profile")
+            .field("endpoints", &self.endpoints)
+            .field("transactors", &self.transactors)
+            .field("ca", &shown(&self.ca))
+            .field("cert", &shown(&self.cert))
+            .field("key", &shown(&self.key))
+            .finish()
+    }
+}
+
+/// Whether `endpoint` lacks a port and must not be shown. A generated host name alone can resemble a key.
+fn may_be_key(endpoint: &str) -> bool {
+    let port = endpoint.rsplit_once(':').and_then(|(_, port)| port.trim_end_matches('/').parse::<u16>().ok());
+    port.is_none() && shown(endpoint) != endpoint
 }
 
 fn is_empty(path: &Path) -> bool {
@@ -263,6 +294,24 @@ mod tests {
         assert_eq!(error.code(), Code::Config);
         assert!(error.message().contains("port"), "{error}");
         std::fs::remove_dir_all(&folder).unwrap();
+    }
+
+    #[test]
+    fn pem_text_is_saved_for_the_owner_only_and_is_never_shown() {
+        use std::os::unix::fs::PermissionsExt;
+
+        let file = std::env::temp_dir().join(format!("annals-profile-pem-{}.toml", std::process::id()));
+        let key = "-----BEGIN PRIVATE KEY-----\nhunter2//\n-----END PRIVATE KEY-----\n";
+        let (endpoints, transactors) = (vec!["a:1".into()], Vec::new());
+        let profile = Profile { endpoints, transactors, ca: key.into(), cert: key.into(), key: key.into() };
+        profile.save(&file).unwrap();
+        assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(Profile::load(&file).unwrap().key.to_str(), Some(key));
+        let without_cert = Profile { cert: PathBuf::new(), ..profile.clone() };
+        let printed =
+            format!("{profile:?} {:?} {:?}", profile.tls().err(), without_cert.bearer().unwrap_err());
+        assert!(!printed.contains("hunter2") && printed.contains("ca (PEM text)"), "{printed}");
+        std::fs::remove_file(&file).unwrap();
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use annals_edn::render::{Origin, render_within};
 use annals_edn::{Code, Error};
+use annals_transport::telemetry::secrets;
 
 use crate::output::layout::stderr_width;
 use crate::output::note;
@@ -66,7 +67,10 @@ impl Failure {
         if self.closed {
             return ExitCode::SUCCESS;
         }
-        note(self.rendered());
+        // A key that was given in place of another argument may be quoted, also by a server.
+        let arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
+        let keys = arguments.filter(|argument| secrets::has_key(argument));
+        note(keys.fold(self.rendered(), |text, key| secrets::without(&text, &key)));
         ExitCode::from(self.error.kind().exit_code())
     }
 }

@@ -14,6 +14,7 @@ mod point;
 
 use std::process::ExitCode;
 
+use annals_transport::telemetry::secrets::may_have_key;
 use clap::Parser;
 
 use args::Arguments;
@@ -45,7 +46,7 @@ fn parse_arguments() -> Arguments {
 
     let changed =
         transparent_huge_pages_are_disabled() == Ok(false) && disable_transparent_huge_pages(true).is_ok();
-    let arguments = Arguments::parse();
+    let arguments = parse_or_exit();
     let streams =
         matches!(arguments.command, Query(_) | Datoms(_) | IndexRange(_) | IndexPull(_) | Log(_) | Export(_));
     #[cfg(feature = "dev")]
@@ -59,5 +60,16 @@ fn parse_arguments() -> Arguments {
 
 #[cfg(not(target_os = "linux"))]
 fn parse_arguments() -> Arguments {
-    Arguments::parse()
+    parse_or_exit()
+}
+
+/// As `Arguments::parse`, but a usage error does not quote an argument that may be a key.
+fn parse_or_exit() -> Arguments {
+    Arguments::try_parse().unwrap_or_else(|error| {
+        if !error.use_stderr() || !may_have_key(&error.to_string()) {
+            error.exit();
+        }
+        let message = format!("{}; the argument resembles a key, and is not shown\n", error.kind());
+        clap::Error::raw(error.kind(), message).exit()
+    })
 }

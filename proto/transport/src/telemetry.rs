@@ -1,7 +1,8 @@
 //! Logs, metrics and traces of a process.
 //!
 //! [`metrics`] defines and formats Prometheus metrics, `logging` sets up the log, `traces` exports spans, `audit`
-//! records requests, and [`writer`] writes output without blocking the caller.
+//! records requests, and [`writer`] writes output without blocking the caller. [`secrets`] keeps keys out of all
+//! messages, and `pem` reads certificates and keys for the trace exporter and the layers above.
 
 #[cfg(feature = "server")]
 pub(crate) mod audit;
@@ -10,6 +11,8 @@ pub(crate) mod https;
 #[cfg(feature = "server")]
 pub mod logging;
 pub mod metrics;
+pub(crate) mod pem;
+pub mod secrets;
 #[cfg(feature = "server")]
 pub mod traces;
 pub mod writer;

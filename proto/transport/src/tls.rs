@@ -11,15 +11,14 @@ pub mod certificate;
 mod private_key;
 mod web;
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use annals_edn::{Code, Error};
 use arc_swap::ArcSwap;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -29,6 +28,8 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use crate::auth::identity::Identity;
 use crate::telemetry::metrics::definitions::{CERTIFICATE_END, RELOADS_FAILED};
 use crate::telemetry::metrics::{Counter, Report};
+use crate::telemetry::pem::Pem;
+use crate::telemetry::secrets::shown;
 use certificate::Facts;
 
 pub use web::WebTls;
@@ -37,8 +38,9 @@ pub use web::WebTls;
 /// proxies that do not know the alias.
 pub(crate) const BULK_PROTOCOL: &[u8] = b"annals-bulk";
 
-/// The certificate and key files of a process.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The certificates and the key of a process. Each is the path of a file, or the PEM text itself, which `Debug` and
+/// errors never show.
+#[derive(Clone, PartialEq, Eq)]
 pub struct TlsFiles {
     /// The trusted CA certificates, in PEM format.
     pub ca: PathBuf,
@@ -76,6 +78,16 @@ struct Material {
     facts: Option<Facts>,
     /// The earliest expiry of the CA certificates, in seconds since the Unix epoch.
     ca_end_s: i64,
+}
+
+impl fmt::Debug for TlsFiles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TlsFiles")
+            .field("ca", &shown(&self.ca))
+            .field("cert", &shown(&self.cert))
+            .field("key", &shown(&self.key))
+            .finish()
+    }
 }
 
 impl TlsIdentity {
@@ -196,37 +208,24 @@ async fn keep_reloading(what: &str, interval: Duration, reload: impl Fn() -> Res
 
 /// The files' contents at one moment; `own` is certificate and key.
 struct Texts {
-    ca: Text,
-    own: Option<(Text, Text)>,
-}
-
-/// A file and what is in it.
-struct Text {
-    path: PathBuf,
-    bytes: Vec<u8>,
+    ca: Pem,
+    own: Option<(Pem, Pem)>,
 }
 
 impl Source {
     fn read(&self) -> Result<Option<Texts>, Error> {
         Ok(match self {
             Source::None => None,
-            Source::Anonymous(ca) => Some(Texts { ca: read(ca)?, own: None }),
+            Source::Anonymous(ca) => Some(Texts { ca: Pem::read("ca", ca)?, own: None }),
             Source::Files(files) => {
-                Some(Texts { ca: read(&files.ca)?, own: Some((read(&files.cert)?, read(&files.key)?)) })
+                let ca = Pem::read("ca", &files.ca)?;
+                Some(Texts {
+                    ca,
+                    own: Some((Pem::read("cert", &files.cert)?, Pem::read("key", &files.key)?)),
+                })
             }
         })
     }
-}
-
-fn read(path: &Path) -> Result<Text, Error> {
-    let bytes = fs::read(path).map_err(|error| {
-        let code = match error.kind() {
-            std::io::ErrorKind::NotFound => Code::FileNotFound,
-            _ => Code::Config,
-        };
-        Error::new(code, format!("cannot read {}: {error}", path.display())).with("file", path.display())
-    })?;
-    Ok(Text { path: path.to_owned(), bytes })
 }
 
 impl Texts {
@@ -236,27 +235,12 @@ impl Texts {
     }
 }
 
-fn digest<'a>(texts: impl IntoIterator<Item = &'a Text>) -> blake3::Hash {
+fn digest<'a>(texts: impl IntoIterator<Item = &'a Pem>) -> blake3::Hash {
     let mut hasher = blake3::Hasher::new();
-    for Text { bytes, .. } in texts {
+    for Pem { bytes, .. } in texts {
         hasher.update(&(bytes.len() as u64).to_le_bytes()).update(bytes);
     }
     hasher.finalize()
-}
-
-fn bad(path: &Path, what: impl std::fmt::Display) -> Error {
-    Error::new(Code::Config, format!("{}: {what}", path.display())).with("file", path.display())
-}
-
-fn certificates(Text { path, bytes }: &Text) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    let certificates: Vec<CertificateDer<'static>> =
-        CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().map_err(|error| bad(path, error))?;
-    match certificates.is_empty() {
-        true => Err(bad(path, "the file contains no certificate")
-            .hint("specify a PEM file with a BEGIN CERTIFICATE block")),
-        false => Ok(certificates),
-    }
 }
 
 impl Material {
@@ -270,17 +254,17 @@ impl Material {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
         let mut ca_end_s = i64::MAX;
-        for certificate in certificates(&texts.ca)? {
-            let facts = Facts::read(&certificate).map_err(|error| bad(&texts.ca.path, error.message()))?;
+        for certificate in texts.ca.certificates()? {
+            let facts = Facts::read(&certificate).map_err(|error| texts.ca.invalid(error.message()))?;
             ca_end_s = ca_end_s.min(facts.not_after_s);
-            roots.add(certificate).map_err(|error| bad(&texts.ca.path, error))?;
+            roots.add(certificate).map_err(|error| texts.ca.invalid(error))?;
         }
         let roots = Arc::new(roots);
         let own = texts.own.as_ref().map(|(cert, key)| OwnCertificate::read(cert, key)).transpose()?;
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .allow_unauthenticated()
             .build()
-            .map_err(|error| bad(&texts.ca.path, error))?;
+            .map_err(|error| texts.ca.invalid(error))?;
         if let Some(own) = &own {
             own.check(verifier.as_ref())?;
         }
@@ -299,31 +283,33 @@ impl Material {
 }
 
 /// Our own certificate, chain and key.
-struct OwnCertificate {
-    path: PathBuf,
+struct OwnCertificate<'a> {
+    source: &'a Pem,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     facts: Facts,
     identity: Option<Identity>,
 }
 
-impl OwnCertificate {
-    fn read(cert: &Text, key: &Text) -> Result<Self, Error> {
-        let chain = certificates(cert)?;
-        let private = private_key::parse(&key.path, &key.bytes)?;
-        let facts = Facts::read(&chain[0]).map_err(|error| bad(&cert.path, error.message()))?;
+impl<'a> OwnCertificate<'a> {
+    fn read(cert: &'a Pem, key: &Pem) -> Result<Self, Error> {
+        let chain = cert.certificates()?;
+        let private = private_key::parse(key)?;
+        let facts = Facts::read(&chain[0]).map_err(|error| cert.invalid(error.message()))?;
         let identity = Identity::all(&facts.uris, &facts.hosts).next();
-        Ok(Self { path: cert.path.clone(), chain, key: private, facts, identity })
+        Ok(Self { source: cert, chain, key: private, facts, identity })
     }
 
     fn check(&self, verifier: &dyn ClientCertVerifier) -> Result<(), Error> {
         if self.facts.remaining(SystemTime::now()).is_zero() {
-            return Err(bad(&self.path, "the certificate has expired").hint(
+            return Err(self.source.invalid("the certificate has expired").hint(
                 "issue a new one with `annals cert`; `annals dev` renews its certificates at startup",
             ));
         }
         verifier.verify_client_cert(&self.chain[0], &self.chain[1..], UnixTime::now()).map(|_| ()).map_err(
-            |error| bad(&self.path, format!("the certificate cannot be verified against the CA: {error}")),
+            |error| {
+                self.source.invalid(format!("the certificate cannot be verified against the CA: {error}"))
+            },
         )
     }
 }
@@ -331,7 +317,7 @@ impl OwnCertificate {
 fn client_config(
     provider: &Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
-    own: Option<&OwnCertificate>,
+    own: Option<&OwnCertificate<'_>>,
 ) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&TLS13])
@@ -341,7 +327,7 @@ fn client_config(
         None => builder.with_no_client_auth(),
         Some(own) => builder
             .with_client_auth_cert(own.chain.clone(), own.key.clone_key())
-            .map_err(|error| bad(&own.path, error))?,
+            .map_err(|error| own.source.invalid(error))?,
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(config)
@@ -350,14 +336,14 @@ fn client_config(
 fn server_config(
     provider: &Arc<CryptoProvider>,
     verifier: Arc<dyn ClientCertVerifier>,
-    own: &OwnCertificate,
+    own: &OwnCertificate<'_>,
 ) -> Result<ServerConfig, Error> {
     let mut config = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&TLS13])
         .expect("ring speaks TLS 1.3")
         .with_client_cert_verifier(verifier)
         .with_single_cert(own.chain.clone(), own.key.clone_key())
-        .map_err(|error| bad(&own.path, error))?;
+        .map_err(|error| own.source.invalid(error))?;
     config.alpn_protocols = vec![BULK_PROTOCOL.to_vec(), b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(config)
 }

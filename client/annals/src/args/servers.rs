@@ -76,11 +76,11 @@ pub struct DatahikeArguments {
     /// The data directory
     #[arg(long, value_name = "DIR", default_value = ".annals")]
     pub data: PathBuf,
-    /// Serve HTTPS with this certificate chain, in PEM format
-    #[arg(long, value_name = "FILE", requires = "key")]
+    /// Serve HTTPS with this certificate chain: a PEM file, or its text
+    #[arg(long, value_name = "FILE", requires = "key", allow_hyphen_values = true)]
     pub cert: Option<PathBuf>,
-    /// The private key of the certificate, in PEM format
-    #[arg(long, value_name = "FILE", requires = "cert")]
+    /// The private key of the certificate: a PEM file, or its text
+    #[arg(long, value_name = "FILE", requires = "cert", allow_hyphen_values = true)]
     pub key: Option<PathBuf>,
     /// Permit plain HTTP on a :host other than loopback
     #[arg(long)]

@@ -23,6 +23,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
 use crate::auth::user_agent;
+use crate::telemetry::secrets::shown;
 use crate::tls::{BULK_PROTOCOL, TlsIdentity};
 use opening::Opening;
 
@@ -149,6 +150,7 @@ struct Address {
 
 fn parse(endpoint: &str) -> Result<(Uri, Address), Error> {
     let bad = || {
+        let endpoint = shown(endpoint);
         Error::new(Code::Config, format!("invalid endpoint {endpoint:?}"))
             .hint("use host:port, for example localhost:4400")
             .with("endpoint", endpoint)

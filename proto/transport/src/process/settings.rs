@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use annals_edn::{Code, Error};
 use serde::de::DeserializeOwned;
 
+use crate::telemetry::secrets::{self, NOT_SHOWN, has_key, is_pem_text, may_have_key};
 pub use keys::{Key, Kind, keys, nearest, sample, variable};
 use keys::{canonical, spellings};
 use value::{ReadError, Value};
@@ -62,8 +63,8 @@ impl Settings {
     /// [`Code::FileNotFound`].
     pub fn file(path: &Path) -> Result<Self, Error> {
         let text = std::fs::read_to_string(path).map_err(|error| {
-            let message = format!("cannot read {}: {error}", path.display());
-            Error::new(Code::FileNotFound, message).with("file", path.display())
+            let path = secrets::shown(path);
+            Error::new(Code::FileNotFound, format!("cannot read {path}: {error}")).with("file", path)
         })?;
         Ok(Self { file: Some(File { path: path.to_owned(), text }), ..Self::default() })
     }
@@ -117,7 +118,8 @@ impl Settings {
         let keys = keys(kind);
         for set in sets {
             let (name, value) = set.split_once('=').ok_or_else(|| {
-                Error::new(Code::Config, format!("--set {set} has no value")).hint("use --set KEY=VALUE")
+                let message = format!("--set {} has no value", secrets::shown(set));
+                Error::new(Code::Config, message).hint("use --set KEY=VALUE")
             })?;
             let name = canonical(name);
             if !keys.iter().any(|key| key.path == name) {
@@ -134,12 +136,13 @@ impl Settings {
     /// [`Code::Config`], naming the line, variable or flag at fault.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, Error> {
         let merged = self.merged()?;
+        self.reject_misplaced_keys("", &merged)?;
         T::deserialize(merged).map_err(|cause| self.locate::<T>(&cause))
     }
 
-    /// Resolves `path`, the value of `key`, relative to the file, unless a variable or flag set it.
+    /// Resolves `path`, the value of `key`, relative to the file, unless a variable or flag set it, or it is PEM text.
     pub fn resolve_path(&self, key: &str, path: &mut PathBuf) {
-        if let (Some(file), false) = (&self.file, self.overrides.contains_key(key)) {
+        if let (Some(file), false) = (&self.file, self.overrides.contains_key(key) || is_pem_text(path)) {
             *path = file.path.parent().unwrap_or(Path::new(".")).join(&*path);
         }
     }
@@ -170,7 +173,10 @@ impl Settings {
     /// # Errors
     /// [`Code::Config`] if the file is not valid TOML.
     pub fn lookup(&self, key: &str) -> Result<Option<(String, Origin)>, Error> {
-        let hidden = |shown: String| if is_secret(key) { "\"(not shown)\"".to_owned() } else { shown };
+        let hidden = |shown: String| match is_secret(key) || may_reveal_key(key, &shown) {
+            true => format!("{NOT_SHOWN:?}"),
+            false => shown,
+        };
         if let Some((value, origin)) = self.overrides.get(key) {
             let shown = match value.parse::<toml::Value>() {
                 Ok(plain) if !plain.is_str() => plain,
@@ -210,10 +216,35 @@ impl Settings {
         Ok(merged)
     }
 
+    /// Rejects a key in a setting that is not meant for one, because logs and errors show such settings.
+    fn reject_misplaced_keys(&self, key: &str, value: &Value) -> Result<(), Error> {
+        let is_key = match value {
+            Value::Table(table) => {
+                return table.iter().try_for_each(|(name, value)| {
+                    self.reject_misplaced_keys(format!("{key}.{name}").trim_start_matches('.'), value)
+                });
+            }
+            Value::Text(text) => has_key(text),
+            Value::Toml(value) => has_key(&value.to_string()),
+        };
+        if !is_key || is_secret(key) || takes_pem(key) {
+            return Ok(());
+        }
+        let key = secrets::shown(key);
+        let place = match (self.overrides.get(&key), self.path()) {
+            (Some((_, origin)), _) => format!("{origin}: "),
+            (None, file) => file.map(|file| format!("{}: ", file.display())).unwrap_or_default(),
+        };
+        Err(Error::new(Code::Config, format!("{place}{key} contains a private key or an access key"))
+            .hint("set a private key as key or tls.key, and an access key as access_key")
+            .with("field", key))
+    }
+
     /// An error that names the variable, the flag or the line at fault.
     fn locate<T: DeserializeOwned>(&self, cause: &ReadError) -> Error {
         let key = cause.key();
-        let message = if is_secret(&key) { "invalid value for this key" } else { cause.message.as_str() };
+        let is_hidden = is_secret(&key) || may_have_key(&cause.message);
+        let message = if is_hidden { "invalid value for this key" } else { cause.message.as_str() };
         let error = |message: String| Error::new(Code::Config, message).with("field", &key);
         match (self.overrides.get(&key), &self.file) {
             (Some((_, Origin::Variable(name))), _) => error(format!("{name}: {message}")),
@@ -259,7 +290,8 @@ impl File {
     /// The error with an excerpt of the file or, if that could reveal a secret, the line number and `message`.
     fn describe(&self, error: &toml::de::Error, message: &str) -> String {
         let mut settings = self.text.lines().filter(|line| !line.trim_start().starts_with('#'));
-        match is_secret(&error.to_string()) || settings.any(is_secret) {
+        let is_sensitive = |text: &str| is_secret(text) || may_have_key(text);
+        match is_sensitive(&error.to_string()) || settings.any(is_sensitive) {
             true => format!("line {}: {message}", self.line_at(error.span().map_or(0, |span| span.start))),
             false => error.to_string(),
         }
@@ -312,7 +344,8 @@ pub fn environment() -> impl Iterator<Item = (String, String)> {
 /// The error for a key that `kind` does not have.
 #[must_use]
 pub fn unknown(kind: Kind, name: &str) -> Error {
-    let error = Error::new(Code::Config, format!("{} has no key {name}", kind.title())).with("field", name);
+    let shown = secrets::shown(name);
+    let error = Error::new(Code::Config, format!("{} has no key {shown}", kind.title())).with("field", shown);
     let keys = keys(kind);
     match nearest(canonical(name), keys.iter().map(|key| key.path.as_str())) {
         Some(near) => error.hint(format!("did you mean {near}?")),
@@ -345,6 +378,19 @@ fn is_secret(text: &str) -> bool {
     SECRET.iter().any(|part| text.contains(part))
 }
 
+/// Whether the setting `key` is the path of a PEM file, or PEM text.
+fn takes_pem(key: &str) -> bool {
+    matches!(key.rsplit('.').next(), Some("ca" | "cert" | "key"))
+}
+
+/// Whether showing `toml`, the value of `key`, may reveal a key that its name does not suggest.
+fn may_reveal_key(key: &str, toml: &str) -> bool {
+    match toml.parse::<toml::Value>() {
+        Ok(toml::Value::String(path)) if takes_pem(key) => secrets::shown(&path) != path,
+        _ => may_have_key(toml),
+    }
+}
+
 /// Removes the user name and password from a URL.
 fn without_password(text: &str) -> String {
     match text.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.split_once('@')?.1))) {
@@ -356,6 +402,7 @@ fn without_password(text: &str) -> String {
 /// Reads the value from the file that a `_FILE` variable names.
 fn read_value_file(variable: &str, path: &str) -> Result<String, Error> {
     let text = std::fs::read_to_string(path).map_err(|error| {
+        let path = secrets::shown(path);
         Error::new(Code::FileNotFound, format!("{variable}: cannot read {path}: {error}")).with("file", path)
     })?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())

@@ -9,6 +9,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_platform_verifier::BuilderVerifierExt;
 
+use super::pem::Pem;
+
 /// An error of one of the libraries.
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -23,7 +25,7 @@ pub(crate) fn is_plain(url: &Uri) -> bool {
     url.scheme_str() == Some("http")
 }
 
-/// The TLS settings for `url`. They trust the CAs in the PEM file `ca`, or else those of the system. For a plain `http`
+/// The TLS settings for `url`. They trust the CAs in `ca`, or else those of the system. For a plain `http`
 /// URL they trust none, so that the system needs no root certificates. `identity` is a client certificate and its key.
 pub(crate) fn tls(
     url: &Uri,
@@ -36,30 +38,24 @@ pub(crate) fn tls(
     let builder = match ca {
         _ if is_plain(url) => return Ok(builder.with_root_certificates(roots).with_no_client_auth()),
         Some(ca) => {
-            certificates(ca)?.into_iter().try_for_each(|root| roots.add(root))?;
+            certificates("ca", ca)?.into_iter().try_for_each(|root| roots.add(root))?;
             builder.with_root_certificates(roots)
         }
         None => builder.with_platform_verifier()?,
     };
     let Some((cert, key)) = identity else { return Ok(builder.with_no_client_auth()) };
-    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| format!("{}: {error}", key.display()))?;
-    Ok(builder.with_client_auth_cert(certificates(cert)?, key)?)
+    let Pem { name, bytes } = Pem::read("key", key).map_err(|error| error.message().to_owned())?;
+    // The parser's message can quote the key.
+    let key = PrivateKeyDer::from_pem_slice(without_bom(&bytes))
+        .map_err(|_| format!("{name}: it contains no valid private key in PEM format"))?;
+    Ok(builder.with_client_auth_cert(certificates("cert", cert)?, key)?)
+}
+
+fn certificates(setting: &str, value: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    Pem::read(setting, value).and_then(|pem| pem.certificates()).map_err(|error| error.message().to_owned())
 }
 
 /// `bytes` without the byte order mark that some editors put at the start of a UTF-8 file.
 pub(crate) fn without_bom(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
-}
-
-fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let read = || -> Result<Vec<_>, Failure> {
-        let text = std::fs::read(file)?;
-        let found: Vec<_> = CertificateDer::pem_slice_iter(without_bom(&text)).collect::<Result<_, _>>()?;
-        if found.is_empty() {
-            Err("the file contains no certificate in PEM format".into())
-        } else {
-            Ok(found)
-        }
-    };
-    read().map_err(|error| format!("{}: {error}", file.display()))
 }

@@ -20,6 +20,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use crate::auth::identity::{Identity, Subject};
+use crate::telemetry::pem::Pem;
 use crate::tls::certificate::Facts;
 use crate::tls::{TlsFiles, TlsIdentity};
 
@@ -86,9 +87,9 @@ impl Authority {
     pub fn open(folder: &Path) -> Result<Self, Error> {
         let pem = read(&folder.join(CA_CERT))?;
         let key_file = folder.join(CA_KEY);
-        let key = super::private_key::parse(&key_file, read(&key_file)?.as_bytes())?;
-        let key = KeyPair::try_from(&key)
-            .map_err(|error| Error::new(Code::Config, format!("{}: {error}", key_file.display())))?;
+        let source = Pem { name: key_file.display().to_string(), bytes: read(&key_file)?.into_bytes() };
+        let key =
+            KeyPair::try_from(&super::private_key::parse(&source)?).map_err(|error| source.invalid(error))?;
         let facts = facts(&folder.join(CA_CERT), &pem)?;
         let identity = facts.uris.iter().find_map(|uri| Identity::parse(uri));
         let Some(Identity { cluster, subject: Subject::Authority }) = identity else {

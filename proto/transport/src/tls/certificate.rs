@@ -10,6 +10,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::auth::keys::hex;
 use crate::auth::serial_of;
+use crate::telemetry::pem::Pem;
 
 /// Names beyond this number are not read.
 const NAMES_MAX: usize = 64;
@@ -70,9 +71,10 @@ impl Facts {
 /// # Errors
 /// [`Code::FileNotFound`] or [`Code::Config`], naming the file.
 pub fn read_file(path: &Path) -> Result<(Facts, String), Error> {
-    let der = super::certificates(&super::read(path)?)?.swap_remove(0);
+    let pem = Pem::read("the certificate", path)?;
+    let der = pem.certificates()?.swap_remove(0);
     let read = Facts::read(&der).and_then(|facts| Ok((facts, serial_number(&der)?)));
-    read.map_err(|error| super::bad(path, error.message()))
+    read.map_err(|error| pem.invalid(error.message()))
 }
 
 /// Whether the first certificate in a PEM file is that of a CA.
@@ -80,9 +82,10 @@ pub fn read_file(path: &Path) -> Result<(Facts, String), Error> {
 /// # Errors
 /// As [`read_file`].
 pub fn is_authority(path: &Path) -> Result<bool, Error> {
-    let der = super::certificates(&super::read(path)?)?.swap_remove(0);
+    let pem = Pem::read("the certificate", path)?;
+    let der = pem.certificates()?.swap_remove(0);
     let read = X509Certificate::from_der(&der).map_err(|error| unreadable(&error));
-    read.map(|(_, certificate)| certificate.is_ca()).map_err(|error| super::bad(path, error.message()))
+    read.map(|(_, certificate)| certificate.is_ca()).map_err(|error| pem.invalid(error.message()))
 }
 
 /// The serial number of a DER certificate, in the form of [`serial_of`].

@@ -1,28 +1,24 @@
 //! Reads a private key from a PEM file, and names the reason when the file cannot be used.
 
-use std::path::Path;
-
-use annals_edn::{Code, Error};
+use annals_edn::Error;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
+
+use crate::telemetry::pem::Pem;
 
 const CONVERT: &str = "convert it to an unencrypted PKCS#8 PEM file";
 const SUPPORTED: &str = "use an ECDSA P-256 or P-384 key, an Ed25519 key, or an RSA key of 2048 to 4096 bits";
 
-/// The key in `pem`, which was read from `path`.
+/// The key in `source`.
 ///
 /// # Errors
-/// [`Code::Config`] if there is no key, or one that is encrypted or of an unsupported format or algorithm.
-pub(crate) fn parse(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, Error> {
-    let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem);
-    let error = |problem: &str, hint: &str| {
-        Error::new(Code::Config, format!("{}: {problem}", path.display()))
-            .hint(hint)
-            .with("file", path.display())
-    };
+/// `CONFIG` if there is no key, or one that is encrypted or of an unsupported format or algorithm.
+pub(crate) fn parse(source: &Pem) -> Result<PrivateKeyDer<'static>, Error> {
+    let pem = source.bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&source.bytes);
+    let error = |problem: &str, hint: &str| source.invalid(problem).hint(hint);
     let has = |marker: &str| pem.windows(marker.len()).any(|window| window == marker.as_bytes());
-    // The second marker is the header of OpenSSL's traditional format.
-    if has("BEGIN ENCRYPTED PRIVATE KEY") || has("Proc-Type: 4,ENCRYPTED") {
+    // The second marker is in the header of OpenSSL's traditional format.
+    if has("BEGIN ENCRYPTED PRIVATE KEY") || has("4,ENCRYPTED") {
         let hint = "remove the passphrase with 'openssl pkey -in KEY -out NEW_KEY', and restrict access to the new file";
         return Err(error(
             "the private key is encrypted, and keys with a passphrase are not supported",
@@ -37,10 +33,7 @@ pub(crate) fn parse(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, E
         } else if has("PRIVATE KEY-----") {
             error("the private key is truncated or corrupt", "restore the file, or issue a new certificate")
         } else if has("-----BEGIN ") {
-            error(
-                "the file contains no private key",
-                "specify the key file, not a certificate or a public key",
-            )
+            error("it contains no private key", "specify the key file, not a certificate or a public key")
         } else {
             error("the file is not in PEM format; DER and PKCS#12 keys are not supported", CONVERT)
         });
@@ -60,7 +53,8 @@ mod tests {
     #[test]
     fn an_unusable_key_is_rejected_with_the_reason() {
         let good = rcgen::KeyPair::generate().unwrap().serialize_pem();
-        assert!(parse(Path::new("a.key"), good.as_bytes()).is_ok());
+        let parse = |text: &str| parse(&Pem { name: "a.key".to_owned(), bytes: text.into() });
+        assert!(parse(&good).is_ok());
         let labelled = |label: &str| good.replace("PRIVATE KEY", label);
         let traditional = labelled("EC PRIVATE KEY").replacen("-\n", "-\nProc-Type: 4,ENCRYPTED\n\n", 1);
         // The PKCS#8 header of an Ed448 key, followed by zeros.
@@ -78,7 +72,7 @@ mod tests {
             (ed448, "unsupported algorithm"),
             ("0\u{1}".to_owned(), "not in PEM format"),
         ] {
-            let error = parse(Path::new("a.key"), pem.as_bytes()).unwrap_err();
+            let error = parse(&pem).unwrap_err();
             assert!(error.message().starts_with("a.key: ") && error.message().contains(reason), "{error}");
         }
     }

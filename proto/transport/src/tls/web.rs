@@ -10,8 +10,9 @@ use rustls::ServerConfig;
 use rustls::version::TLS13;
 
 use super::certificate::Facts;
-use super::{OwnCertificate, Text, bad, digest, keep_reloading, read};
+use super::{OwnCertificate, digest, keep_reloading};
 use crate::telemetry::metrics::Counter;
+use crate::telemetry::pem::Pem;
 
 /// A certificate chain and its key. Clones share them; [`WebTls::reload`] changes them for all.
 #[derive(Clone)]
@@ -32,13 +33,16 @@ struct Material {
 }
 
 impl WebTls {
-    /// Reads two PEM files: the server's certificate followed by any intermediate ones, and its key. They may be the
-    /// same file. The chain is not verified, because only the clients know which CAs they trust.
+    /// Reads two PEM files or texts: the server's certificate followed by any intermediate ones, and its key. They may
+    /// be the same. The chain is not verified, because only the clients know which CAs they trust.
     ///
     /// # Errors
     /// `FILE_NOT_FOUND` or `CONFIG`, naming the file: also if the key does not match, or the certificate has expired.
     pub fn load(cert: &Path, key: &Path) -> Result<Self, Error> {
-        let current = ArcSwap::from_pointee(Material::build(&read(cert)?, &read(key)?)?);
+        let current = ArcSwap::from_pointee(Material::build(
+            &Pem::read("web.cert", cert)?,
+            &Pem::read("web.key", key)?,
+        )?);
         let (cert, key) = (cert.to_owned(), key.to_owned());
         Ok(Self(Arc::new(Inner { cert, key, current, failed_reloads: Counter::default() })))
     }
@@ -52,7 +56,7 @@ impl WebTls {
     }
 
     fn try_reload(&self) -> Result<bool, Error> {
-        let (cert, key) = (read(&self.0.cert)?, read(&self.0.key)?);
+        let (cert, key) = (Pem::read("web.cert", &self.0.cert)?, Pem::read("web.key", &self.0.key)?);
         if digest([&cert, &key]) == self.0.current.load().digest {
             return Ok(false);
         }
@@ -82,19 +86,18 @@ impl WebTls {
 }
 
 impl Material {
-    fn build(cert: &Text, key: &Text) -> Result<Self, Error> {
+    fn build(cert: &Pem, key: &Pem) -> Result<Self, Error> {
         let own = OwnCertificate::read(cert, key)?;
         if own.facts.remaining(SystemTime::now()).is_zero() {
-            return Err(bad(&cert.path, "the certificate has expired").hint("get a new one from its CA"));
+            return Err(cert.invalid("the certificate has expired").hint("get a new one from its CA"));
         }
         let unusable = |error: rustls::Error| match error {
             rustls::Error::InconsistentKeys(_) => {
-                let problem =
-                    format!("the first certificate does not match the key in {}", key.path.display());
-                bad(&cert.path, problem)
+                let problem = format!("the first certificate does not match the key in {}", key.name);
+                cert.invalid(problem)
                     .hint("put the server's certificate before the intermediate ones, and specify its key")
             }
-            error => bad(&cert.path, error),
+            error => cert.invalid(error),
         };
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = ServerConfig::builder_with_provider(provider)

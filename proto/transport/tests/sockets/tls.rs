@@ -126,6 +126,55 @@ async fn a_broken_replacement_is_not_taken_into_use() {
     pull(stand.reader(), "x").await.expect("the old settings still serve");
 }
 
+#[tokio::test]
+async fn pem_text_works_as_platforms_store_it() {
+    let stand = Stand::start().await;
+    let files = stand.client_files("reader", &[Role::Reader]);
+    let forms: [fn(&str) -> String; 7] = [
+        str::to_owned,
+        |text| text.replace('\n', "\r\n"),
+        |text| format!("\u{feff} Bag Attributes\n  {}", text.replace('\n', "\n  ")),
+        |text| format!("{text:?}"),
+        |text| text.replace('\n', r"\\r\\n").replace('/', r"\/"),
+        |text| format!("'{}'", text.replace('\n', " ")),
+        |text| text.replace('\n', ""),
+    ];
+    for form in forms {
+        let text = |path| form(&std::fs::read_to_string(path).unwrap()).into();
+        let texts = TlsFiles { ca: text(&files.ca), cert: text(&files.cert), key: text(&files.key) };
+        assert_eq!(format!("{texts:?}").matches("(PEM text)").count(), 3);
+        pull(stand.channel(&TlsIdentity::load(texts).unwrap()), "x").await.expect("an answer");
+    }
+}
+
+#[test]
+fn a_damaged_or_misplaced_key_is_not_shown() {
+    let folder = Folder::new();
+    let authority = Authority::open_or_create(&folder.0, CLUSTER).unwrap();
+    let files = authority.issue(&Identity::node(CLUSTER, "1").unwrap(), &[], &folder.0, "one").unwrap();
+    let key = std::fs::read_to_string(&files.key).unwrap();
+    let lines: Vec<&str> = key.lines().collect();
+    // The parser reports such a file with the bytes of its only line.
+    let one_line = folder.0.join("line.pem");
+    std::fs::write(&one_line, lines.join(" ")).unwrap();
+    let mut cases = vec![TlsFiles { cert: key.clone().into(), ..files.clone() }];
+    for value in
+        [lines[..3].join("\n").into(), lines[1..].join("\n").into(), lines[1..4].concat().into(), one_line]
+    {
+        cases.push(TlsFiles { ca: value.clone(), ..files.clone() });
+        cases.push(TlsFiles { key: value, ..files.clone() });
+    }
+    let secret = &lines[2][..16];
+    let as_bytes = format!("{:?}", secret.as_bytes());
+    for case in cases {
+        let printed = format!("{case:?} {:?}", TlsIdentity::load(case.clone()).err().expect("an error"));
+        assert!(
+            !printed.contains(secret) && !printed.contains(as_bytes.trim_matches(['[', ']'])),
+            "{printed}"
+        );
+    }
+}
+
 #[test]
 fn a_key_that_does_not_fit_is_refused() {
     let folder = Folder::new();

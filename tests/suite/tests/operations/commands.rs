@@ -67,3 +67,52 @@ fn a_configuration_is_shown_with_its_sources_and_checked() {
     }
     std::fs::remove_dir_all(&folder).expect("it is ours");
 }
+
+#[test]
+fn pem_text_is_accepted_and_no_command_prints_a_key() {
+    let folder = crate::server::Folder::new("pem-text");
+    let pki = folder.path().join("pki");
+    let authority = annals_transport::Authority::create(&pki, "shop").expect("a new CA");
+    let node = annals_transport::Identity::node("shop", "1").expect("a valid name");
+    let files = authority.issue(&node, &[], &pki, "node").expect("a certificate");
+    let [ca, cert, key] =
+        [files.ca, files.cert, files.key].map(|file| std::fs::read_to_string(file).expect("PEM"));
+    let server = [
+        ("ANNALS_CLUSTER_ID", "shop"),
+        ("ANNALS_NODE_ID", "1"),
+        ("ANNALS_LISTEN", "127.0.0.1:0"),
+        ("ANNALS_TLS__CA", &ca),
+        ("ANNALS_TLS__CERT", &cert),
+        ("ANNALS_TLS__KEY", &key),
+    ];
+    let (_, printed) = run(folder.path(), "doctor", &server);
+    assert!(printed.contains("ok    certificate: matches the key and the CA"), "{printed}");
+
+    let lines: Vec<&str> = key.lines().collect();
+    let access_key = annals_transport::auth::keys::generate("a", "key:a", 0).0;
+    let unarmored = lines[1..lines.len() - 1].concat();
+    for (value, secret) in [(&key, lines[2]), (&unarmored, lines[2]), (&access_key, &access_key[24..])] {
+        for name in ["KEY", "CA", "ENDPOINTS", "PROFILE", "ACCESS_KEY_FILE"] {
+            let name = format!("ANNALS_{name}");
+            let variables = [
+                ("ANNALS_ENDPOINTS", "127.0.0.1:1"),
+                ("ANNALS_CA", &ca),
+                // The key never matches, so no command tries to connect.
+                ("ANNALS_CERT", &ca),
+                ("ANNALS_KEY", &key),
+                (&name, value),
+            ];
+            for arguments in ["db list", "doctor", "config show", "--help"] {
+                let (_, printed) = run(folder.path(), arguments, &variables);
+                assert!(!printed.is_empty() && !printed.contains(secret), "{name}, {arguments}: {printed}");
+            }
+        }
+        for arguments in
+            [&[][..], &["db", "list", "--profile"], &["config", "check", "--for=profile", "--set"]]
+        {
+            let output = Command::new(annals()).args(arguments).arg(value).output().expect("annals runs");
+            let printed = String::from_utf8_lossy(&output.stderr);
+            assert!(!output.status.success() && !printed.contains(secret), "{arguments:?}: {printed}");
+        }
+    }
+}

@@ -13,6 +13,7 @@ use annals_store::cache::SharedCache;
 use annals_transactor::config::{Config as TransactorConfig, MIN_MEMORY_BYTES};
 use annals_transactor::node::process;
 use annals_transport::process::settings::Kind;
+use annals_transport::telemetry::secrets::shown;
 use annals_transport::telemetry::traces;
 use annals_transport::{NonBlockingWriter, Settings, TlsFiles, TlsIdentity};
 use annals_wire::v1;
@@ -111,8 +112,7 @@ fn tls_sets(TlsFiles { ca, cert, key }: &TlsFiles) -> Vec<String> {
 fn transactor_of(peer: &annals_peer_server::Config) -> Result<TransactorConfig, Error> {
     let tls = peer.tls_files();
     if !TlsIdentity::load(tls.clone())?.facts().is_some_and(|facts| facts.is_for("127.0.0.1")) {
-        let message =
-            format!("{} is not valid for 127.0.0.1, which mem databases require", tls.cert.display());
+        let message = format!("{} is not valid for 127.0.0.1, which mem databases require", shown(&tls.cert));
         return Err(Error::new(Code::Config, message)
             .hint("add that address to the certificate, or omit the [tls] settings to use a generated one"));
     }
@@ -143,7 +143,7 @@ fn announce(peer: &annals_peer_server::Config, server: &PeerServer, generated: O
     let web = server.web_url().map(|url| format!("  web        {url}\n")).unwrap_or_default();
     let endpoint = format!("{}:{}", host_of(&peer.listen), address.port());
     let databases = peer.databases.as_deref().unwrap_or_default();
-    let (ca, mut annals) = (shell::word(&peer.tls.ca.to_string_lossy()), shell::program());
+    let (ca, mut annals) = (shell::word(&shown(&peer.tls.ca)), shell::program());
     match generated {
         Some(Generated { layout, temporary }) => {
             let file = layout.profile_file();

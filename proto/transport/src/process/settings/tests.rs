@@ -136,6 +136,34 @@ fn passwords_are_not_shown() {
 }
 
 #[test]
+fn a_key_is_not_shown_in_any_setting() {
+    let secret = "MC4CAQAwBQYDK2VwBCIEIAb/cdEfGh1jKlMn0pQrS/uVwXyZ012345+789aBcDeF";
+    let pem = format!("-----BEGIN PRIVATE KEY-----\n{secret}\n-----END PRIVATE KEY-----\n");
+    for key in [secret, &pem] {
+        for settings in [
+            with(of_text(TEXT), &[("ANNALS_NODE_ID", key)], &[]),
+            with(of_text(TEXT), &[("ANNALS_TLS__KEY_FILE", key)], &[]),
+            with(of_text(TEXT), &[], &[key]),
+            with(of_text(TEXT), &[], &[&format!("{key}=")]),
+            Ok(of_text(&format!("{TEXT}key = {key}"))),
+            Ok(of_text(&format!("{TEXT}{key:?} = 1"))),
+            Ok(of_text(&format!("bootstrap = {key:?}\n{TEXT}"))),
+            Settings::file(Path::new(key)),
+        ] {
+            let error = settings.and_then(|settings| settings.read::<Sample>()).unwrap_err();
+            assert!(!format!("{error:?}").contains(secret), "{error:?}");
+        }
+        let settings = with(of_text(&format!("store = {key:?}")), &[("ANNALS_TLS__KEY", key)], &[]).unwrap();
+        for name in ["store", "tls.key"] {
+            assert_eq!(settings.lookup(name).unwrap().unwrap().0, "\"(not shown)\"");
+        }
+    }
+    let error =
+        with(of_text(TEXT), &[("ANNALS_CLUSTER_ID", &pem)], &[]).unwrap().read::<Sample>().unwrap_err();
+    assert_eq!(error.message(), "ANNALS_CLUSTER_ID: cluster_id contains a private key or an access key");
+}
+
+#[test]
 fn key_pairs_keep_their_comma_and_are_not_shown() {
     let of = |name: &str, value: &str| {
         let variables = [(name.to_owned(), value.to_owned())].into_iter();
