@@ -2,7 +2,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { create, fromBinary, toBinary, type MessageInitShape } from "@bufbuild/protobuf";
 import { AnnalsError, type Entity, type EntityMap, type Value } from "annalsdb/browser";
-import { embeddedError, type Subject } from "annalsdb/internal";
+import { asyncDispose, embeddedError, type Subject } from "annalsdb/internal";
 import type { LocalSubscription, PullResult, QueryResult, WasmSource } from "./api.js";
 import { Instance, compile } from "./engine/module.js";
 import { WebStore, type FetchedFile } from "./follower/web.js";
@@ -105,7 +105,7 @@ class StoreFollower implements Follower {
     await this.#latest;
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
+  [asyncDispose](): Promise<void> {
     return this.close();
   }
 

@@ -1,6 +1,6 @@
 /** The application's handle to a replica. */
 import { AnnalsError, Edn, type EntityId, type Value } from "annalsdb/browser";
-import { decode } from "annalsdb/internal";
+import { asyncDispose, decode } from "annalsdb/internal";
 import type { LiveScope } from "annalsdb/internal/annals/v1/live_pb.js";
 import type { Draft, Inspection, Reader, Rejection, Replica, ReplicaOptions, Scope, Status } from "./api.js";
 import { LocalDraft } from "./drafts.js";
@@ -85,7 +85,7 @@ class LocalReplica extends LocalView implements Replica {
     return this.driver.close();
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
+  [asyncDispose](): Promise<void> {
     return this.close();
   }
 

@@ -2,7 +2,7 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 import { base64Decode, base64Encode } from "@bufbuild/protobuf/wire";
 import { AnnalsError, type Value } from "annalsdb/browser";
-import { MAX_TIMER_MS, decode, embeddedError, encode } from "annalsdb/internal";
+import { MAX_TIMER_MS, decode, dispose, embeddedError, encode } from "annalsdb/internal";
 import { LiveScopeSchema, type LiveScope } from "annalsdb/internal/annals/v1/live_pb.js";
 import type { Scope } from "./api.js";
 import type { ScopeStatus } from "./generated/annals/replica/v1/replica_pb.js";
@@ -62,7 +62,7 @@ export class WantedScopes {
       get complete() { return reference.complete; },
       get error() { return reference.error; },
       release,
-      [Symbol.dispose]: release,
+      [dispose]: release,
     };
   }
 

@@ -1,6 +1,7 @@
 /** What the package annalsdb-replica of the same release uses. It is not public, and can change in any release. */
 export { bearer } from "./access.js";
 export * as decode from "./decode.js";
+export { asyncDispose, dispose } from "./dispose.js";
 export * as encode from "./encode.js";
 export { embeddedError, fields, unknownOutcome } from "./errors.js";
 export type { Carrier } from "./live/carrier.js";

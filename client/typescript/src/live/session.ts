@@ -1,5 +1,6 @@
 /** The application's handle to a live stream. */
 /// <reference lib="esnext.disposable" preserve="true" />
+import { dispose } from "../dispose.js";
 import * as encode from "../encode.js";
 import { newTxId, type Report } from "../transactions.js";
 import type { Entity, EntityMap, TxData, Uuid, Value } from "../values.js";
@@ -83,7 +84,7 @@ export class LiveSession implements Disposable {
     this.#stream.end();
   }
 
-  [Symbol.dispose](): void {
+  [dispose](): void {
     this.close();
   }
 

@@ -1,5 +1,6 @@
 /** The application's handle to one subscription. */
 /// <reference lib="esnext.disposable" preserve="true" />
+import { dispose } from "../dispose.js";
 import type { Version } from "./results/model.js";
 import type { Result } from "./results/result.js";
 
@@ -78,7 +79,7 @@ export class Subscription<S> implements AsyncIterableIterator<S>, Disposable {
     return this;
   }
 
-  [Symbol.dispose](): void {
+  [dispose](): void {
     this.close();
   }
 }
