@@ -39,7 +39,7 @@ type settings struct {
 	timeout   time.Duration
 }
 
-// WithProfile connects to explicit endpoints with explicit files.
+// WithProfile connects to explicit endpoints with explicit files or PEM text.
 func WithProfile(profile Profile) Option {
 	return func(s *settings) { s.profile = func() (Profile, error) { return profile, nil } }
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,7 +19,8 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// A Profile specifies where to connect and with which credential. It never contains a secret.
+// A Profile specifies where to connect and with which credential. CA, Cert and Key can hold PEM text instead of a
+// path. The packages fmt and slog never show it.
 //
 // Without Cert, Key is the source of an access key: a profile file, or the text $ANNALS_ACCESS_KEY for the environment.
 // Without both, the client has no credential. [WithAccessKey] overrides all of these.
@@ -28,6 +30,21 @@ type Profile struct {
 	Cert      string   // PEM file of the client certificate
 	Key       string   // PEM file of the client's private key, or the source of an access key
 }
+
+// redactedProfile has the fields of a [Profile], without its methods.
+type redactedProfile Profile
+
+func (p Profile) redacted() redactedProfile {
+	return redactedProfile{p.Endpoints, shown(p.CA), shown(p.Cert), shown(p.Key)}
+}
+
+// Format implements [fmt.Formatter]. It omits what may be a key.
+func (p Profile) Format(state fmt.State, verb rune) {
+	fmt.Fprintf(state, fmt.FormatString(state, verb), p.redacted())
+}
+
+// LogValue implements [slog.LogValuer]. It omits what may be a key.
+func (p Profile) LogValue() slog.Value { return slog.AnyValue(p.redacted()) }
 
 const (
 	accessKeyVariable     = "ANNALS_ACCESS_KEY"
@@ -49,7 +66,7 @@ func LoadProfile(path string) (Profile, error) {
 	}
 	profile := saved.Profile
 	for _, file := range []*string{&profile.CA, &profile.Cert, &profile.Key} {
-		if *file != "" && !filepath.IsAbs(*file) {
+		if *file != "" && !filepath.IsAbs(*file) && !isPEMText(*file) {
 			*file = filepath.Join(filepath.Dir(path), *file)
 		}
 	}
@@ -62,7 +79,10 @@ func LoadProfile(path string) (Profile, error) {
 }
 
 func readProfile(path string) (saved profileFile, err error) {
-	_, err = toml.DecodeFile(path, &saved)
+	text, err := readFile(path)
+	if err == nil {
+		err = toml.Unmarshal(text, &saved)
+	}
 	var syntax toml.ParseError
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -72,7 +92,7 @@ func readProfile(path string) (saved profileFile, err error) {
 		return saved, newError(KindIncorrect, Config, "invalid profile %s: line %d is not valid TOML", path, syntax.Position.Line).
 			withHint("save the file as UTF-8, set each key once, and put strings in double quotes")
 	case err != nil:
-		return saved, newError(KindIncorrect, Config, "invalid profile %s: %w", path, err)
+		return saved, newError(KindIncorrect, Config, "invalid profile %s: %w", shown(path), err)
 	}
 	return saved, nil
 }
@@ -115,7 +135,7 @@ func (p Profile) accessKey() (keySource, error) {
 	if p.Key != keyInEnvironment {
 		saved, err := readProfile(p.Key)
 		if err != nil || saved.AccessKey == nil {
-			return nil, newError(KindIncorrect, Config, "the profile has no cert, and %s has no access key", p.Key)
+			return nil, newError(KindIncorrect, Config, "the profile has no cert, and %s has no access key", shown(p.Key))
 		}
 		return fixedKey(*saved.AccessKey, "the profile "+p.Key)
 	}
@@ -140,13 +160,17 @@ func (p Profile) credentials() (credentials.TransportCredentials, error) {
 		return nil, errors.New("cert and key must be set together")
 	}
 	for _, endpoint := range p.Endpoints {
-		if _, _, err := net.SplitHostPort(endpoint); err != nil || strings.Contains(endpoint, "/") {
-			return nil, fmt.Errorf("endpoint %q is not of the form host:port", endpoint)
+		_, port, err := net.SplitHostPort(endpoint)
+		if err == nil {
+			_, err = net.LookupPort("tcp", port) // fails for KEY:SECRET
+		}
+		if err != nil || strings.Contains(endpoint, "/") {
+			return nil, fmt.Errorf("endpoint %q is not of the form host:port", shown(endpoint))
 		}
 	}
 	// The files are read again later, possibly after the program has changed its directory.
 	for _, file := range []*string{&p.CA, &p.Cert, &p.Key} {
-		if *file == "" {
+		if *file == "" || isPEMText(*file) {
 			continue
 		}
 		absolute, err := filepath.Abs(*file)
@@ -165,20 +189,28 @@ func (p Profile) credentials() (credentials.TransportCredentials, error) {
 }
 
 func (p Profile) tlsConfig() (*tls.Config, error) {
-	ca, err := os.ReadFile(p.CA)
+	ca, err := readPEM("ca", p.CA)
 	if err != nil {
 		return nil, err
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(ca) {
-		return nil, fmt.Errorf("ca %s contains no PEM certificate", p.CA)
+		return nil, fmt.Errorf("ca %s contains no PEM certificate", shown(p.CA))
 	}
 	if p.Cert == "" {
 		return &tls.Config{RootCAs: roots}, nil
 	}
-	certificate, err := tls.LoadX509KeyPair(p.Cert, p.Key)
+	cert, err := readPEM("cert", p.Cert)
 	if err != nil {
-		return nil, fmt.Errorf("cert %s and key %s: %w", p.Cert, p.Key, err)
+		return nil, err
+	}
+	key, err := readPEM("key", p.Key)
+	if err != nil {
+		return nil, err
+	}
+	certificate, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return nil, fmt.Errorf("cert %s and key %s: %w", shown(p.Cert), shown(p.Key), err)
 	}
 	// Present the certificate even if the server asks for another CA, so that its rejection names the cause.
 	present := func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &certificate, nil }

@@ -3,6 +3,7 @@
 import asyncio
 import pickle
 import threading
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
@@ -12,7 +13,7 @@ import grpc
 import pytest
 
 import annalsdb
-from annalsdb import attribute, lookup
+from annalsdb import _profile, attribute, lookup
 from annalsdb._decode import column
 from annalsdb._encode import Value, put
 from annalsdb._proto.value_pb2 import Column
@@ -29,6 +30,41 @@ def db(annals_db):
 def test_a_transaction_id_commits_once(db):
     tx_id = uuid4()
     assert db.transact([{"p/n": 1}], tx_id=tx_id) == db.transact([{"p/n": 1}], tx_id=tx_id)
+
+
+@pytest.mark.parametrize("has_memfd", [True, False])
+def test_arguments_can_be_pem_text(annals_server, monkeypatch, has_memfd):
+    if not has_memfd:
+        monkeypatch.delattr("os.memfd_create", raising=False)
+    saved = _profile.read(annals_server.profile)
+    texts = {"ca": saved["ca"].read_text(), "cert": saved["cert"].read_bytes(), "key": saved["key"].read_text()}
+    with annalsdb.connect(endpoints=saved["endpoints"], **texts) as client:
+        assert client.whoami().principal.startswith("cert:")
+    assert repr(_profile.find(None, None, endpoints="a:1", **texts)).count("(PEM text)") == 3
+
+
+def test_no_exception_in_the_chain_holds_a_key(annals_server, tmp_path, monkeypatch):
+    saved = _profile.read(annals_server.profile)
+    key = saved["key"].read_text()
+    lines = key.splitlines()
+
+    def check(*profile, **arguments):
+        with pytest.raises(annalsdb.AnnalsError) as caught:
+            annalsdb.connect(*profile, **arguments)
+        error = caught.value
+        while error:
+            assert lines[2][:16] not in "".join([repr(error), *traceback.format_exception(error)])
+            error = error.__cause__ or error.__context__
+
+    for value in ("\n".join(lines[:3]), "".join(lines[1:-1]), f"{lines[2]}\0", tmp_path / key):
+        check(value)
+        for name in saved:
+            check(**saved | {name: value})
+    check(**saved, access_key=key)
+    (tmp_path / "latin1.toml").write_bytes(f"# é\nkey = {key!r}".encode("latin-1"))
+    check(tmp_path / "latin1.toml")
+    monkeypatch.setenv("ANNALS_ACCESS_KEY_FILE", key)
+    check(annals_server.profile)
 
 
 def test_equal_sets_are_encoded_alike():

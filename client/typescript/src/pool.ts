@@ -1,5 +1,4 @@
 /** Channels to the peer servers, and the loop that retries calls across them. */
-import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import type { Readable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
@@ -195,15 +194,19 @@ export class Pool {
   #context(): SecureContext {
     if (this.#tls && Date.now() < this.#checkAt) return this.#tls.context;
     this.#checkAt = Date.now() + CERTIFICATE_CHECK_MS;
-    const paths = [this.profile.ca, this.profile.key, this.profile.cert].filter((path) => path !== undefined);
+    const pems = [this.profile.ca, this.profile.key, this.profile.cert].filter((pem) => pem !== undefined);
     try {
-      const contents = paths.map((path) => readFileSync(path));
+      const contents = pems.map((pem) => pem.read());
       const [[ca, key, cert], files] = [contents, Buffer.concat(contents)];
       if (this.#tls?.files.equals(files)) return this.#tls.context;
+      // Node.js would accept any text, and then trust no server.
+      if (!ca.includes("CERTIFICATE-----")) throw new Error("ca contains no PEM certificate");
       this.#tls = { files, context: createSecureContext({ ca, key, cert }) };
       this.#closeChannels();
     } catch (error) {
-      if (!this.#tls) throw new AnnalsError("incorrect", "CONFIG", `cannot use ${paths.join(", ")}: ${error}`);
+      if (this.#tls) return this.#tls.context;
+      if (error instanceof AnnalsError) throw error;
+      throw new AnnalsError("incorrect", "CONFIG", `cannot use ${pems.map(({ name }) => name).join(", ")}: ${error}`);
     }
     return this.#tls.context;
   }
@@ -220,7 +223,9 @@ function open(endpoint: string, context: SecureContext): Client {
     checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
   });
   const serverName = isIP(host) ? { "grpc.ssl_target_name_override": "annals.invalid" } : {};
-  return new Client(endpoint, tls, { ...CHANNEL_OPTIONS, ...serverName });
+  // grpc-js would send even a connection to this host through `$https_proxy`.
+  const proxy = /^(localhost|127(\.\d+){3}|::1)$/i.test(host) ? { "grpc.enable_http_proxy": 0 } : {};
+  return new Client(endpoint, tls, { ...CHANNEL_OPTIONS, ...serverName, ...proxy });
 }
 
 /** Iterating a failed stream directly would drop the responses that arrived before the failure. */

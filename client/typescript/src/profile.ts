@@ -4,8 +4,10 @@ import { dirname, resolve } from "node:path";
 import { TomlError, parse } from "smol-toml";
 import { bearer, type AccessKey, type Bearer } from "./access.js";
 import { AnnalsError } from "./errors.js";
+import { isPemText, pem, type Pem } from "./pem.js";
+import { shown } from "./secrets.js";
 
-/** Endpoints, the paths of the PEM files, and an access key. */
+/** Endpoints and credentials. `ca`, `cert` and `key` are each the path of a PEM file, or the PEM text. */
 export interface Profile {
   /** Peer servers as `HOST:PORT`. */
   endpoints: readonly string[];
@@ -16,12 +18,12 @@ export interface Profile {
   accessKey?: AccessKey;
 }
 
-/** Validated settings, with absolute paths and at most one credential. */
+/** Validated settings, with at most one credential. */
 export interface Settings {
   endpoints: readonly string[];
-  ca: string;
-  cert?: string;
-  key?: string;
+  ca: Pem;
+  cert?: Pem;
+  key?: Pem;
   bearer?: Bearer;
 }
 
@@ -50,11 +52,11 @@ export function findProfile(options: Partial<Profile> & { profile?: string }): S
   const listed = required("endpoints");
   const endpoints = listed.replace(/^\s*\[(.*)\]\s*$/, "$1").match(/[^\s,"']+/g);
   if (!endpoints?.every((endpoint) => /^[^/]+:\d+$/.test(endpoint))) {
-    throw new AnnalsError("incorrect", "CONFIG", `the endpoints "${listed}" are not a list of HOST:PORT`);
+    throw new AnnalsError("incorrect", "CONFIG", `the endpoints "${shown(listed)}" are not a list of HOST:PORT`);
   }
-  const ca = resolve(required("ca"));
+  const ca = pem("ca", required("ca"));
   if (token || !(setting("cert") || setting("key"))) return { endpoints, ca, bearer: token };
-  return { endpoints, ca, cert: resolve(required("cert")), key: resolve(required("key")) };
+  return { endpoints, ca, cert: pem("cert", required("cert")), key: pem("key", required("key")) };
 }
 
 function keyInEnvironment(): Bearer | undefined {
@@ -75,12 +77,13 @@ function keyInEnvironment(): Bearer | undefined {
 export function readProfile(file: string): Partial<Profile> {
   if (!existsSync(file)) {
     const hint = "start a server with 'annals dev', or name a profile in connect() or $ANNALS_PROFILE";
-    throw new AnnalsError("not-found", "FILE_NOT_FOUND", `there is no profile ${file}`, { hint });
+    throw new AnnalsError("not-found", "FILE_NOT_FOUND", `there is no profile ${shown(file)}`, { hint });
   }
   try {
     const text = new TextDecoder("utf-8", { fatal: true }).decode(readFileSync(file));
     const table: Partial<Profile> & { access_key?: string } = parse(text);
-    const [ca, cert, key] = [table.ca, table.cert, table.key].map((path) => path && resolve(dirname(file), path));
+    const resolved = (value?: string) => (!value || isPemText(value) ? value : resolve(dirname(file), value));
+    const [ca, cert, key] = [table.ca, table.cert, table.key].map(resolved);
     return { endpoints: table.endpoints, ca, cert, key, accessKey: table.access_key };
   } catch (error) {
     // The rest of the message quotes the file, which may contain an access key.

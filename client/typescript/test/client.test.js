@@ -8,6 +8,7 @@ import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { inspect } from "node:util";
 import { status } from "@grpc/grpc-js";
+import { connect as connectBrowser } from "../dist/browser.js";
 import { Uuid, add, attribute, connect, lookup } from "../dist/index.js";
 import { readProfile } from "../dist/profile.js";
 import { startServer } from "../dist/testing.js";
@@ -92,6 +93,24 @@ test("only a certificate option overrides the access key variable", async (t) =>
   assert.doesNotMatch(inspect([keyed, keyed.database("a")], { depth: null, showHidden: true }), /hidden/);
   await assert.rejects(keyed.whoami(), { code: "UNAUTHENTICATED" });
   assert.match((await certified.whoami()).principal, /^cert:/);
+});
+
+test("options can be PEM text, and neither a client nor an error shows a key", async (t) => {
+  const saved = readProfile(server.profile);
+  const [ca, cert, key] = [saved.ca, saved.cert, saved.key].map((path) => readFileSync(path, "utf8"));
+  const lines = key.trim().split("\n");
+  const hides = (value) => !inspect(value, { depth: null, showHidden: true }).includes(lines[2].slice(0, 16));
+  const client = await connect({ ...saved, ca, cert, key });
+  t.after(() => client.close());
+  assert.match((await client.whoami()).principal, /^cert:/);
+  const db = client.database("a");
+  assert.ok(hides([client, db, db.query(NUMBERS), db.live()]));
+  for (const value of [lines.slice(0, 3).join("\n"), lines.slice(1, -1).join(""), `${lines[2]}\0`]) {
+    for (const name of ["endpoints", "ca", "cert", "key"]) await assert.rejects(connect({ ...saved, [name]: value }), hides);
+    await assert.rejects(connect({ profile: value }), hides);
+    assert.throws(() => connectBrowser({ url: value, database: "a" }), hides);
+  }
+  await assert.rejects(connect({ ...saved, accessKey: key }), hides);
 });
 
 test("a key callback that hangs is limited by the timeout and the signal", async (t) => {

@@ -1,5 +1,6 @@
 """Channels to the peer servers, and the retry policy. Nothing here blocks, so both clients use it."""
 
+import ipaddress
 import itertools
 import math
 import random
@@ -30,6 +31,8 @@ _CHANNEL_OPTIONS = (
     # Despite its name, this is the connect timeout.
     ("grpc.min_reconnect_backoff_ms", 5000),
 )
+# gRPC would send even a connection to this host through `$https_proxy`.
+_LOOPBACK_OPTIONS = (("grpc.enable_http_proxy", 0),)
 _INLINE_OPTIONS = (("SingleThreadedUnaryStream", 1),)
 # gRPC treats a deadline that overflows its clock as expired.
 MAX_TIMEOUT_SECONDS = 1e6
@@ -76,7 +79,11 @@ class Pool:
             if stub := self._stubs.get((at, method)):
                 return stub
             if (key := (at, method.inline)) not in self._channels:
-                options = _CHANNEL_OPTIONS + _INLINE_OPTIONS if method.inline else _CHANNEL_OPTIONS
+                options = (
+                    *_CHANNEL_OPTIONS,
+                    *(_INLINE_OPTIONS if method.inline else ()),
+                    *(_LOOPBACK_OPTIONS if _is_loopback(self.endpoints[at]) else ()),
+                )
                 self._channels[key] = self._open_channel(self.endpoints[at], self._credentials, options)
             bind = getattr(self._channels[key], method.style)
             stub = self._stubs[at, method] = bind(method.path, _serialize, method.parse)
@@ -198,6 +205,13 @@ def record_statuses(sent: Any) -> list[grpc.RpcError]:
     statuses: list[grpc.RpcError] = []
     sent.add_done_callback(record)
     return statuses
+
+
+def _is_loopback(endpoint: str) -> bool:
+    host = endpoint.rpartition(":")[0].strip("[]")
+    with suppress(ValueError):
+        return ipaddress.ip_address(host).is_loopback
+    return host.lower() == "localhost"
 
 
 def _backoff(rounds: int) -> float:

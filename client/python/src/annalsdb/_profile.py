@@ -12,7 +12,8 @@ from typing import Any, TypeAlias
 import grpc
 
 from annalsdb._access import AccessKey, KeySource
-from annalsdb._errors import Incorrect, NotFound
+from annalsdb._errors import AnnalsError, Incorrect, NotFound
+from annalsdb._pem import Pem, is_text, shown
 
 if sys.version_info >= (3, 11):
     import tomllib
@@ -27,31 +28,30 @@ _FILES = ("ca", "cert", "key")
 
 @dataclass(frozen=True)
 class Profile:
-    """Endpoints, the absolute paths of the PEM files, and at most one credential."""
+    """Endpoints, the CA, and at most one credential."""
 
     endpoints: Sequence[str]
-    ca: Path
-    cert: Path | None = None
-    key: Path | None = None
+    ca: Pem
+    cert: Pem | None = None
+    key: Pem | None = None
     access_key: AccessKey | None = None
 
     def read_files(self) -> list[bytes]:
         """Returns the contents of `ca`, and of `key` and `cert` if there is a certificate."""
-        try:
-            return [path.read_bytes() for path in (self.ca, self.key, self.cert) if path]
-        except OSError as error:
-            raise Incorrect("CONFIG", f"cannot read {error.filename}: {error.strerror}") from None
+        return [pem.read() for pem in (self.ca, self.key, self.cert) if pem]
 
     def credentials(self, contents: list[bytes]) -> grpc.ChannelCredentials:
         """Validates the files first, because gRPC would only report a failed connection."""
         context, files = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), str(self.ca)
         try:
-            context.load_verify_locations(self.ca)
-            if self.cert:
+            with self.ca.file() as ca:
+                context.load_verify_locations(ca)
+            if self.cert and self.key:
                 files = f"{self.cert} with {self.key}"
-                context.load_cert_chain(self.cert, self.key, password="")
+                with self.cert.file() as cert, self.key.file() as key:
+                    context.load_cert_chain(cert, key, password="")
         except OSError as error:
-            hint = "the files must be PEM, and the key must be unencrypted and match the certificate"
+            hint = "the format must be PEM, and the key must be unencrypted and match the certificate"
             raise Incorrect("CONFIG", f"cannot use {files}: {error}", hint) from None
         return grpc.ssl_channel_credentials(*contents)
 
@@ -78,21 +78,26 @@ def find(file: FilePath | None, access_key: KeySource | None, **explicit: Any) -
     if missing := [name for name in ("endpoints", *files) if not settings.get(name)]:
         hint = "set endpoints, ca, and either access_key or cert and key in the profile, or pass them to connect()"
         raise Incorrect("CONFIG", f"the connection settings lack {', '.join(missing)}", hint)
-    paths = {name: Path(settings[name]).absolute() for name in files}
-    return Profile(_endpoints(settings["endpoints"]), **paths, access_key=bearer)
+    pems = {name: Pem(name, settings[name]) for name in files}
+    return Profile(_endpoints(settings["endpoints"]), **pems, access_key=bearer)
 
 
 def read(file: Path) -> dict[str, Any]:
     """Returns the connection settings in a profile file, with paths resolved against its directory."""
+    failure: AnnalsError
     try:
         table = tomllib.loads(file.read_text("utf-8-sig"))
-        files = {name: file.parent / table[name] for name in _FILES if name in table}
+        files = {name: table[name] for name in _FILES if name in table}
+        files = {name: value if is_text(value) else file.parent / value for name, value in files.items()}
+        return {name: table[name] for name in ("endpoints", "access_key") if name in table} | files
     except FileNotFoundError:
         hint = "start a server with 'annals dev', or name a profile in connect() or $ANNALS_PROFILE"
-        raise NotFound("FILE_NOT_FOUND", f"there is no profile {file}", hint) from None
+        failure = NotFound("FILE_NOT_FOUND", f"there is no profile {shown(file)}", hint)
     except (OSError, ValueError, TypeError) as error:
-        raise Incorrect("CONFIG", f"cannot read the profile {file}: {error}") from None
-    return {name: table[name] for name in ("endpoints", "access_key") if name in table} | files
+        reason = error.strerror if isinstance(error, OSError) else error
+        failure = Incorrect("CONFIG", f"cannot read the profile {shown(file)}: {reason}")
+    # Outside the handlers, because the exception that would be kept as the context can hold the whole file.
+    raise failure
 
 
 def _key_in_environment() -> AccessKey | None:
@@ -103,8 +108,9 @@ def _key_in_environment() -> AccessKey | None:
     try:
         return AccessKey(Path(file).read_text("utf-8", errors="replace"), "$ANNALS_ACCESS_KEY_FILE")
     except OSError as error:
-        # The path is not shown, because it may be a misplaced key.
-        raise NotFound("FILE_NOT_FOUND", f"cannot read $ANNALS_ACCESS_KEY_FILE: {error.strerror}") from None
+        reason = error.strerror
+    # The path may be a misplaced key, so it is neither shown nor kept in the context.
+    raise NotFound("FILE_NOT_FOUND", f"cannot read $ANNALS_ACCESS_KEY_FILE: {reason}")
 
 
 def _endpoints(given: Any) -> list[str]:
@@ -112,5 +118,5 @@ def _endpoints(given: Any) -> list[str]:
         given = re.findall(r"""[^\s,"']+""", re.sub(r"^\s*\[(.*)\]\s*$", r"\1", given))
     endpoints = list(given) if isinstance(given, Sequence) else [given]
     if not endpoints or not all(isinstance(each, str) and re.fullmatch(r"[^/\s]+:\d+", each) for each in endpoints):
-        raise Incorrect("CONFIG", f"the endpoints {endpoints} are not a list of HOST:PORT")
+        raise Incorrect("CONFIG", f"the endpoints {shown(' '.join(map(str, endpoints)))} are not a list of HOST:PORT")
     return endpoints

@@ -51,6 +51,8 @@ def connect(
     in seconds. It includes retries, and limits the wait for the next rows rather than the whole result. `None`
     means no limit.
 
+    `ca`, `cert` and `key` are each the path of a PEM file, or a string with the PEM text.
+
     `access_key` (or `$ANNALS_ACCESS_KEY`) is an access key or a JWT, which is used instead of a certificate. For a
     token that expires, pass a function. It is called before every request, so it should cache its token.
     """

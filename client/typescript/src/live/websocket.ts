@@ -2,6 +2,7 @@
 import type { Bearer } from "../access.js";
 import { AnnalsError, unreachable } from "../errors.js";
 import { Failover, MAX_TIMER_MS } from "../retry.js";
+import { shown } from "../secrets.js";
 import type { Carrier, Connection } from "./carrier.js";
 import { request } from "./stream.js";
 
@@ -116,7 +117,7 @@ export function socketUrl(given: string | URL): string {
     // Reported below.
   }
   const hint = "pass the URL of a web listener, such as http://127.0.0.1:7090";
-  throw new AnnalsError("incorrect", "CONFIG", `"${given}" is not an HTTP or WebSocket URL`, { hint });
+  throw new AnnalsError("incorrect", "CONFIG", `"${shown(given)}" is not an HTTP or WebSocket URL`, { hint });
 }
 
 /** Returns the claim `exp` of a JWT in milliseconds, or NaN for any other token. */

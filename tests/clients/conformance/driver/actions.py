@@ -4,7 +4,7 @@ import json
 import shutil
 import time
 
-from . import balancer, edn, faulty, keys
+from . import balancer, edn, faulty, keys, pem
 from .edn import Form
 from .relay import Relay
 from .servers import PEERS, tls
@@ -172,5 +172,6 @@ ACTIONS = {
     for action in (
         *(connect, environment, renew, kill, restart, repeat, pipeline, interrupt, fails, eventually, memory),
         *(keys.create_key, keys.revoke_key, keys.use_key, keys.use_profile, keys.use_open_server),
+        *(pem.use_pem_text, pem.misplace_keys, pem.bypass_proxy),
     )
 }

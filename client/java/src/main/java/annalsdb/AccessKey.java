@@ -2,7 +2,6 @@ package annalsdb;
 
 import java.io.IOException;
 import java.nio.file.Files;
-import java.nio.file.Path;
 import java.util.Objects;
 import java.util.function.Supplier;
 
@@ -39,7 +38,7 @@ public final class AccessKey {
         String key = System.getenv(VARIABLE), file = System.getenv(FILE_VARIABLE);
         if (key != null || file == null) return fixed(key, "$" + VARIABLE);
         try {
-            return fixed(Files.readString(Path.of(file)), "$" + FILE_VARIABLE);
+            return fixed(Files.readString(Pem.path(file)), "$" + FILE_VARIABLE);
         } catch (IOException e) {
             // The path is not shown, because it may be a misplaced key.
             throw new Failure("not-found", "FILE_NOT_FOUND",

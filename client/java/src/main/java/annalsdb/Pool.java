@@ -5,7 +5,6 @@ import io.grpc.Grpc;
 import io.grpc.ManagedChannel;
 import io.grpc.TlsChannelCredentials;
 import java.io.IOException;
-import java.nio.file.Files;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -75,10 +74,9 @@ final class Pool {
     }
 
     private void renew() throws IOException {
-        var read = new ArrayList<ByteString>();
-        for (var file : Arrays.asList(profile.ca(), profile.cert(), profile.key())) {
-            if (file != null) read.add(ByteString.copyFrom(Files.readAllBytes(file)));
-        }
+        var ca = Pem.read("ca", profile.ca());
+        var read = profile.cert() == null ? List.of(ca)
+            : List.of(ca, Pem.read("cert", profile.cert()), Pem.read("key", profile.key()));
         if (read.equals(files)) return;
         var tls = TlsChannelCredentials.newBuilder().trustManager(read.get(0).newInput());
         if (profile.cert() != null) tls.keyManager(read.get(1).newInput(), read.get(2).newInput());

@@ -12,8 +12,8 @@ import org.tomlj.TomlInvalidTypeException;
 import org.tomlj.TomlTable;
 
 /**
- * Specifies where to connect and with which credential. It never contains a secret. The client notices when the PEM
- * files are renewed.
+ * Specifies where to connect and with which credential. The client notices when the PEM files are renewed. For PEM text
+ * instead of files, use {@link #of}. The string form never shows a key.
  *
  * <p>Without {@code cert}, {@code key} is the source of an access key: a profile file, or the text
  * {@code $ANNALS_ACCESS_KEY} for the environment. Without both, the client has no credential.
@@ -31,6 +31,25 @@ public record Profile(List<String> endpoints, Path ca, Path cert, Path key) {
         if (endpoints == null || endpoints.isEmpty() || ca == null) throw invalid("endpoints and ca are required");
         if (cert != null && key == null) throw invalid("cert and key must be set together");
         endpoints = List.copyOf(endpoints);
+        for (String endpoint : endpoints) {
+            if (!endpoint.matches(".*:\\d+") && !Pem.shown(endpoint).equals(endpoint)) {
+                throw invalid("an endpoint is not of the form host:port, and is not shown because it resembles a key");
+            }
+        }
+    }
+
+    /**
+     * Returns a profile whose {@code ca}, {@code cert} and {@code key} are each the path of a PEM file, or the PEM text.
+     * The last two may be null. For text, the accessor returns a placeholder that only another profile can use.
+     */
+    public static Profile of(List<String> endpoints, String ca, String cert, String key) {
+        return new Profile(endpoints, Pem.of(ca), Pem.of(cert), Pem.of(key));
+    }
+
+    @Override
+    public String toString() {
+        return "Profile[endpoints=" + endpoints + ", ca=" + Pem.shown(ca) + ", cert=" + Pem.shown(cert) + ", key="
+            + Pem.shown(key) + "]";
     }
 
     /**
@@ -40,16 +59,16 @@ public record Profile(List<String> endpoints, Path ca, Path cert, Path key) {
      */
     public static Profile find() {
         Optional<String> named = variable("PROFILE"), listed = variable("ENDPOINTS");
-        var path = Path.of(named.orElse(".annals/profile.toml"));
+        var path = Pem.path(named.orElse(".annals/profile.toml"));
         var file =
             Optional.of(path).filter(p -> named.isPresent() || listed.isEmpty() || Files.exists(p)).map(Profile::load);
         var endpoints = listed.map(Profile::split).or(() -> file.map(Profile::endpoints)).orElse(null);
-        var ca = variable("CA").map(Path::of).or(() -> file.map(Profile::ca)).orElse(null);
+        var ca = variable("CA").map(Pem::of).or(() -> file.map(Profile::ca)).orElse(null);
         if (AccessKey.isInEnvironment()) return new Profile(endpoints, ca, null, KEY_IN_ENVIRONMENT);
         if (file.map(Profile::key).equals(Optional.of(path))) return new Profile(endpoints, ca, null, path);
         return new Profile(endpoints, ca,
-            variable("CERT").map(Path::of).or(() -> file.map(Profile::cert)).orElse(null),
-            variable("KEY").map(Path::of).or(() -> file.map(Profile::key)).orElse(null));
+            variable("CERT").map(Pem::of).or(() -> file.map(Profile::cert)).orElse(null),
+            variable("KEY").map(Pem::of).or(() -> file.map(Profile::key)).orElse(null));
     }
 
     /**
@@ -64,8 +83,10 @@ public record Profile(List<String> endpoints, Path ca, Path cert, Path key) {
     /** As {@link #load}, but it ignores the environment. */
     static Profile saved(Path file) {
         return read(file, toml -> {
-            Function<String, Path> path = name -> toml.contains(name) ? file.resolveSibling(toml.getString(name))
-                : null;
+            Function<String, Path> path = name -> {
+                Path given = Pem.of(toml.getString(name));
+                return given == null || given.isAbsolute() ? given : file.resolveSibling(given.toString());
+            };
             var endpoints = toml.getArrayOrEmpty("endpoints").toList().stream().map(Object::toString).toList();
             return toml.getString("access_key") != null ? new Profile(endpoints, path.apply("ca"), null, file)
                 : new Profile(endpoints, path.apply("ca"), path.apply("cert"), path.apply("key"));
@@ -78,11 +99,11 @@ public record Profile(List<String> endpoints, Path ca, Path cert, Path key) {
         if (key.equals(KEY_IN_ENVIRONMENT)) return AccessKey.fromEnvironment();
         String saved;
         try {
-            saved = read(key, toml -> toml.getString("access_key"));
+            saved = key instanceof PemText ? null : read(key, toml -> toml.getString("access_key"));
         } catch (AnnalsException notAProfile) {
             saved = null;
         }
-        if (saved == null) throw invalid("there is no cert, and " + key + " has no access key");
+        if (saved == null) throw invalid("there is no cert, and " + Pem.shown(key) + " has no access key");
         return AccessKey.fixed(saved, "the profile " + key);
     }
 
@@ -95,9 +116,11 @@ public record Profile(List<String> endpoints, Path ca, Path cert, Path key) {
                 "invalid profile: " + file + ": line " + toml.errors().get(0).position().line() + " is not valid TOML",
                 "save the file as UTF-8, set each key once, and put strings in double quotes").exception();
         } catch (NoSuchFileException e) {
-            throw new Failure("not-found", "FILE_NOT_FOUND", "the profile " + file + " does not exist",
+            throw new Failure("not-found", "FILE_NOT_FOUND", "the profile " + Pem.shown(file) + " does not exist",
                 "start a server with 'annals dev', or set $ANNALS_PROFILE to a profile").exception();
-        } catch (IOException | TomlInvalidTypeException e) {
+        } catch (IOException e) {
+            throw invalid(Pem.shown(file) + ": " + Pem.reason(e));
+        } catch (TomlInvalidTypeException e) {
             throw invalid(file + ": " + e);
         }
     }

@@ -10,6 +10,8 @@ import io.opentelemetry.api.trace.TraceFlags;
 import io.opentelemetry.api.trace.TraceState;
 import java.io.IOException;
 import java.math.BigDecimal;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -41,6 +43,7 @@ final class ClientTest {
             rowsFitRecords(shop);
             invalidValuesAreRejected(shop);
             callsCanBeCancelled(shop);
+            pemTextWorksAndNoKeyIsShown(server.profile());
             try (var other = TestServer.start()) {
                 var own = server.profile();
                 try (var stranger =
@@ -82,6 +85,30 @@ final class ClientTest {
         CompletableFuture.delayedExecutor(100, TimeUnit.MILLISECONDS).execute(Thread.currentThread()::interrupt);
         fails("CANCELLED", () -> shop.query(SLOW));
         equal(Thread.interrupted(), true);
+    }
+
+    private static void pemTextWorksAndNoKeyIsShown(Profile files) throws IOException {
+        String ca = Files.readString(files.ca()), cert = Files.readString(files.cert());
+        String key = Files.readString(files.key());
+        var profile = Profile.of(files.endpoints(), ca, cert, key);
+        try (var client = Annals.connect(profile)) {
+            equal(client.whoami().principal().startsWith("cert:"), true);
+        }
+        var lines = key.lines().toList();
+        var printed = new StringBuilder(profile + " " + profile.key());
+        var attempts = new ArrayList<Runnable>();
+        attempts.add(() -> Annals.connect(new Profile(files.endpoints(), files.ca(), files.cert(), Path.of(key))));
+        attempts.add(() -> AccessKey.of(key));
+        for (String value : List.of(String.join("\n", lines.subList(0, 3)), lines.get(2), lines.get(2) + "\0")) {
+            attempts.add(() -> Annals.connect(Profile.of(List.of(value), ca, cert, key)));
+            attempts.add(() -> Annals.connect(Profile.of(files.endpoints(), value, cert, key)));
+            attempts.add(() -> Annals.connect(Profile.of(files.endpoints(), ca, cert, value)));
+            attempts.add(() -> Annals.connect(Profile.of(files.endpoints(), ca, null, value)));
+        }
+        for (var attempt : attempts) {
+            for (Throwable e = fails("CONFIG", attempt); e != null; e = e.getCause()) printed.append(e);
+        }
+        equal(printed.indexOf(lines.get(2).substring(0, 16)), -1);
     }
 
     private static void aCallCarriesTheTraceContext() {
