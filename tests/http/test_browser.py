@@ -1,12 +1,17 @@
 """CORS, the change feed and the documentation page in Chromium."""
 
+import base64
 import json
+import re
+import subprocess
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from cluster import TIMEOUT_SECONDS, program
+from cluster import ROOT, TIMEOUT_SECONDS, program
+from test_caching_proxy import nginx
 
 pytestmark = pytest.mark.full
 
@@ -27,6 +32,47 @@ FOLLOW = """url => new Promise((opened, failed) => {
     source.onopen = () => opened();
     source.onerror = () => failed(new Error("the feed did not open"));
 })"""
+
+FOLLOW_AS_DOCUMENTED = """url => {
+    EXAMPLE
+    window.received = [];
+    follow(url, getToken, ({t, datoms}) => received.push([t, datoms.at(-1)[2]]), () => received.push("resync"));
+}"""
+# A page on the origin of the API, which can therefore see the proxy's own error responses.
+FEED_LOCATIONS = """
+location = /page { default_type text/html; return 200 "<!doctype html>"; }
+location /v1/ { proxy_pass UPSTREAM; proxy_http_version 1.1; proxy_buffering off; proxy_read_timeout 1h; }
+"""
+# A server accepts a JWT for this long after its expiry.
+JWT_LEEWAY_SECONDS = 30
+
+
+class Issuer:
+    """Signs JWTs for the subject `page`. `flags` make a server accept them."""
+
+    def __init__(self, directory):
+        self._directory = directory
+        self._openssl("genpkey -algorithm ed25519 -out issuer.key")
+        public = self._openssl("pkey -in issuer.key -pubout -outform DER")[-32:]
+        key = {"kty": "OKP", "crv": "Ed25519", "kid": "test", "x": base64url(public)}
+        (directory / "jwks.json").write_text(json.dumps({"keys": [key]}))
+        settings = ["issuer=https://id.test", "audience=annals", f"jwks_file={directory / 'jwks.json'}"]
+        self.flags = [word for setting in settings for word in ("--set", f"jwt.{setting}")]
+
+    def token(self, accepted_seconds):
+        expiry = int(time.time()) + accepted_seconds - JWT_LEEWAY_SECONDS
+        claims = {"iss": "https://id.test", "aud": "annals", "sub": "page", "exp": expiry}
+        signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "EdDSA", "kid": "test"}, claims))
+        (self._directory / "signed").write_text(signed)
+        return f"{signed}.{base64url(self._openssl('pkeyutl -sign -rawin -inkey issuer.key -in signed'))}"
+
+    def _openssl(self, arguments):
+        command = [program("openssl"), *arguments.split()]
+        return subprocess.run(command, cwd=self._directory, capture_output=True, check=True).stdout
+
+
+def base64url(data):
+    return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
 class BlankPage(BaseHTTPRequestHandler):
@@ -112,6 +158,42 @@ def test_an_event_source_resumes_after_a_restart(start, origins, page):
     peer.restart()
     page.wait_for_function("received.length >= 3")
     assert page.evaluate("received") == [["2", 10], ["3", 20], ["4", 30]]
+
+
+def test_the_manuals_feed_survives_a_restart_behind_nginx_and_an_expired_token(start, page, tmp_path):
+    blocks = re.findall(r"```js\n(.*?)```", (ROOT / "docs/http.md").read_text(), re.DOTALL)
+    [example] = [block for block in blocks if "function follow(" in block]
+    issuer = Issuer(tmp_path)
+    cluster = start("--peers", "2", *issuer.flags)
+    database, peer = cluster.create_database(SCHEMA), cluster.peers[0]
+    cluster.annals("access", "grant", "create", "page", "--principal", "jwt:page", "--role", "reader")
+    lifetime_seconds = 3600
+
+    def commit(number):
+        cluster.transact(database, f"[{{:note/number {number}}}]")
+
+    def await_feed_status(status):
+        page.wait_for_event("response", lambda response: "/changes" in response.url and response.status == status)
+
+    with nginx(tmp_path, peer.web.url, FEED_LOCATIONS.replace("UPSTREAM", peer.web.url)) as proxy:
+        page.expose_function("getToken", lambda: issuer.token(lifetime_seconds))
+        page.goto(f"{proxy.url}/page")
+        page.evaluate(FOLLOW_AS_DOCUMENTED.replace("EXAMPLE", example), f"/v1/databases/{database}/changes?after=1")
+        commit(10)
+        page.wait_for_function("received.length >= 1")
+
+        lifetime_seconds = 5
+        peer.kill()
+        await_feed_status(502)
+        commit(20)
+        peer.restart()
+        page.wait_for_function("received.length >= 2")
+
+        await_feed_status(401)
+        commit(30)
+        lifetime_seconds = 3600
+        page.wait_for_function("received.length >= 3")
+        assert page.evaluate("received") == [[2, 10], [3, 20], [4, 30]]
 
 
 def test_the_examples_work_on_the_documentation_page(start, page):
