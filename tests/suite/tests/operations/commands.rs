@@ -114,5 +114,7 @@ fn pem_text_is_accepted_and_no_command_prints_a_key() {
             let printed = String::from_utf8_lossy(&output.stderr);
             assert!(!output.status.success() && !printed.contains(secret), "{arguments:?}: {printed}");
         }
+        let (code, printed) = run(folder.path(), &format!("dev --set={secret}="), &[]);
+        assert!(code != Some(0) && printed.contains("has a key (not shown)"), "{printed}");
     }
 }

@@ -10,6 +10,7 @@ use annals_store::MemoryConfig;
 use annals_transactor::config::MIN_MEMORY_BYTES;
 use annals_transport::Settings;
 use annals_transport::process::settings::{Kind, keys, nearest};
+use annals_transport::telemetry::secrets::shown;
 
 const MEMORY_LIMIT: &str = "memory.limit";
 const SERVERS: [(Kind, &str); 2] = [(Kind::Transactor, "transactor."), (Kind::PeerServer, "peer-server.")];
@@ -101,7 +102,9 @@ fn route(set: &str) -> Result<Vec<(Kind, String)>, Error> {
             Some(near) => format!("did you mean {near}?"),
             None => "'annals config init' lists every key".to_owned(),
         };
-        return Err(invalid(format!("neither a transactor nor a peer server has a key {key}")).hint(hint));
+        let key = shown(key);
+        let message = format!("neither a transactor nor a peer server has a key {key}");
+        return Err(Error::new(Code::Config, message).with("field", key).hint(hint));
     }
     Ok(kinds.into_iter().map(|kind| (kind, flag.clone())).collect())
 }
