@@ -4,6 +4,7 @@ mod auth;
 mod http;
 mod live;
 mod quotas;
+mod server;
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -21,12 +22,14 @@ pub use self::http::{Http, Web};
 pub use self::live::LiveLimits;
 pub(crate) use self::quotas::ANONYMOUS;
 pub use self::quotas::{PrincipalQuota, Quota, Quotas};
+pub use self::server::ServerConfig;
 use crate::Result;
 
 /// The maximum length of a database name.
 pub(crate) const MAX_NAME_BYTES: usize = 128;
 
-/// The configuration of a peer server. Relative paths are resolved against the file's directory.
+/// Most of the configuration of a peer server; [`ServerConfig`] has all keys. Relative paths are resolved against the
+/// file's directory.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
@@ -217,7 +220,12 @@ impl Config {
     /// # Errors
     /// `CONFIG`, with the source and the key.
     pub fn of(settings: &Settings) -> Result<Config> {
-        let mut config: Config = settings.read()?;
+        settings.read::<Config>()?.completed(settings)
+    }
+
+    /// Validates what was read from `settings`, and resolves its paths.
+    fn completed(self, settings: &Settings) -> Result<Config> {
+        let mut config = self;
         if config.transactors.is_empty() {
             return Err(Error::new(Code::Config, "'transactors' must list at least one address")
                 .with("field", "transactors"));

@@ -26,7 +26,7 @@ pub mod server;
 
 #[doc(hidden)]
 pub use compat::{cursor, plans, request, services, stream};
-pub use config::Config;
+pub use config::{Config, ServerConfig};
 pub use server::{PeerServer, run, run_as};
 
 /// The result type of this crate.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use annals_edn::{Code, Error};
-use annals_peer_server::Config;
+use annals_peer_server::ServerConfig;
 use annals_peer_server::flags::Flags;
 use annals_transport::process::settings::Kind;
 use annals_transport::telemetry::{LogFormat, traces};
@@ -37,7 +37,7 @@ struct Arguments {
 }
 
 /// Combines the configuration file, the environment and the flags.
-fn config(arguments: &Arguments) -> Result<Config, Error> {
+fn config(arguments: &Arguments) -> Result<ServerConfig, Error> {
     if arguments.flags.is_transient()? {
         return Err(Error::new(
             Code::Unsupported,
@@ -47,7 +47,7 @@ fn config(arguments: &Arguments) -> Result<Config, Error> {
     }
     let settings = Settings::of_process(Kind::PeerServer, arguments.config.as_deref(), &arguments.set)?;
     settings.warnings(Kind::PeerServer).iter().for_each(|warning| tracing::warn!("{warning}"));
-    Config::of(&arguments.flags.apply(settings)?)
+    ServerConfig::of(&arguments.flags.apply(settings)?)
 }
 
 fn main() -> ExitCode {
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
     let (format, level) = (arguments.log_format, arguments.log_level.clone());
     process::run(format, &level, |stop| async move {
         let config = config(&arguments)?;
-        let _last_spans = traces::start(&config.tracing, "annals-peer-server")?;
-        annals_peer_server::run_as(config, stop, |_| {}).await
+        let _last_spans = traces::start(&config.core.tracing, "annals-peer-server")?;
+        annals_peer_server::server::run_configured(config, stop, |_| {}).await
     })
 }

@@ -30,7 +30,7 @@ use crate::api::live::Live;
 use crate::api::read::cursor::parked::Parked;
 use crate::api::read::plans::Plans;
 use crate::api::read::workers::Workers;
-use crate::config::{Config, LiveLimits, Queries, Quotas};
+use crate::config::{Config, LiveLimits, Queries, Quotas, ServerConfig};
 use crate::forward::Forward;
 use crate::grpc::routes;
 use crate::metrics;
@@ -138,9 +138,18 @@ impl PeerServer {
     /// # Errors
     /// `CONFIG` when the address, a certificate, a credential or the store cannot be used.
     pub async fn start(config: Config) -> Result<PeerServer> {
-        config.check()?;
+        Self::start_configured(config.into()).await
+    }
+
+    /// Like [`PeerServer::start`], with the complete configuration.
+    ///
+    /// # Errors
+    /// As [`PeerServer::start`].
+    pub async fn start_configured(complete: ServerConfig) -> Result<PeerServer> {
+        complete.check()?;
+        let config = complete.core.clone();
         let identity = TlsIdentity::load(config.tls_files())?;
-        let credentials = Credentials::load(&config)?;
+        let credentials = Credentials::load(&complete)?;
         let reads = Reads::of(&config)?;
         config.memory.limit_column_caches();
         let buffer_bytes = (config.memory.limit_bytes() / BUFFER_SHARE).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1);
@@ -149,7 +158,7 @@ impl PeerServer {
             limits.connections.min((config.memory.limit_bytes() / MEMORY_PER_CONNECTION) as usize);
         let server = Server::bind(&config.listen, identity.clone(), limits)?;
         config.auth.check_listener(server.local_addr())?;
-        let (server, web) = Web::bind(server, &config)?;
+        let (server, web) = Web::bind(server, &complete)?;
         let mut server =
             server.with_buffer_bytes(buffer_bytes as usize).with_audit(Audit::new(&config.audit)?);
         if let Some(listen) = &config.health_listen {
@@ -317,7 +326,8 @@ pub async fn run(
     stop: impl Future<Output = ()>,
     ready: impl FnOnce(SocketAddr),
 ) -> Result<()> {
-    run_as(Config::load(config)?, stop, ready).await
+    let config = ServerConfig::of(&annals_transport::Settings::file(config)?)?;
+    run_configured(config, stop, move |server: &PeerServer| ready(server.local_addr())).await
 }
 
 /// Runs a peer server until `stop` resolves; `ready` is called with its address once it has caught up.
@@ -341,8 +351,20 @@ pub async fn run_with(
     stop: impl Future<Output = ()>,
     ready: impl FnOnce(&PeerServer),
 ) -> Result<()> {
-    let config = config.of_host(&machine_name().unwrap_or_default());
-    let server = PeerServer::start(config).await?;
+    run_configured(config.into(), stop, ready).await
+}
+
+/// Like [`run_with`], with the complete configuration.
+///
+/// # Errors
+/// Those of [`PeerServer::start`].
+pub async fn run_configured(
+    mut config: ServerConfig,
+    stop: impl Future<Output = ()>,
+    ready: impl FnOnce(&PeerServer),
+) -> Result<()> {
+    config.core = config.core.of_host(&machine_name().unwrap_or_default());
+    let server = PeerServer::start_configured(config).await?;
     let announced = async {
         server.ready().await?;
         ready(&server);

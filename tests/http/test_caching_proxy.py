@@ -20,7 +20,8 @@ DOCUMENTS = '[{:doc/tenant "acme" :doc/title "Anvils"} {:doc/tenant "globex" :do
 TITLES = "[:find [?title ...] :where [_ :doc/title ?title]]"
 PATH = "/v1/databases/docs/query"
 CACHEABLE = ["--set", "http.cache_max_age_seconds=3600"]
-PUBLIC = [*CACHEABLE, "--set", "http.cache_public=true"]
+UNDECLARED = [*CACHEABLE, "--set", "http.cache_public=true"]
+PUBLIC = [*UNDECLARED, "--set", "http.cache_key_has_authorization=true"]
 # The default cache key is the URL alone, so only the server's headers keep callers apart.
 CONFIGURATION = """
 daemon off;
@@ -90,7 +91,9 @@ def titles(caller, **params):
 
 
 @pytest.mark.parametrize(
-    ("proxied", "repeated"), [([], "MISS"), (CACHEABLE, "MISS"), (PUBLIC, "HIT")], indirect=["proxied"]
+    ("proxied", "repeated"),
+    [([], "MISS"), (CACHEABLE, "MISS"), (UNDECLARED, "MISS"), (PUBLIC, "HIT")],
+    indirect=["proxied"],
 )
 def test_callers_never_share_a_response(proxied, repeated):
     server, acme, globex = proxied

@@ -7,6 +7,7 @@ import socket
 import ssl
 import stat
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection
@@ -266,3 +267,26 @@ def test_dev_rejects_an_unusable_listener(tmp_path: Path, pki: Path, server: Ser
     ]:
         done = run(ANNALS, "dev", "--memory", "--listen", "127.0.0.1:0", *flags, cwd=tmp_path)
         assert done.returncode == 12 and message in done.stderr, done.stderr
+
+
+@pytest.mark.parametrize(("is_declared", "audience"), [("false", "private"), ("true", "public")])
+def test_a_response_is_public_only_if_the_cache_key_has_the_credential(
+    start: Start, is_declared: str, audience: str
+) -> None:
+    keys = ["cache_public=true", "cache_max_age_seconds=60", f"cache_key_has_authorization={is_declared}"]
+    server = start("--memory", *(f"--set=http.{key}" for key in keys))
+    path = f"/v1/databases/{server.create_database()}"
+    database = server.web.get(path).json
+    params = {"index": "eavt", "limit": 1, "t": database["t"], "incarnation": database["incarnation"]}
+    assert server.web.get(f"{path}/datoms", params=params).headers["cache-control"] == f"{audience}, max-age=60"
+
+
+def test_the_idle_timeouts_of_the_web_listener_can_be_set(start: Start) -> None:
+    server = start("--memory", "--set=web.idle_timeout_seconds=2", "--set=web.anonymous_idle_timeout_seconds=1")
+    for headers, seconds in [({}, 1), ({"authorization": f"Bearer {server.key}"}, 2)]:
+        with closing(server.web.connect()) as connection:
+            began = time.monotonic()
+            connection.request("GET", "/v1/databases", headers=headers)
+            connection.getresponse().read()
+            assert connection.sock.recv(1) == b""
+            assert seconds <= time.monotonic() - began < 5

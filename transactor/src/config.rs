@@ -53,7 +53,7 @@ use annals_db::Limits;
 use annals_edn::{Code, Error};
 use annals_store::config::bytes;
 use annals_store::{CacheConfig, Caches, MemoryConfig};
-use annals_transport::{AuditConfig, Settings, TlsFiles, TracingConfig};
+use annals_transport::{AuditConfig, JwtIssuers, Settings, TlsFiles, TracingConfig};
 use serde::Deserialize;
 
 use crate::raft::{Member, NodeId};
@@ -119,6 +119,9 @@ pub struct Config {
     /// Trace export, which the program's `main` starts.
     #[serde(default)]
     pub tracing: TracingConfig,
+    /// The issuers whose JWTs are accepted from clients that connect directly.
+    #[serde(default)]
+    pub jwt: JwtIssuers,
     /// The audit log.
     #[serde(default)]
     pub audit: AuditConfig,
@@ -296,8 +299,10 @@ impl Config {
             settings.resolve_path(key, file);
         }
         config.data_dir.iter_mut().for_each(|dir| settings.resolve_path("data_dir", dir));
+        config.jwt.resolve_paths(settings);
         config.audit.resolve_paths(settings);
         config.check()?;
+        config.jwt.check()?;
         config.tracing.check()?;
         let configured = |key, value| Ok::<_, Error>(settings.lookup(key)?.map(|_| value));
         let threshold = configured("index.threshold_bytes", config.index.threshold_bytes)?;

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Error};
 use annals_store::Probe;
 use annals_transport::{
-    Audit, ConnectOptions, Handle, Limits, Readiness, SegmentSource, Server, Tasks, TlsIdentity, connect,
+    Audit, ConnectOptions, Handle, JwtVerifiers, Limits, Readiness, SegmentSource, Server, Tasks,
+    TlsIdentity, connect,
 };
 use tokio::sync::watch;
 
@@ -60,6 +61,7 @@ impl<E: Engine> Node<E> {
     pub async fn start(config: &Config, engine: Arc<E>) -> Result<Self, Error> {
         config.check()?;
         let tls = TlsIdentity::load(config.tls_files())?;
+        let verifiers = JwtVerifiers::new(&config.jwt)?;
         let mut server = Server::bind(&config.listen, tls.clone(), Limits::nodes())?.with_bulk_runtime()?;
         server = server.with_audit(Audit::new(&config.audit)?);
         if let Some(listen) = &config.health_listen {
@@ -82,6 +84,7 @@ impl<E: Engine> Node<E> {
         let (readiness, leaders) =
             (server.readiness(), metrics::add(&server.metrics(), &group, config, replay));
         group.install_rules();
+        verifiers.install(group.access());
         let server =
             server.with_access(group.access().clone()).serve(routes(&group, readiness.draining()))?;
         if !config.of_several() {
@@ -92,6 +95,7 @@ impl<E: Engine> Node<E> {
         tasks.spawn("member address updater", name_others(group.parts().raft.clone(), others));
         tasks.spawn("leader change counter", metrics::count_leaders(group.parts().raft.clone(), leaders));
         tasks.spawn("certificate watcher", async move { tls.watch(TLS_RELOAD_INTERVAL).await });
+        verifiers.maintain(&tasks);
         tracing::info!(node = config.node_id, %endpoint, "transactor started");
         Ok(Self { group, server, tasks, ready, expelled })
     }

@@ -117,12 +117,15 @@ impl Pool {
         if error.code() != Code::Unauthenticated || self.has_certificate || !is_response(status) {
             return error;
         }
+        let has_specific_reason =
+            error.details().iter().any(|(name, value)| name == "reason" && value != "invalid");
         match (&self.bearer, self.kind) {
             (None, _) => {
                 error.hint("the profile has no credential: set access_key or ANNALS_ACCESS_KEY, or cert and key")
             }
-            (Some(_), TRANSACTOR) => error.hint(
-                "this request goes to a transactor, which accepts certificates and access keys, but not key pairs or JWTs",
+            (Some(_), TRANSACTOR) if !has_specific_reason => error.hint(
+                "this request goes to a transactor, which by default accepts certificates and access keys, but \
+                 not key pairs or JWTs; for JWTs, give the transactors the [jwt] table of the peer servers",
             ),
             (Some(_), _) => error,
         }

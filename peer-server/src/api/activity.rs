@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_transport::client::ServerCall;
+use annals_transport::context::{note_database, note_query};
 use annals_transport::server::log_level;
 use annals_transport::{Caller, RequestId, Role};
 use annals_wire::v1;
@@ -95,9 +96,11 @@ impl Api {
 
     fn cancel_queries(&self, caller: &Caller, id: &str) -> Result<Vec<v1::RunningQuery>> {
         let (jobs, by) = (self.jobs_with_id(caller, id)?, principal_of(caller));
+        note_query(id);
         let cancelled =
             jobs.iter().take(MAX_QUERIES).map(|job| describe(caller, job, MAX_LISTED_BYTES)).collect();
         for job in jobs {
+            note_database(&job.work.database);
             tracing::info!(query_id = %job.id, principal = job.principal(), by, "query cancelled");
             // Client libraries do not retry an error with this detail.
             let error = Error::new(Code::Cancelled, format!("the query was cancelled by {by}"));

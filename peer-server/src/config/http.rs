@@ -22,7 +22,8 @@ pub struct Http {
     pub cors_origin_patterns: Vec<String>,
     /// How long a cache may reuse a response whose URL fixes the database value, without validating it.
     pub cache_max_age_seconds: u32,
-    /// Whether shared caches may store responses.
+    /// Whether shared caches may store responses. It has no effect without
+    /// [`cache_key_has_authorization`](super::ServerConfig::cache_key_has_authorization).
     pub cache_public: bool,
     /// Whether the web listener also serves Datahike's routes without the prefix `/datahike`.
     pub datahike_at_root: bool,

@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 
 use annals_edn::{Code, Error};
 use annals_peer::store::config::bytes;
+use annals_transport::auth::any_subject;
 use serde::{Deserialize, Deserializer};
 
 use crate::Result;
@@ -54,7 +55,8 @@ impl Default for Quota {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PrincipalQuota {
-    /// The client name in its certificate, or a principal such as `key:NAME`. `jwt:*` stands for each JWT subject.
+    /// The client name in its certificate, or a principal such as `key:NAME`. `jwt:*` and `jwt/ISSUER:*` stand for
+    /// each subject of one issuer.
     pub name: String,
     /// See [`Quota::concurrency`].
     pub concurrency: Option<NonZeroUsize>,
@@ -124,10 +126,9 @@ impl Quotas {
     /// The quota of the principal with this name.
     #[must_use]
     pub fn of(&self, name: &str) -> Quota {
-        let general = || match name.split_once(':')? {
-            ("jwt", _) => self.named.get("jwt:*"),
-            ("cert", name) => self.named.get(name),
-            _ => None,
+        let general = || match name.strip_prefix("cert:") {
+            Some(name) => self.named.get(name),
+            None => self.named.get(&any_subject(name)?),
         };
         self.named.get(name).or_else(general).copied().unwrap_or(self.default)
     }
@@ -149,6 +150,10 @@ mod tests {
         let quotas = Quotas::new(Quota { queue: 0, ..Quota::default() }, &entries).unwrap();
         let names = ["app", "key:app", "batch", "jwt:bob", "jwt:ann", "pair:app", "key:batch"];
         assert_eq!(names.map(|name| quotas.of(name).queue), [1, 2, 3, 4, 5, 0, 0]);
+        assert_eq!(["jwt/staff:ann", "jwt/staff:bob"].map(|name| quotas.of(name).queue), [0, 0]);
+        let quotas =
+            Quotas::new(Quota { queue: 0, ..Quota::default() }, &[entry(("jwt/staff:*", 6))]).unwrap();
+        assert_eq!(["jwt/staff:ann", "jwt:ann"].map(|name| quotas.of(name).queue), [6, 0]);
         assert!(Quotas::new(Quota::default(), &[("app", 1), ("cert:app", 2)].map(entry)).is_err());
     }
 }

@@ -3,6 +3,9 @@
 //! A response is never `immutable`, because an excision or a revoked right must take effect. By default a cache must
 //! revalidate it, which authorizes and resolves the request again but does not run it. `http.cache_max_age_seconds`
 //! applies only if the URL determines the response, and is then how long a cache may outlive such a change.
+//!
+//! Some CDNs ignore `Vary`, so a server clears `http.cache_public` at startup unless
+//! `http.cache_key_has_authorization` is set.
 
 use annals_transport::Caller;
 use annals_transport::front_end::{Exchange, Response};

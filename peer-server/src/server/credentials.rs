@@ -4,15 +4,14 @@
 
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_transport::auth::AccessControl;
-use annals_transport::{JwtVerifier, Tasks};
+use annals_transport::{JwtVerifiers, Tasks};
 
 use crate::Result;
-use crate::config::{Config, parse_pair_at};
+use crate::config::{ServerConfig, parse_pair_at};
 
 /// How often the file of pairs is read. A change takes effect after two equal readings.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(200);
@@ -30,7 +29,7 @@ type Pairs = Vec<(String, String)>;
 pub(super) struct Credentials {
     access: AccessControl,
     file: Option<PairsFile>,
-    verifier: Option<Arc<JwtVerifier>>,
+    verifiers: JwtVerifiers,
     is_disabled: bool,
 }
 
@@ -51,8 +50,8 @@ struct PairsFile {
 type Reading = Result<Vec<u8>, ErrorKind>;
 
 impl Credentials {
-    /// Reads the credentials that `config` names.
-    pub(super) fn load(config: &Config) -> Result<Credentials> {
+    /// Reads the credentials that the configuration names.
+    pub(super) fn load(ServerConfig { core: config, jwt, .. }: &ServerConfig) -> Result<Credentials> {
         let access = AccessControl::new(Duration::from_millis(config.auth.stale_after_ms));
         let (fixed, databases) = (config.auth.parsed_pairs()?, config.databases.clone());
         let admins = config.auth.parsed_admin_pairs()?;
@@ -62,14 +61,12 @@ impl Credentials {
         if let Some(file) = &file {
             file.install(&access, parse(&file.path, &file.applied)?.into_iter().collect::<Result<_>>()?);
         }
-        let verifier = JwtVerifier::new(&config.jwt)?;
-        if let Some(verifier) = &verifier {
-            access.set_verifier(verifier.clone());
-        }
+        let verifiers = JwtVerifiers::new(jwt)?;
+        verifiers.install(&access);
         if config.auth.disabled {
             access.allow_anonymous();
         }
-        Ok(Credentials { access, file, verifier, is_disabled: config.auth.disabled })
+        Ok(Credentials { access, file, verifiers, is_disabled: config.auth.disabled })
     }
 
     pub(super) fn access(&self) -> AccessControl {
@@ -81,9 +78,7 @@ impl Credentials {
         if let Some(file) = self.file {
             tasks.spawn("key pair reload", file.watch(self.access));
         }
-        if let Some(verifier) = self.verifier {
-            tasks.spawn("JWT key refresh", verifier.keep_fresh());
-        }
+        self.verifiers.maintain(tasks);
         if self.is_disabled {
             warn_disabled();
             tasks.spawn("authentication warning", async {
@@ -165,7 +160,10 @@ fn read(path: &Path) -> Reading {
 /// The pair or the error of each `key,secret` line of a file. Errors name the line, but do not quote it.
 fn parse(path: &Path, reading: &Reading) -> Result<Vec<Result<(String, String)>>> {
     let unreadable = |cause: &dyn std::fmt::Display| {
-        Error::new(Code::Config, format!("cannot read {}: {cause}", path.display()))
+        // The setting may hold a pair instead of a path.
+        let path = Some(path.to_string_lossy()).filter(|text| reading.is_ok() || !text.contains(','));
+        let path = path.as_deref().unwrap_or("the file that auth.pairs_file names");
+        Error::new(Code::Config, format!("cannot read {path}: {cause}"))
             .with("field", "auth.pairs_file")
             .hint("specify a UTF-8 text file of at most 1 MiB with one key,secret per line")
     };
@@ -210,5 +208,7 @@ mod tests {
             parsed(b"\xff\xfea\0").unwrap_err().message(),
             "cannot read pairs.txt: it is encoded as UTF-16"
         );
+        let error = parse(Path::new("app,hunter2"), &Err(ErrorKind::NotFound)).unwrap_err();
+        assert!(!format!("{error:?}").contains("hunter2"));
     }
 }

@@ -9,7 +9,7 @@ use annals_transport::tls::WebTls;
 
 use crate::Result;
 use crate::api::Api;
-use crate::config::{Auth, Config, Http};
+use crate::config::{Auth, Http, ServerConfig};
 
 /// The settings of the front ends, and the bound web listener. By default, there is no such listener.
 #[derive(Default)]
@@ -21,14 +21,24 @@ pub(super) struct Web {
 }
 
 impl Web {
-    /// Adds the web listener to `server`, if `config` has one.
-    pub(super) fn bind(server: Server, config: &Config) -> Result<(Server, Web)> {
-        let (http, auth) = (config.http.clone(), config.auth.clone());
+    /// Adds the web listener to `server`, if the configuration has one.
+    pub(super) fn bind(server: Server, complete: &ServerConfig) -> Result<(Server, Web)> {
+        let config = &complete.core;
+        let (mut http, auth) = (config.http.clone(), config.auth.clone());
+        if http.cache_public && !complete.cache_key_has_authorization {
+            tracing::warn!(
+                "http.cache_public has no effect: set http.cache_key_has_authorization once every shared cache has the \
+                 headers Authorization and Token in its cache key"
+            );
+            http.cache_public = false;
+        }
         let web = Web { http, auth, address: None, tls: config.web.tls()? };
         let Some(listen) = &config.web.listen else { return Ok((server, web)) };
         let (server, address) =
             server.with_web(listen, web.tls.clone()).map_err(|error| error.with("field", "web.listen"))?;
         config.web.check_listener(address, &config.auth)?;
+        let server =
+            server.with_web_idle_timeouts(complete.web_anonymous_idle_timeout, complete.web_idle_timeout);
         Ok((server, Web { address: Some(address), ..web }))
     }
 

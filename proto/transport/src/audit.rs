@@ -10,12 +10,17 @@ use annals_wire::v1::access_change::Change;
 use annals_wire::v1::{self, AccessRole};
 use serde::Deserialize;
 
-use crate::context::note;
+use crate::auth::keys;
+use crate::context::{NotedChange, note};
 use crate::process::settings::Settings;
 pub use crate::telemetry::audit::{Audit, AuditLevel, LiveAudit};
 
 /// The description of a change is cut off after this many characters.
 const MAX_CHANGE_CHARS: usize = 1 << 10;
+/// The same for a predicate, a condition or the name of a function. No valid predicate is longer.
+const MAX_DETAIL_CHARS: usize = 4 << 10;
+/// The maximum number of conditions, and of functions, that a record lists.
+const MAX_LISTED: usize = 64;
 
 /// The `[audit]` table of a server's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -51,18 +56,35 @@ impl Audit {
     }
 }
 
-/// Gives each of `changes` its own audit record in the current request. Hashes, secrets and the values of claims are
-/// not recorded.
+/// Gives each of `changes` its own audit record in the current request. Hashes, secrets and the claims of keys are not
+/// recorded.
 pub fn note_changes(changes: &[v1::AccessChange]) {
-    let described = changes.iter().filter_map(|change| change.change.as_ref()).map(describe);
-    note(|noted| {
-        noted.changes = described.map(|text| text.chars().take(MAX_CHANGE_CHARS).collect()).collect()
-    });
+    let changes = changes.iter().filter_map(|change| change.change.as_ref());
+    note(|noted| noted.changes = changes.map(fields).collect());
 }
 
 /// Records which of the changes of [`note_changes`] had an effect.
 pub fn note_effects(response: &v1::UpdateAccessResponse) {
     note(|noted| noted.effects.clone_from(&response.changed));
+}
+
+fn fields(change: &Change) -> NotedChange {
+    let cut = |text: &str| text.chars().take(MAX_DETAIL_CHARS).collect::<String>();
+    let description = describe(change).chars().take(MAX_CHANGE_CHARS).collect();
+    let mut fields = NotedChange { change: description, ..NotedChange::default() };
+    match change {
+        Change::CreateKey(key) => fields.key_id = keys::is_id(&key.id).then(|| key.id.clone()),
+        Change::CreateGrant(grant) | Change::ReplaceGrant(grant) => {
+            let when = grant.when.iter().take(MAX_LISTED);
+            fields.when = when.map(|claim| cut(&format!("{} = {}", claim.name, claim.edn))).collect();
+            if let Some(policy) = &grant.policy {
+                (fields.read_policy, fields.write_policy) = (cut(&policy.read), cut(&policy.write));
+                fields.functions = policy.functions.iter().take(MAX_LISTED).map(|name| cut(name)).collect();
+            }
+        }
+        _ => {}
+    }
+    fields
 }
 
 fn describe(change: &Change) -> String {

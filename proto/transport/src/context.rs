@@ -18,9 +18,9 @@ use tracing::Span;
 
 use notes::NOTES;
 #[cfg(feature = "server")]
-pub(crate) use notes::note;
-pub(crate) use notes::{Notes, Party, note_caller};
-pub use notes::{note_database, note_t};
+pub(crate) use notes::NotedChange;
+pub(crate) use notes::{Notes, Party, note, note_caller};
+pub use notes::{note_database, note_query, note_t};
 #[cfg(feature = "server")]
 pub(crate) use trace_parent::random;
 pub use trace_parent::{RequestId, TRACEPARENT_HEADER, TraceParent};

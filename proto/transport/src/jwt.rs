@@ -1,44 +1,78 @@
-//! Verifies the JWTs of an OIDC provider. See docs/security.md.
+//! Verifies the JWTs of OIDC providers. See docs/security.md.
 //!
-//! The `jsonwebtoken` crate parses and validates a token, with the signatures of [`signatures`]. [`key_store`] holds the
-//! provider's keys, and loads them again from their [`source`]. Verification itself does no I/O. This module does not
-//! know grants: it returns a subject and its [`claims`] to the authorization middleware, which caches the result.
+//! A [`token`] is checked with the signatures of [`signatures`]. [`key_store`] holds the keys of one issuer, and loads
+//! them again from their [`source`]. Verification itself does no I/O. This module does not know grants: it returns a
+//! subject and its [`claims`] to the authorization middleware, which caches the result.
 
 mod claims;
 mod config;
+mod issuers;
 mod key_set;
 mod key_store;
 mod signatures;
 mod source;
+mod token;
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_edn::{Code, Error};
-use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, Header, Validation};
+use jsonwebtoken::Algorithm;
 use serde_json::{Map, Value};
 
-use crate::auth::{TokenVerifier, VerifiedToken};
+use crate::auth::control::rejected;
+use crate::auth::{AccessControl, Claims, TokenVerifier, VerifiedToken, issuer};
+use crate::process::tasks::Tasks;
 pub use config::JwtConfig;
+pub use issuers::JwtIssuers;
 use key_set::Key;
 use key_store::KeyStore;
 use source::Source;
+use token::Token;
 
-/// The size of the largest token that is accepted. All headers of a request must fit into 16 KiB.
-const MAX_JWT_BYTES: usize = 12 << 10;
 /// How far the clocks of the provider and of this server may differ.
-const LEEWAY_SECONDS: u64 = 30;
+const LEEWAY_SECONDS: f64 = 30.0;
+
+/// The verifiers of all issuers that a server accepts.
+pub struct JwtVerifiers(Vec<Arc<JwtVerifier>>);
 
 /// The verifier for the tokens of one issuer.
 pub struct JwtVerifier {
+    /// The part before the colon in the ids of its principals.
+    kind: String,
     issuer: String,
-    audience: String,
+    audiences: Vec<String>,
+    audience_claim: String,
     subject_claim: String,
     algorithms: Vec<Algorithm>,
     refresh_interval: Duration,
     keys: Arc<KeyStore>,
+}
+
+impl JwtVerifiers {
+    /// Creates a verifier for each issuer of `config`, like [`JwtVerifier::new`].
+    ///
+    /// # Errors
+    /// [`Code::Config`] if a key is invalid, or a file cannot be used.
+    pub fn new(config: &JwtIssuers) -> Result<Self, Error> {
+        config.check()?;
+        let all = std::iter::once(config).chain(&config.issuers);
+        all.filter_map(|one| JwtVerifier::of(one).transpose()).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Makes `access` accept their tokens.
+    pub fn install(&self, access: &AccessControl) {
+        let entry = |one: &Arc<JwtVerifier>| (one.kind.clone(), one.clone() as Arc<dyn TokenVerifier>);
+        access.set_verifiers(self.0.iter().map(entry).collect());
+    }
+
+    /// Starts the tasks that load the signing keys.
+    pub fn maintain(self, tasks: &Tasks) {
+        for verifier in self.0 {
+            tasks.spawn("JWT key refresh", verifier.keep_fresh());
+        }
+    }
 }
 
 impl JwtVerifier {
@@ -51,17 +85,7 @@ impl JwtVerifier {
     /// # Errors
     /// [`Code::Config`] if a key is invalid, or a file cannot be used.
     pub fn new(config: &JwtConfig) -> Result<Option<Arc<Self>>, Error> {
-        config.check()?;
-        let (Some(issuer), Some(audience)) = (config.issuer(), config.audience()) else { return Ok(None) };
-        signatures::install();
-        Ok(Some(Arc::new(Self {
-            issuer: issuer.to_owned(),
-            audience: audience.to_owned(),
-            subject_claim: config.subject_claim.clone(),
-            algorithms: config.allowed_algorithms()?,
-            refresh_interval: Duration::from_millis(config.refresh_ms),
-            keys: KeyStore::new(Source::new(config)?)?,
-        })))
+        Ok(JwtVerifiers::new(&config.clone().into())?.0.pop())
     }
 
     /// Loads the keys now and then periodically. It never returns; run it as a task.
@@ -69,99 +93,99 @@ impl JwtVerifier {
         self.keys.keep_fresh(self.refresh_interval).await;
     }
 
-    fn header(&self, token: &str) -> Result<Header, Error> {
-        if token.len() > MAX_JWT_BYTES {
-            let error = rejected(format!("the JWT exceeds the maximum size of {MAX_JWT_BYTES} bytes"));
-            return Err(error.hint("configure the provider to put fewer claims into the token"));
-        }
-        match jsonwebtoken::decode_header(token) {
-            Ok(header) if self.algorithms.contains(&header.alg) => Ok(header),
-            Err(error) if !matches!(error.kind(), ErrorKind::Json(cause) if cause.is_data()) => {
-                Err(malformed())
-            }
-            // The header is JSON, so its algorithm is at fault. `none` ends up here.
-            _ => {
-                let allowed: Vec<String> = self.algorithms.iter().map(|known| format!("{known:?}")).collect();
-                let error = rejected("the JWT is not signed with an allowed algorithm");
-                Err(error.hint(format!("this server accepts {}", allowed.join(", "))))
-            }
-        }
+    fn of(config: &JwtIssuers) -> Result<Option<Arc<Self>>, Error> {
+        let Some(issuer) = config.issuer() else { return Ok(None) };
+        signatures::install();
+        Ok(Some(Arc::new(Self {
+            kind: issuer::kind(config.name.as_deref()),
+            issuer: issuer.to_owned(),
+            audiences: config.all_audiences(),
+            audience_claim: config.audience_claim.clone(),
+            subject_claim: config.subject_claim.clone(),
+            algorithms: config.allowed_algorithms()?,
+            refresh_interval: Duration::from_millis(config.refresh_ms),
+            keys: KeyStore::new(config, Source::new(config)?)?,
+        })))
     }
 
-    /// The payload of a valid token, or `None` if none of `keys` signed it.
-    fn payload(
-        &self,
-        token: &str,
-        keys: &[&Key],
-        algorithm: Algorithm,
-    ) -> Result<Option<Map<String, Value>>, Error> {
-        let mut validation = Validation::new(algorithm);
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
-        validation.set_issuer(&[&self.issuer]);
-        validation.set_audience(&[&self.audience]);
-        (validation.leeway, validation.validate_nbf) = (LEEWAY_SECONDS, true);
-        for key in keys.iter().filter(|key| key.algorithms.contains(&algorithm)) {
-            match jsonwebtoken::decode(token, &key.material, &validation) {
-                Ok(decoded) => return Ok(Some(decoded.claims)),
-                Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => {}
-                Err(error) => return Err(self.explain(error.kind())),
-            }
-        }
-        Ok(None)
+    fn check_algorithm(&self, token: &Token<'_>) -> Result<Algorithm, Error> {
+        token.algorithm.filter(|algorithm| self.algorithms.contains(algorithm)).ok_or_else(|| {
+            let allowed: Vec<String> = self.algorithms.iter().map(|known| format!("{known:?}")).collect();
+            rejected("algorithm", "the JWT is not signed with an allowed algorithm")
+                .hint(format!("this server accepts {}", allowed.join(", ")))
+        })
     }
 
-    /// The error for a token that the library rejects. The library's own messages can quote the token.
-    fn explain(&self, cause: &ErrorKind) -> Error {
-        match cause {
-            ErrorKind::ExpiredSignature => rejected("the JWT has expired")
-                .hint("get a new token from the provider")
-                .with("reason", "expired"),
-            ErrorKind::ImmatureSignature => {
-                rejected("the JWT is not valid yet").hint("check the clocks of the provider and the server")
-            }
-            ErrorKind::InvalidIssuer => rejected("the JWT has the wrong issuer")
-                .hint(format!("its claim iss must be exactly {:?}, as set in jwt.issuer", self.issuer)),
-            ErrorKind::InvalidAudience => rejected("the JWT has the wrong audience")
-                .hint(format!("request a token whose claim aud includes {:?}", self.audience)),
-            ErrorKind::MissingRequiredClaim(name) | ErrorKind::InvalidClaimFormat(name) => {
-                rejected(format!("the claim {name} of the JWT is missing or invalid"))
-                    .hint("configure the provider to issue the claims iss, aud and exp")
-            }
-            _ => malformed(),
+    fn check_issuer(&self, payload: &Map<String, Value>) -> Result<(), Error> {
+        let is_own = match payload.get("iss") {
+            Some(Value::String(issuer)) => *issuer == self.issuer,
+            Some(Value::Array(issuers)) => issuers.iter().any(|issuer| *issuer == self.issuer),
+            _ => return Err(missing_claim("issuer", "iss")),
+        };
+        if is_own {
+            return Ok(());
         }
+        Err(rejected("issuer", "the JWT has the wrong issuer").hint(format!(
+            "its claim iss must be exactly {:?}, or another issuer that is set in jwt.issuers",
+            self.issuer
+        )))
     }
 
+    fn check_audience(&self, claims: &Claims) -> Result<(), Error> {
+        let name = &self.audience_claim;
+        let claim = claims.iter().find(|(known, _)| known == name).map(|(_, claim)| claim);
+        let claim = claim.ok_or_else(|| {
+            missing_claim("audience", name).hint(
+                "configure the provider to issue it, or set jwt.audience_claim to the claim that names the \
+                 application, such as client_id or azp",
+            )
+        })?;
+        let mut values = claim.as_seq().unwrap_or(std::slice::from_ref(claim)).iter();
+        if values.any(|value| self.audiences.iter().any(|audience| value.as_str() == Some(audience.as_str())))
+        {
+            return Ok(());
+        }
+        let wanted: Vec<String> = self.audiences.iter().map(|audience| format!("{audience:?}")).collect();
+        Err(rejected("audience", "the JWT has the wrong audience")
+            .hint(format!("request a token whose claim {name} includes {}", wanted.join(" or "))))
+    }
+
+    /// Checks the claims of a token whose issuer and signature are valid.
     fn accept(&self, payload: &Map<String, Value>) -> Result<VerifiedToken, Error> {
+        let expires_ms = check_times(payload)?;
         let claims = claims::convert(payload);
-        let subject = claims::subject(&claims, &self.subject_claim)?;
-        let expires_s = payload.get("exp").and_then(Value::as_f64).ok_or_else(malformed)?;
-        // The conversion saturates.
-        let expires_ms = ((expires_s + LEEWAY_SECONDS as f64) * 1000.0) as i64;
-        Ok(VerifiedToken { subject, claims, expires_ms })
+        self.check_audience(&claims)?;
+        Ok(VerifiedToken { subject: claims::subject(&claims, &self.subject_claim)?, claims, expires_ms })
     }
 }
 
 impl TokenVerifier for JwtVerifier {
     fn verify(&self, token: &str, refreshed: bool) -> Result<Option<VerifiedToken>, Error> {
-        let header = self.header(token)?;
+        let token = Token::parse(token)?;
+        // This comes first, so that the token of another issuer is reported as such, and causes no load of the keys.
+        self.check_issuer(&token.payload)?;
+        let algorithm = self.check_algorithm(&token)?;
         let Some(all) = self.keys.current() else { return if refreshed { Err(no_keys()) } else { Ok(None) } };
         // A key or a token without an id matches any.
-        let matches = |key: &&Key| key.id.is_none() || header.kid.is_none() || key.id == header.kid;
-        let keys: Vec<&Key> = all.iter().filter(matches).collect();
-        if let Some(payload) = self.payload(token, &keys, header.alg)? {
-            return self.accept(&payload).map(Some);
+        let matches = |key: &&Key| key.id.is_none() || token.key_id.is_none() || key.id == token.key_id;
+        if all.iter().filter(matches).any(|key| token.is_signed_by(key)) {
+            return self.accept(&token.payload).map(Some);
         }
-        match keys.iter().find(|key| key.id.is_some() && key.id == header.kid) {
-            Some(key) if key.algorithms.contains(&header.alg) => {
-                Err(rejected("the signature of the JWT is invalid")
+        match all.iter().find(|key| key.id.is_some() && key.id == token.key_id) {
+            Some(key) if key.algorithms.contains(&algorithm) => {
+                Err(rejected("signature", "the signature of the JWT is invalid")
                     .hint("send the token exactly as the provider issued it"))
             }
-            Some(_) => Err(rejected("the algorithm of the JWT does not match its signing key")
+            Some(_) => Err(rejected("algorithm", "the algorithm of the JWT does not match its signing key")
                 .hint("check the alg of the key in the provider's key set")),
-            None if refreshed => Err(rejected("the JWT is signed with an unknown key")
-                .hint("check that the token comes from the provider that jwt.issuer names")),
+            None if refreshed => Err(rejected("signature", "the JWT is signed with an unknown key")
+                .hint("check that this server has the key set of the token's issuer")),
             None => Ok(None),
         }
+    }
+
+    fn is_issuer_of(&self, token: &str) -> bool {
+        Token::parse(token).is_ok_and(|token| self.check_issuer(&token.payload).is_ok())
     }
 
     fn refresh(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
@@ -173,13 +197,26 @@ impl TokenVerifier for JwtVerifier {
     }
 }
 
-fn rejected(message: impl Into<String>) -> Error {
-    Error::new(Code::Unauthenticated, message)
+/// Checks `exp` and `nbf`. Returns the time from which the token is rejected, in milliseconds since 1970.
+fn check_times(payload: &Map<String, Value>) -> Result<i64, Error> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+    let seconds =
+        |name| payload.get(name).and_then(Value::as_f64).ok_or_else(|| missing_claim("claims", name));
+    let expires = seconds("exp")? + LEEWAY_SECONDS;
+    if expires <= now {
+        return Err(rejected("expired", "the JWT has expired").hint("get a new token from the provider"));
+    }
+    if payload.contains_key("nbf") && seconds("nbf")? > now + LEEWAY_SECONDS {
+        return Err(rejected("not_yet_valid", "the JWT is not valid yet")
+            .hint("check the clocks of the provider and the server"));
+    }
+    // The conversion saturates.
+    Ok((expires * 1000.0) as i64)
 }
 
-fn malformed() -> Error {
-    rejected("the bearer credential is not a valid JWT")
-        .hint("send an access key, or a signed JWT of three parts separated by dots, without quotes")
+fn missing_claim(reason: &str, name: &str) -> Error {
+    rejected(reason, format!("the claim {name} of the JWT is missing or invalid"))
+        .hint("configure the provider to issue the claims iss, aud and exp")
 }
 
 fn no_keys() -> Error {

@@ -49,7 +49,7 @@ pub use client::{Backoff, Connections, Transactions};
 pub use compat::*;
 pub use context::{RequestContext, RequestId, TraceParent};
 #[cfg(feature = "server")]
-pub use jwt::{JwtConfig, JwtVerifier};
+pub use jwt::{JwtConfig, JwtIssuers, JwtVerifier, JwtVerifiers};
 pub use process::settings::Settings;
 pub use process::tasks::Tasks;
 #[cfg(feature = "server")]

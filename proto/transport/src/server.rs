@@ -41,6 +41,7 @@ use crate::process::tasks::Tasks;
 use crate::telemetry::metrics::definitions::{CONNECTION_BUFFERS, CONNECTIONS, READY};
 use crate::telemetry::metrics::{Metrics, process};
 use crate::tls::{TlsIdentity, WebTls};
+use connection::IdleTimeouts;
 use health::{Readiness, State};
 use middleware::Middleware;
 use middleware::authenticate::Authenticator;
@@ -67,6 +68,7 @@ pub struct Server {
     local_addr: SocketAddr,
     identity: TlsIdentity,
     web_tls: Option<WebTls>,
+    web_idle: Option<IdleTimeouts>,
     front_ends: FrontEnds,
     limits: Limits,
     readiness: Readiness,
@@ -82,6 +84,7 @@ pub struct Server {
 struct Shared {
     identity: TlsIdentity,
     limits: Limits,
+    web_idle: Option<IdleTimeouts>,
     registry: Arc<Registry>,
     access: AccessControl,
     middleware: Middleware,
@@ -132,6 +135,7 @@ impl Server {
             local_addr,
             identity,
             web_tls: None,
+            web_idle: None,
             front_ends: FrontEnds::default(),
             limits,
             readiness: Readiness::new(),
@@ -177,6 +181,13 @@ impl Server {
         let (listener, address) = bind(listen)?;
         self.listeners.push((tls.clone().map_or(Port::WebPlain, Port::WebTls), listener));
         Ok((Self { web_tls: tls, ..self }, address))
+    }
+
+    /// Sets how long an HTTP/1 connection of the web listener waits for its next request, before and after it has
+    /// carried a valid credential. By default, it waits as long as one of the main port.
+    #[must_use]
+    pub fn with_web_idle_timeouts(self, anonymous: Duration, authenticated: Duration) -> Self {
+        Self { web_idle: Some(IdleTimeouts { anonymous, authenticated }), ..self }
     }
 
     /// Binds a further port that serves `/health`, `/livez`, `/readyz` and `/metrics` over plain HTTP, for probes that
@@ -274,6 +285,7 @@ impl Server {
             bulk: self.bulk,
             identity: self.identity,
             limits: self.limits,
+            web_idle: self.web_idle,
             readiness: self.readiness.clone(),
             metrics: self.metrics,
             running: running.clone(),

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::auth::{AccessControl, check_change};
+use annals_transport::auth::{AccessControl, check_change, guard_policy};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 use tokio::time::Instant;
@@ -92,7 +92,8 @@ impl<E: Engine> GroupMember<E> {
             true => (MAX_RULES, MAX_RULE_BYTES),
             false => (MAX_RULES + RESERVED_RULES, MAX_RULE_BYTES + RESERVED_BYTES),
         };
-        let command = Command::ChangeAccess(ChangeAccess { max_rules, max_bytes, changes: changes.to_vec() });
+        let command =
+            Command::ChangeAccess(ChangeAccess { max_rules, max_bytes, changes: as_stored(changes) });
         let asked = Instant::now();
         match self.command(&command).await? {
             CommandResult::Rules { revision, changed } => {
@@ -118,6 +119,16 @@ pub(crate) async fn enforce<E: Engine>(group: GroupMember<E>) {
         // The sender belongs to `group`, so the channel does not close.
         let _ = rules.changed().await;
     }
+}
+
+fn as_stored(changes: &[v1::AccessChange]) -> Vec<v1::AccessChange> {
+    let mut stored = changes.to_vec();
+    for change in &mut stored {
+        if let Some(Change::CreateGrant(grant) | Change::ReplaceGrant(grant)) = &mut change.change {
+            guard_policy(grant);
+        }
+    }
+    stored
 }
 
 fn grants_access(change: &v1::AccessChange) -> bool {

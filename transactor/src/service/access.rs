@@ -2,6 +2,7 @@
 
 use annals_edn::{Code, Error};
 use annals_transport::audit::{note_changes, note_effects};
+use annals_transport::auth::unguard_policy;
 use annals_transport::timed;
 use annals_wire::v1::access_service_client::AccessServiceClient;
 use annals_wire::v1::access_service_server::AccessService;
@@ -26,7 +27,8 @@ impl<E: Engine> Service<E> {
     }
 
     async fn list(&self) -> Result<v1::ListAccessResponse, Error> {
-        let rules = self.group.current_rules().await?.to_wire();
+        let mut rules = self.group.current_rules().await?.to_wire();
+        rules.grants.iter_mut().for_each(unguard_policy);
         Ok(v1::ListAccessResponse { rules: Some(v1::AccessRules { token_secret: Bytes::new(), ..rules }) })
     }
 }

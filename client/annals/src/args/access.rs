@@ -92,6 +92,8 @@ pub struct RightsArguments {
     /// Permit reading only the facts that satisfy this call of a stored predicate
     ///
     /// Example: --read-policy '(doc/read? ?e ?claim/tenant)'
+    ///
+    /// A claim with any name, such as a URL, is written as (claim "NAME").
     #[arg(long, value_name = "CALL")]
     pub read_policy: Option<String>,
     /// Permit writing only the facts that satisfy this call [default: the read policy]
@@ -126,7 +128,9 @@ pub enum GrantCommand {
 pub struct GrantArguments {
     /// The name of the grant
     pub name: String,
-    /// key:NAME, cert:NAME, jwt:SUBJECT, or 'jwt:*' for every valid JWT
+    /// key:NAME, cert:NAME, jwt:SUBJECT, or 'jwt:*' for every JWT of jwt.issuer
+    ///
+    /// For an entry of jwt.issuers, write jwt/NAME:SUBJECT or 'jwt/NAME:*'.
     #[arg(long, value_name = "ID")]
     pub principal: String,
     /// The role that the grant gives
@@ -134,6 +138,8 @@ pub struct GrantArguments {
     pub role: GrantRole,
     /// Apply only if this claim has or contains this value; may be repeated. VALUE is a string, and CLAIM:=EDN gives
     /// any other value
+    ///
+    /// The claims scope and scp of a JWT contain each of their words.
     #[arg(long, value_name = "CLAIM=VALUE", value_parser = claim)]
     pub when: Vec<v1::Claim>,
     #[command(flatten)]
@@ -167,7 +173,7 @@ pub struct ListArguments {
 
 #[derive(Args)]
 pub struct CheckArguments {
-    /// key:NAME, cert:NAME or jwt:SUBJECT
+    /// key:NAME, cert:NAME, jwt:SUBJECT or jwt/ISSUER:SUBJECT
     pub principal: String,
     /// The database
     pub database: String,

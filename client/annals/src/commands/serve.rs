@@ -31,9 +31,9 @@ pub async fn peer_server(PeerServerArguments { server, flags }: &PeerServerArgum
         transient::serve(settings, stop).await?;
         return Ok(ExitCode::SUCCESS);
     }
-    let config = annals_peer_server::Config::of(&settings)?;
-    let _last_spans = traces::start(&config.tracing, "annals-peer-server")?;
-    annals_peer_server::server::run_with(config, stop, announce_peer_server).await?;
+    let config = annals_peer_server::ServerConfig::of(&settings)?;
+    let _last_spans = traces::start(&config.core.tracing, "annals-peer-server")?;
+    annals_peer_server::server::run_configured(config, stop, announce_peer_server).await?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use annals_client::Client;
+use annals_client::{Client, Code};
 use annals_wire::v1;
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
@@ -18,7 +18,15 @@ const DATABASES_WIDTH: usize = 80;
 const MIN_WIDTH: usize = 40;
 
 pub async fn run(client: &Client, format: StatusFormat) -> Outcome {
-    let status = from_group_or_peers(client.status(), client.status_of_peers()).await?;
+    let mut is_rejected = false;
+    let of_group = async {
+        client.status().await.inspect_err(|error| is_rejected = error.code() == Code::Unauthenticated)
+    };
+    let mut status = from_group_or_peers(of_group, client.status_of_peers()).await?;
+    if is_rejected {
+        // The transactors have responded, so they must not be listed as unreachable.
+        status.members.clear();
+    }
     match format {
         StatusFormat::Json => line(as_json(&status))?,
         StatusFormat::Text => line(as_text(&status, Table::new().width().map(usize::from)))?,

@@ -4,9 +4,10 @@ use annals_edn::{Code, Edn, Error, Node, read_one};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 
-use super::claims::{VARIABLE_PREFIX, parse_claims};
+use super::claims::{self, parse_claims};
 use super::identity::{Role, check_database, check_name};
-use super::keys::ID_DIGITS;
+use super::policy_text::read_predicate;
+use super::{issuer, keys};
 
 /// The maximum length of a grant name, a claim name, a JWT subject, a function name or a note.
 const MAX_NAME_BYTES: usize = 256;
@@ -55,9 +56,7 @@ pub fn serial_of(text: &str) -> Option<String> {
 
 fn check_key(key: &v1::AccessKey) -> Result<(), Error> {
     check_name("key", &key.name).map_err(as_argument)?;
-    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    let is_id = key.id.len() == ID_DIGITS && key.id.bytes().all(is_digit);
-    require(is_id, "the id of a key must be 16 lowercase hexadecimal digits")?;
+    require(keys::is_id(&key.id), "the id of a key must be 16 lowercase hexadecimal digits")?;
     require(key.sha256.len() == 32, "the hash of a key must have 32 bytes")?;
     require(key.expires_ms >= 0, "a key cannot expire before 1970")?;
     let name = key.principal.strip_prefix("key:");
@@ -96,12 +95,14 @@ fn check_grant(grant: &v1::Grant) -> Result<(), Error> {
 
 /// Checks that grants can name `principal`.
 pub(super) fn check_principal(principal: &str) -> Result<(), Error> {
+    let has_subject = |(_, subject): (&str, &str)| (1..=MAX_NAME_BYTES).contains(&subject.len());
     match principal.split_once(':') {
         Some(("key", name)) => check_name("key", name).map_err(as_argument),
         Some(("cert", name)) => check_name("client", name).map_err(as_argument),
-        Some(("jwt", subject)) if (1..=MAX_NAME_BYTES).contains(&subject.len()) => Ok(()),
-        _ => Err(invalid(format!("invalid principal {principal:?}"))
-            .hint("use key:NAME, cert:NAME, jwt:SUBJECT, or jwt:* for every valid JWT")),
+        _ if issuer::split(principal).is_some_and(has_subject) => Ok(()),
+        _ => Err(invalid(format!("invalid principal {principal:?}")).hint(
+            "use key:NAME, cert:NAME, jwt:SUBJECT or jwt/ISSUER:SUBJECT; jwt:* is every JWT of jwt.issuer",
+        )),
     }
 }
 
@@ -149,10 +150,13 @@ fn check_predicate(kind: &str, text: &str) -> Result<(), Error> {
         let position = at.map(|span| format!(" at byte {}", span.start)).unwrap_or_default();
         invalid(format!("the {kind} predicate is invalid{position}: {problem}")).hint(
             "write a call such as (doc/read? ?e ?claim/sub); its arguments are constants, \
-             ?e ?a ?v ?tx ?added, ?principal and ?claim/NAME",
+             ?e ?a ?v ?tx ?added, ?principal, ?claim/NAME and (claim \"NAME\")",
         )
     };
-    let form = read_one(text).map_err(|error| wrong(error.message(), error.span()))?;
+    let form = read_predicate(text).map_err(|cause| {
+        let error = wrong(cause.message(), cause.span());
+        cause.hint_text().filter(|hint| hint.contains("(claim ")).into_iter().fold(error, Error::hint)
+    })?;
     let parts = form.as_list().unwrap_or(std::slice::from_ref(&form));
     if !parts.first().is_some_and(is_function) {
         return Err(wrong("it does not begin with the name of a function", None));
@@ -170,8 +174,8 @@ fn is_function(form: &Edn) -> bool {
 }
 
 fn is_variable(form: &Edn) -> bool {
-    let is_claim = |name: &str| name.strip_prefix(VARIABLE_PREFIX).is_some_and(|claim| !claim.is_empty());
-    form.as_symbol().is_some_and(|name| VARIABLES.contains(&name.as_str()) || is_claim(name.as_str()))
+    form.as_symbol().is_some_and(|name| VARIABLES.contains(&name.as_str()))
+        || claims::named_by(form).is_some()
 }
 
 fn is_constant(form: &Edn) -> bool {

@@ -7,6 +7,7 @@
 mod cache;
 mod pairs;
 mod rules;
+mod verifiers;
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
@@ -17,18 +18,19 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use annals_edn::{Code, Error};
 use annals_wire::error::RECONNECT;
 use annals_wire::v1;
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::ArcSwap;
 
 use super::claims::Claims;
 use super::identity::Role;
 use super::principal::{Credential, Fingerprint, Principal, Source};
 use super::scope::role_missing;
 use super::version::RULES_VERSION;
-use super::{changes, forwarding, keys};
+use super::{changes, forwarding, issuer, keys};
 use crate::context::note_caller;
 use cache::Cache;
 use pairs::Pairs;
 use rules::Rules;
+use verifiers::Verifiers;
 
 /// The detail of an authentication error that classifies it, for metrics.
 pub(crate) const REASON: &str = "reason";
@@ -43,7 +45,7 @@ struct Shared {
     /// Held while rules are installed.
     installing: Mutex<()>,
     pairs: ArcSwap<Pairs>,
-    verifier: ArcSwapOption<Arc<dyn TokenVerifier>>,
+    verifiers: ArcSwap<Verifiers>,
     anonymous: OnceLock<Arc<Principal>>,
     cache: Cache,
     stale_after: Duration,
@@ -57,7 +59,7 @@ struct Shared {
 /// The contents of a valid JWT.
 #[derive(Clone, Debug)]
 pub struct VerifiedToken {
-    /// The principal's id without `jwt:`.
+    /// The part of the principal's id after the colon.
     pub subject: String,
     /// All claims of the token.
     pub claims: Claims,
@@ -74,11 +76,16 @@ pub trait TokenVerifier: Send + Sync {
     /// [`Code::Unauthenticated`] if the token is not valid.
     fn verify(&self, token: &str, refreshed: bool) -> Result<Option<VerifiedToken>, Error>;
 
+    /// Whether `token` claims to come from its issuer. This selects one of several verifiers, and proves nothing.
+    fn is_issuer_of(&self, _token: &str) -> bool {
+        true
+    }
+
     /// Fetches the signing keys again.
     fn refresh(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 
     /// Changes when a signing key is removed or replaced. Cached results are then verified again, and the open calls of
-    /// all JWTs end with a retryable error.
+    /// its JWTs end with a retryable error.
     fn generation(&self) -> u64;
 }
 
@@ -115,7 +122,7 @@ impl AccessControl {
             rules: ArcSwap::default(),
             installing: Mutex::default(),
             pairs: ArcSwap::default(),
-            verifier: ArcSwapOption::empty(),
+            verifiers: ArcSwap::default(),
             anonymous: OnceLock::new(),
             cache: Cache::default(),
             stale_after,
@@ -131,7 +138,7 @@ impl AccessControl {
         let _installing = self.0.installing.lock().unwrap_or_else(PoisonError::into_inner);
         let installed = self.0.rules.load_full();
         if rules.revision >= installed.record.revision && *rules != installed.record {
-            self.0.rules.store(Arc::new(Rules::new(rules.clone(), installed.edition + 1)));
+            self.0.rules.store(Arc::new(installed.followed_by(rules.clone())));
         }
     }
 
@@ -184,7 +191,12 @@ impl AccessControl {
 
     /// Accepts the JWTs that `verifier` accepts.
     pub fn set_verifier(&self, verifier: Arc<dyn TokenVerifier>) {
-        self.0.verifier.store(Some(Arc::new(verifier)));
+        self.set_verifiers(vec![(issuer::kind(None), verifier)]);
+    }
+
+    /// Accepts the JWTs of several issuers. Each verifier has the part before the colon in the ids of its principals.
+    pub(crate) fn set_verifiers(&self, verifiers: Vec<(String, Arc<dyn TokenVerifier>)>) {
+        self.0.verifiers.store(Arc::new(Verifiers(verifiers)));
         self.0.cache.clear();
     }
 
@@ -257,7 +269,8 @@ impl AccessControl {
         if let Some(principal) = self.authenticate(bearer, Attempt::First)? {
             return Ok(principal);
         }
-        if let Some(verifier) = self.0.verifier.load_full() {
+        let verifiers = self.0.verifiers.load_full();
+        if let Some((_, verifier)) = verifiers.for_token(bearer) {
             verifier.refresh().await;
         }
         let principal = self.authenticate(bearer, Attempt::Last)?;
@@ -296,7 +309,7 @@ impl AccessControl {
                 (!is_current).then(|| rules.key_holder(id, principal.id())).transpose()?
             }
             Credential::Token { generation: Some(generation), .. } => {
-                self.check_signing_keys(*generation)?;
+                self.check_signing_keys(principal.id(), *generation)?;
                 self.renew_grants(principal)?
             }
             Credential::Certificate { .. } | Credential::Token { .. } => self.renew_grants(principal)?,
@@ -325,26 +338,28 @@ impl AccessControl {
     }
 
     fn verify(&self, token: &str, attempt: Attempt) -> Result<Option<Arc<Principal>>, Error> {
-        let verifier = self.0.verifier.load();
-        let Some(verifier) = &*verifier else {
+        let verifiers = self.0.verifiers.load();
+        if verifiers.0.is_empty() {
             let message =
                 "the credential is neither an access key nor a key pair, and this server accepts no JWTs";
             return Err(rejected("invalid", message)
                 .hint("an access key begins with annals_, and a pair is KEY:SECRET; JWTs need jwt.issuer"));
-        };
+        }
         self.check_rules_active("JWTs")?;
-        let (fingerprint, current) =
-            (Fingerprint::of(Source::Bearer, token.as_bytes()), Some(verifier.generation()));
-        let cached = self.0.cache.get(fingerprint).filter(
-            |cached| matches!(cached.credential, Credential::Token { generation, .. } if generation == current),
-        );
+        let fingerprint = Fingerprint::of(Source::Bearer, token.as_bytes());
+        let cached = self.0.cache.get(fingerprint).filter(|cached| {
+            let current = verifiers.generation(cached.id());
+            matches!(cached.credential, Credential::Token { generation, .. } if generation == current)
+        });
         if cached.is_some() || attempt == Attempt::Throttled {
             return Ok(cached);
         }
+        let Some((kind, verifier)) = verifiers.for_token(token) else { return Ok(None) };
+        let generation = Some(verifier.generation());
         let verified = verifier.verify(token, attempt == Attempt::Last)?;
         Ok(verified.map(|VerifiedToken { subject, claims, expires_ms }| {
-            let credential = Credential::Token { expires_ms, generation: current };
-            self.remember(Principal::with_id(&format!("jwt:{subject}"), credential, claims), fingerprint)
+            let credential = Credential::Token { expires_ms, generation };
+            self.remember(Principal::with_id(&format!("{kind}:{subject}"), credential, claims), fingerprint)
         }))
     }
 
@@ -355,9 +370,10 @@ impl AccessControl {
         principal
     }
 
-    /// Fails if a signing key was removed after `generation`. The caller's retry verifies its token again.
-    fn check_signing_keys(&self, generation: u64) -> Result<(), Error> {
-        if self.0.verifier.load().as_ref().is_some_and(|verifier| verifier.generation() == generation) {
+    /// Fails if a signing key of the issuer of `id` was removed after `generation`. The caller's retry verifies its
+    /// token again.
+    fn check_signing_keys(&self, id: &str, generation: u64) -> Result<(), Error> {
+        if self.0.verifiers.load().generation(id) == Some(generation) {
             return Ok(());
         }
         Err(Error::new(Code::AccessStale, "a JWT signing key was removed during the call")

@@ -16,6 +16,7 @@ use bytes::Bytes;
 
 use super::claims::{self, Claims, parse_claims};
 use super::identity::{Identity, Role, encode_identities};
+use super::issuer;
 use super::principal::{ADMIN_PAIR, ANONYMOUS, Credential, Principal};
 
 const PREFIX: &str = "caller:";
@@ -95,7 +96,7 @@ fn decode_message(text: &str) -> Option<Principal> {
             let key = Credential::Key { id: message.key_id, name: String::new(), expires_ms: None };
             Some(Principal::with_id(id, key, Claims::default()))
         }
-        Some(("jwt", _)) => {
+        _ if issuer::split(id).is_some() => {
             let token = Credential::Token { expires_ms: message.expires_ms, generation: None };
             Some(Principal::with_id(id, token, parse_claims(&message.claims).ok()?))
         }

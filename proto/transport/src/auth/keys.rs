@@ -6,7 +6,7 @@ use ring::digest::{Digest, SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 
 pub(super) const PREFIX: &str = "annals_";
-pub(super) const ID_DIGITS: usize = 16;
+const ID_DIGITS: usize = 16;
 
 /// Generates a key for `principal` that does not expire. Returns the key itself, and the record that servers store.
 #[must_use]
@@ -38,7 +38,12 @@ pub(super) fn hash(key: &str) -> Digest {
 
 /// The ID part of `key`, or an empty string.
 pub(super) fn id_of(key: &str) -> &str {
-    key.get(PREFIX.len()..PREFIX.len() + ID_DIGITS).unwrap_or_default()
+    let id = key.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_'));
+    id.map_or("", |(id, _)| id)
+}
+
+pub(crate) fn is_id(text: &str) -> bool {
+    text.len() == ID_DIGITS && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {

@@ -204,7 +204,8 @@ impl Principal {
         Self { rights: Arc::new(Rights::new(grants)), ..self }
     }
 
-    /// `cert:NAME`, `key:NAME`, `jwt:SUBJECT`, `pair:KEY`, `admin-pair:KEY`, `node:ID` or `anonymous`.
+    /// `cert:NAME`, `key:NAME`, `jwt:SUBJECT`, `jwt/ISSUER:SUBJECT`, `pair:KEY`, `admin-pair:KEY`, `node:ID` or
+    /// `anonymous`.
     #[must_use]
     pub fn id(&self) -> &Arc<str> {
         &self.id

@@ -11,6 +11,7 @@ use annals_wire::v1;
 
 use super::claims::{self, Claims, parse_claims};
 use super::identity::Role;
+use super::policy_text::unguard_policy;
 
 /// The maximum number of grants that an explanation gives a reason for.
 const MAX_NOTES: usize = 32;
@@ -57,6 +58,8 @@ pub(super) struct Rights {
 
 impl Grant {
     pub(super) fn parse(record: &v1::Grant) -> Self {
+        let mut record = record.clone();
+        unguard_policy(&mut record);
         let predicate = |text: &str| read_one(text).ok().map(Edn::without_spans);
         let policy = record.policy.as_ref();
         let write = policy.map(|policy| if policy.write.is_empty() { &policy.read } else { &policy.write });
@@ -66,7 +69,7 @@ impl Grant {
             when: parse_claims(&record.when).ok(),
             read: policy.and_then(|policy| predicate(&policy.read)),
             write: write.and_then(|text| predicate(text)),
-            record: record.clone(),
+            record,
         }
     }
 
@@ -84,7 +87,8 @@ impl Grant {
     /// Whether `claims` meet all of its conditions.
     pub(super) fn is_met_by(&self, claims: &Claims) -> bool {
         let is_met = |(name, wanted): &(String, Edn)| {
-            claims::find(claims, name).is_some_and(|claim| claims::values(claim).any(|value| value == wanted))
+            let values = |claim| claims::satisfied(&self.record.principal, name, claim);
+            claims::find(claims, name).into_iter().flat_map(values).any(|value| *value == *wanted)
         };
         self.when.as_ref().is_some_and(|when| when.iter().all(is_met))
     }

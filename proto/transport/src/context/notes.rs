@@ -7,6 +7,8 @@ use std::cell::RefCell;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use serde::Serialize;
+
 /// Further databases of one request are not noted.
 const MAX_NOTED_DATABASES: usize = 16;
 /// The length of the longest valid database name. An invalid one can be as long as the request.
@@ -36,10 +38,33 @@ pub(crate) struct Noted {
     pub(crate) databases: Vec<String>,
     /// The t of the transaction that the request committed.
     pub(crate) t: Option<u64>,
-    /// Descriptions of the requested changes to the access rules.
-    pub(crate) changes: Vec<String>,
+    /// The id in an access key that was rejected.
+    pub(crate) key_id: Option<String>,
+    /// Whether that key was revoked, which the caller is not told.
+    pub(crate) is_revoked: bool,
+    /// The query id or request id of the queries that the request cancels.
+    pub(crate) query_id: Option<String>,
+    /// The requested changes to the access rules.
+    pub(crate) changes: Vec<NotedChange>,
     /// Whether each of them had an effect. Empty unless the request succeeded.
     pub(crate) effects: Vec<bool>,
+}
+
+/// One change to the access rules, as fields of its audit record.
+#[derive(Clone, Default, Serialize)]
+pub(crate) struct NotedChange {
+    pub(crate) change: String,
+    /// The id of a new key.
+    #[serde(skip)]
+    pub(crate) key_id: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) when: Vec<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) read_policy: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) write_policy: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) functions: Vec<String>,
 }
 
 impl Notes {
@@ -78,6 +103,11 @@ pub fn note_database(name: &str) {
 /// Notes for the audit log that the current request has committed the transaction `t`.
 pub fn note_t(t: u64) {
     note(|noted| noted.t = Some(t));
+}
+
+/// Notes for the audit log that the current request cancels the queries with this query id or request id.
+pub fn note_query(id: &str) {
+    note(|noted| noted.query_id = Some(id.to_owned()));
 }
 
 pub(crate) fn note(write: impl FnOnce(&mut Noted)) {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use annals_edn::{Edn, Error, Node};
 use serde_json::{Map, Value};
 
-use super::rejected;
+use super::missing_claim;
 use crate::auth::Claims;
 
 /// The limit that OpenID Connect sets for `sub`.
@@ -35,7 +35,7 @@ pub(super) fn subject(claims: &Claims, name: &str) -> Result<String, Error> {
     if (1..=MAX_SUBJECT_BYTES).contains(&subject.len()) && !subject.contains(char::is_control) {
         return Ok(subject);
     }
-    Err(rejected(format!("the claim {name} of the JWT is missing or invalid"))
+    Err(missing_claim("claims", name)
         .hint(format!("it must be a string of 1 to {MAX_SUBJECT_BYTES} bytes without control characters")))
 }
 

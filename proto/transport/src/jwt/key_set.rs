@@ -9,6 +9,7 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::signatures;
 use crate::telemetry::https::without_bom;
 
 /// Further keys are ignored. A token without a key id is tried against every key.
@@ -70,8 +71,9 @@ impl Key {
             ("OKP", "Ed25519") => (DecodingKey::from_ed_der(&padded(&jwk.x, 32)?), vec![Algorithm::EdDSA]),
             _ => return None,
         };
-        algorithms
-            .retain(|algorithm| jwk.alg.as_ref().is_none_or(|name| name.parse().ok() == Some(*algorithm)));
+        algorithms.retain(|algorithm| {
+            jwk.alg.as_ref().is_none_or(|name| signatures::algorithm(name) == Some(*algorithm))
+        });
         (!algorithms.is_empty()).then(|| Self { id: jwk.kid.clone(), algorithms, material, jwk })
     }
 }

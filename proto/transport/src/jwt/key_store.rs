@@ -10,6 +10,7 @@ use annals_edn::{Code, Error};
 use arc_swap::ArcSwapOption;
 use tokio::sync::Mutex;
 
+use super::issuers::JwtIssuers;
 use super::key_set::Key;
 use super::source::{self, Source};
 
@@ -22,6 +23,8 @@ const NO_USABLE_KEY: &str =
     "the key set has no signing key of type RSA (2048 bits or more), P-256, P-384 or Ed25519";
 
 pub(super) struct KeyStore {
+    /// For the log.
+    issuer: String,
     source: Source,
     /// `None` until the first load succeeds.
     keys: ArcSwapOption<Vec<Key>>,
@@ -40,11 +43,11 @@ struct Loads {
 
 impl KeyStore {
     /// Reads a file at once, and fails if it has no usable key.
-    pub(super) fn new(source: Source) -> Result<Arc<Self>, Error> {
+    pub(super) fn new(config: &JwtIssuers, source: Source) -> Result<Arc<Self>, Error> {
         let invalid = |cause: String| {
             Error::new(Code::Config, format!("cannot use the JWT keys in {cause}"))
                 .hint("save the document at the provider's jwks_uri to this file")
-                .with("field", "jwt.jwks_file")
+                .with("field", config.path("jwks_file"))
         };
         let keys = match &source {
             Source::File(path) => match source::read_file(path).map_err(invalid)? {
@@ -56,7 +59,8 @@ impl KeyStore {
             Source::Url(..) | Source::Discovery(..) => None,
         };
         let keys = ArcSwapOption::from_pointee(keys);
-        Ok(Arc::new(Self { source, keys, generation: AtomicU64::new(0), loads: Arc::default() }))
+        let issuer = config.issuer().unwrap_or_default().to_owned();
+        Ok(Arc::new(Self { issuer, source, keys, generation: AtomicU64::new(0), loads: Arc::default() }))
     }
 
     pub(super) fn current(&self) -> Option<Arc<Vec<Key>>> {
@@ -99,8 +103,12 @@ impl KeyStore {
         let failure = self.source.load().await.map(|keys| self.install(keys)).err();
         match &failure {
             _ if failure == loads.failure => {}
-            Some(error) => tracing::warn!(error, "cannot load the JWT keys; any previous keys remain in use"),
-            None => tracing::info!("the JWT keys can be loaded again"),
+            Some(error) => tracing::warn!(
+                issuer = self.issuer,
+                error,
+                "cannot load the JWT keys; any previous keys remain in use"
+            ),
+            None => tracing::info!(issuer = self.issuer, "the JWT keys can be loaded again"),
         }
         loads.failure = failure;
     }
@@ -113,8 +121,10 @@ impl KeyStore {
         }
         let only_adds = previous.is_some_and(|previous| previous.iter().all(|key| keys.contains(key)));
         match keys.len() {
-            0 => tracing::warn!("all JWTs are rejected: {NO_USABLE_KEY}"),
-            count => tracing::info!(keys = count, "loaded the JWT keys"),
+            0 => {
+                tracing::warn!(issuer = self.issuer, "all JWTs of this issuer are rejected: {NO_USABLE_KEY}")
+            }
+            count => tracing::info!(issuer = self.issuer, keys = count, "loaded the JWT keys"),
         }
         self.keys.store(Some(Arc::new(keys)));
         if !only_adds {

@@ -22,6 +22,12 @@ struct Verifier {
     key: DecodingKey,
 }
 
+/// The supported algorithm called `name`. `Ed25519` is `EdDSA` with the only supported curve.
+pub(super) fn algorithm(name: &str) -> Option<Algorithm> {
+    let algorithm = if name == "Ed25519" { EdDSA } else { name.parse().ok()? };
+    ALGORITHMS.contains(&algorithm).then_some(algorithm)
+}
+
 /// Makes this the provider of the process, unless it has one from a crate feature or from the embedding program.
 pub(super) fn install() {
     if CryptoProvider::try_get_default().is_none() {

@@ -10,7 +10,7 @@ use annals_edn::{Code, Error};
 use http::Uri;
 use reqwest::redirect::{Attempt, Policy};
 
-use super::config::{JwtConfig, is_loopback, secure_url};
+use super::issuers::{JwtIssuers, is_loopback, secure_url};
 use super::key_set::{self, Key};
 use crate::telemetry::https::{self, Failure};
 
@@ -28,15 +28,18 @@ pub(super) enum Source {
 }
 
 impl Source {
-    pub(super) fn new(config: &JwtConfig) -> Result<Self, Error> {
+    pub(super) fn new(config: &JwtIssuers) -> Result<Self, Error> {
         if let Some(file) = &config.jwks_file {
             return Ok(Self::File(file.clone()));
         }
         let url = config.url()?;
         let client = client(&url, config.ca.as_deref()).map_err(|error| {
+            let key = config.path("ca");
             Error::new(Code::Config, format!("cannot set up TLS for the JWT provider: {error}"))
-                .hint("set jwt.ca to the PEM file of the provider's CA, or install the system's CA certificates")
-                .with("field", "jwt.ca")
+                .hint(format!(
+                    "set {key} to the PEM file of the provider's CA, or install the system's CA certificates"
+                ))
+                .with("field", key)
         })?;
         Ok(match config.jwks_url {
             Some(_) => Self::Url(client, url),
@@ -73,7 +76,13 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<Key>, String> {
         check_size(text.len())?;
         Ok(key_set::parse(&text)?)
     };
-    read().map_err(|error| format!("{}: {error}", path.display()))
+    read().map_err(|error| match path.to_string_lossy() {
+        // A key set that is given in place of its path can have private members.
+        text if text.contains(['"', '\n']) => {
+            "the setting: it must be the path of a file, not its contents".to_owned()
+        }
+        text => format!("{text}: {error}"),
+    })
 }
 
 fn client(url: &Uri, ca: Option<&Path>) -> Result<reqwest::Client, Failure> {

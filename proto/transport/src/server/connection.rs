@@ -43,6 +43,7 @@ use crate::server::middleware::Middleware;
 use crate::server::middleware::stalled_streams::StreamMonitor;
 use crate::tls::BULK_PROTOCOL;
 use crate::tls::certificate::{Facts, serial_number};
+pub(super) use idle::IdleTimeouts;
 use idle::{HeaderTimer, until_request};
 use request::{Call, RequestBody};
 use response::{Progress, Responding, ResponseBody};
@@ -204,7 +205,7 @@ async fn serve(established: Established, usage: Arc<Usage>, peer: SocketAddr, sh
         match is_http2 {
             true => until_end!(http2(&shared).serve_connection(io, calls), shared, usage, false),
             false => until_end!(
-                http1(&shared, &usage).serve_connection(io, calls).with_upgrades(),
+                http1(&shared, listener, &usage).serve_connection(io, calls).with_upgrades(),
                 shared,
                 usage,
                 true
@@ -287,11 +288,13 @@ fn http2(shared: &Shared) -> http2::Builder<TokioExecutor> {
     builder
 }
 
-fn http1(shared: &Shared, usage: &Arc<Usage>) -> http1::Builder {
+fn http1(shared: &Shared, listener: Listener, usage: &Arc<Usage>) -> http1::Builder {
+    let configured = shared.web_idle.filter(|_| listener == Listener::Web);
+    let timeouts = configured.unwrap_or_else(|| IdleTimeouts::by_default(shared.limits.header_read_timeout));
     let mut builder = http1::Builder::new();
     builder
-        .timer(HeaderTimer(usage.clone()))
-        .header_read_timeout(shared.limits.header_read_timeout)
+        .timer(HeaderTimer(usage.clone(), timeouts))
+        .header_read_timeout(timeouts.anonymous)
         .max_buf_size(64 << 10);
     builder
 }

@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use annals_edn::{Code, Error};
 use annals_transport::Settings;
 use annals_transport::auth::TokenVerifier;
-use annals_transport::jwt::{JwtConfig, JwtVerifier};
+use annals_transport::jwt::{JwtConfig, JwtIssuers, JwtVerifier};
 use annals_transport::process::settings::Kind;
 use provider::{Signer, base64};
 use ring::hmac;
@@ -76,6 +76,20 @@ fn every_algorithm_verifies_and_detects_a_changed_payload() {
 }
 
 #[test]
+fn ed25519_is_another_name_of_eddsa() {
+    let key = Signer::new("EdDSA");
+    for (published, allowed) in [("Ed25519", "EdDSA"), ("EdDSA", "Ed25519")] {
+        let mut jwk = key.jwk("k");
+        jwk["alg"] = json!(published);
+        let verifier = trusting(&[jwk], JwtConfig { algorithms: Some(vec![allowed.to_owned()]), ..config() });
+        for used in [published, allowed] {
+            let header = json!({"alg": used, "kid": "k", "typ": "at+jwt", "oiat": 7});
+            assert_eq!(outcome(&verifier, &key.sign(&header, &payload(json!({})))), "ann");
+        }
+    }
+}
+
+#[test]
 fn a_token_cannot_choose_its_algorithm_or_its_key() {
     const NOT_ALLOWED: &str = "the JWT is not signed with an allowed algorithm";
     const MISMATCH: &str = "the algorithm of the JWT does not match its signing key";
@@ -122,6 +136,8 @@ fn each_invalid_claim_is_named() {
         (json!({"sub": 42}), "42"),
         (json!({"exp": now() - 32}), "the JWT has expired"),
         (json!({"nbf": now() + 600}), "the JWT is not valid yet"),
+        (json!({"nbf": "soon"}), "the claim nbf of the JWT is missing or invalid"),
+        (json!({"aud": "annals account"}), "the JWT has the wrong audience"),
         (json!({"iss": format!("{ISSUER}/")}), "the JWT has the wrong issuer"),
         (json!({"aud": "account"}), "the JWT has the wrong audience"),
         (json!({"aud": []}), "the JWT has the wrong audience"),
@@ -209,4 +225,24 @@ fn an_invalid_key_of_the_configuration_is_named() {
         assert_eq!(error.as_ref().map(|error| error.details()[0].1.as_str()), field, "{set}");
     }
     assert!(JwtVerifier::new(&JwtConfig::default()).unwrap().is_none());
+}
+
+#[test]
+fn an_invalid_issuer_of_the_configuration_is_named() {
+    let entry = |keys: &str| format!("{{ audience = 'api', jwks_file = 'keys', {keys} }}");
+    let first = entry("name = 'a', issuer = 'A'");
+    for (keys, field) in [
+        ("name = 'b', issuer = 'B', audience_claim = 'azp'", None),
+        ("issuer = 'B'", Some("jwt.issuers")),
+        ("name = 'a', issuer = 'B'", Some("jwt.issuers")),
+        ("name = 'b:c', issuer = 'B'", Some("jwt.issuers")),
+        ("name = 'b'", Some("jwt.issuers[b].issuer")),
+        ("name = 'b', issuer = 'A'", Some("jwt.issuers[b].issuer")),
+        ("name = 'b', issuer = 'https://id.example'", Some("jwt.issuers[b].issuer")),
+        ("name = 'b', issuer = 'B', audience_claim = ''", Some("jwt.issuers[b].audience_claim")),
+    ] {
+        let text = format!("issuer = '{ISSUER}'\naudiences = ['api']\nissuers = [{first}, {}]", entry(keys));
+        let error = toml::from_str::<JwtIssuers>(&text).unwrap().check().err();
+        assert_eq!(error.as_ref().map(|error| error.details()[0].1.as_str()), field, "{keys}");
+    }
 }

@@ -1,5 +1,8 @@
 //! `annals access` and Datomic's peer server flags, as a new user types them; and the Rust client's credentials.
 
+#[path = "access_commands/tokens.rs"]
+mod tokens;
+
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -314,7 +317,8 @@ fn datomics_command_starts_in_an_empty_directory() {
     user.ok("transact hello schema.edn");
     assert_eq!(user.ok("query hello '[:find (count ?e) . :where [?e :doc/title]]'"), "2\n");
     assert_eq!(user.ok("db list"), "hello\n");
-    assert!(user.ok("status").contains("hello"));
+    let status = user.ok("status");
+    assert!(status.contains("hello") && !status.contains("unreachable"), "{status}");
     user.fails("cluster status", 13, "not key pairs or JWTs");
     user.fails("db create other", 13, "ROLE_MISSING");
     shell.with("myaccesskey:hunter2").fails("db list", 13, "UNAUTHENTICATED");

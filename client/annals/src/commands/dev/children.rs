@@ -61,7 +61,7 @@ pub fn start(
             // Validating here reports a mistake to the user instead of the child's log.
             let command = match kind {
                 Kind::Transactor => annals_transactor::config::Config::of(&settings).map(|_| "transactor")?,
-                _ => annals_peer_server::Config::of(&settings).map(|_| "peer-server")?,
+                _ => annals_peer_server::ServerConfig::of(&settings).map(|_| "peer-server")?,
             };
             Process::spawn(layout, member, command, &flags, threads)
         };

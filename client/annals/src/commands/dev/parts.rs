@@ -43,7 +43,8 @@ pub async fn start(
     let peer = config::peers(layout, 1, &options.listen, &[member.address])?.remove(0);
     let (settings, _) =
         overrides.apply(Kind::PeerServer, &peer.config, budget, web.flags(0, &peer.config)?)?;
-    let mut peer = annals_peer_server::Config::of(&settings)?;
+    let mut complete = annals_peer_server::ServerConfig::of(&settings)?;
+    let peer = &mut complete.core;
     // This process logs to the user's terminal, which should not show audit records by default.
     for audit in [&mut transactor.audit, &mut peer.audit] {
         if *audit == AuditConfig::default() {
@@ -56,7 +57,7 @@ pub async fn start(
     let transactor = process::start(&transactor).await?;
     // The configured port may be 0.
     peer.transactors = vec![transactor.local_addr().to_string()];
-    let server = PeerServer::start(peer).await?;
+    let server = PeerServer::start_configured(complete).await?;
     Ok(Parts { transactor, server, _last_spans })
 }
 

@@ -38,7 +38,9 @@ impl ExaminedProcess {
     pub fn of(kind: Kind, settings: &Settings) -> Result<ExaminedProcess, Error> {
         match kind {
             Kind::Transactor => annals_transactor::config::Config::of(settings).map(transactor),
-            Kind::PeerServer => annals_peer_server::Config::of(settings).map(peer_server),
+            Kind::PeerServer => {
+                annals_peer_server::ServerConfig::of(settings).map(|config| peer_server(config.core))
+            }
             Kind::Profile => Profile::of(settings).and_then(client),
         }
     }
@@ -78,7 +80,7 @@ fn peer_server(config: annals_peer_server::Config) -> ExaminedProcess {
 fn client(profile: Profile) -> Result<ExaminedProcess, Error> {
     let bearer = profile.bearer()?;
     let Profile { endpoints, transactors, ca, cert, key } = profile;
-    // Transactors accept neither key pairs nor JWTs.
+    // Transactors accept no key pairs, and JWTs only if they are configured to.
     let only_peers = cert.as_os_str().is_empty() && !endpoints.is_empty();
     Ok(ExaminedProcess {
         cluster: None,

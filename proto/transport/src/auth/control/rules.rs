@@ -10,12 +10,13 @@ use subtle::ConstantTimeEq;
 
 use super::rejected;
 use crate::auth::claims::{self, Claims, parse_claims};
-use crate::auth::keys;
 use crate::auth::principal::{Credential, Principal};
 use crate::auth::rights::Grant;
+use crate::auth::{issuer, keys};
+use crate::context::{note, note_caller};
 
-/// The principal of the grants that match every valid JWT.
-const ANY_TOKEN: &str = "jwt:*";
+/// How many revoked keys are remembered for the audit log.
+const MAX_REVOKED_KEYS: usize = 1_000;
 
 /// The name of a claim and a value that it must have.
 type Condition = (String, Edn);
@@ -35,14 +36,22 @@ pub(super) struct Rules {
     conditional: HashSet<String>,
     grants: Vec<OnceLock<Arc<Grant>>>,
     revoked: HashSet<String>,
+    /// The keys that only earlier editions had, the latest first. They authenticate nobody.
+    revoked_keys: Vec<Arc<v1::AccessKey>>,
 }
 
 impl Rules {
-    pub(super) fn new(record: v1::AccessRules, edition: u64) -> Self {
+    /// The next edition.
+    pub(super) fn followed_by(&self, record: v1::AccessRules) -> Self {
+        let keys: HashMap<String, usize> =
+            record.keys.iter().enumerate().map(|(at, key)| (key.id.clone(), at)).collect();
+        let removed =
+            self.record.keys.iter().filter(|key| !keys.contains_key(&key.id)).cloned().map(Arc::new);
         let conditional = record.grants.iter().filter(|grant| !grant.when.is_empty());
         Self {
-            edition,
-            keys: record.keys.iter().enumerate().map(|(at, key)| (key.id.clone(), at)).collect(),
+            edition: self.edition + 1,
+            revoked_keys: removed.chain(self.revoked_keys.iter().cloned()).take(MAX_REVOKED_KEYS).collect(),
+            keys,
             holders: vec![OnceLock::new(); record.keys.len()],
             index: index(&record.grants),
             conditional: conditional.map(|grant| grant.principal.clone()).collect(),
@@ -57,7 +66,22 @@ impl Rules {
         let at = self.keys.get(keys::id_of(key)).copied();
         let expected: &[u8] = at.map_or(&[0; 32], |at| &self.record.keys[at].sha256[..]);
         let is_equal = bool::from(keys::hash(key).as_ref().ct_eq(expected));
-        at.filter(|_| is_equal).map(|at| self.holder(at).clone()).ok_or_else(invalid_key)
+        at.filter(|_| is_equal).map(|at| self.holder(at).clone()).ok_or_else(|| {
+            self.note_invalid(key);
+            invalid_key()
+        })
+    }
+
+    /// Notes for the audit log the id of an invalid `key`, and its principal if it was revoked.
+    fn note_invalid(&self, key: &str) {
+        let (id, hash) = (keys::id_of(key), keys::hash(key));
+        note(|noted| noted.key_id = keys::is_id(id).then(|| id.to_owned()));
+        let is_same =
+            |known: &&Arc<v1::AccessKey>| known.id == id && hash.as_ref().ct_eq(&known.sha256[..]).into();
+        let Some(known) = self.revoked_keys.iter().find(is_same) else { return };
+        let credential = Credential::Key { id: known.id.clone(), name: known.name.clone(), expires_ms: None };
+        note_caller(&Arc::new(Principal::with_id(&known.principal, credential, Claims::default())));
+        note(|noted| noted.is_revoked = true);
     }
 
     /// The current principal of a key that has authenticated as `principal`, here or on the node that forwards it.
@@ -84,12 +108,12 @@ impl Rules {
     pub(super) fn grant(&self, mut principal: Principal) -> Principal {
         let mut candidates = BTreeSet::<usize>::new();
         for name in names_in_grants(principal.id()) {
-            let claims = principal.claims().iter().filter(|_| self.conditional.contains(name));
+            let claims = principal.claims().iter().filter(|_| self.conditional.contains(&name));
             let met = claims.flat_map(|(name, claim)| {
-                claims::values(claim).map(move |value| Some((name.clone(), value.clone())))
+                let values = claims::satisfied(principal.id(), name, claim);
+                values.map(move |value| Some((name.clone(), value.into_owned())))
             });
-            let found =
-                met.chain([None]).filter_map(|condition| self.index.get(&(name.to_owned(), condition)));
+            let found = met.chain([None]).filter_map(|condition| self.index.get(&(name.clone(), condition)));
             candidates.extend(found.flatten());
         }
         let matching = candidates.into_iter().map(|at| self.parsed(at));
@@ -112,13 +136,13 @@ impl Rules {
             }
             _ => {
                 let token = Credential::Token { expires_ms: 0, generation: None };
-                Principal::with_id(id, token, with_subject(claims.unwrap_or_default(), &id["jwt:".len()..]))
+                let (_, subject) = issuer::split(id).unwrap_or_default();
+                Principal::with_id(id, token, with_subject(claims.unwrap_or_default(), subject))
             }
         };
         let mut principal = self.grant(principal);
-        let is_own = |at: &usize| {
-            names_in_grants(principal.id()).any(|name| name == self.record.grants[*at].principal)
-        };
+        let names = names_in_grants(principal.id());
+        let is_own = |at: &usize| names.contains(&self.record.grants[*at].principal);
         let own = (0..self.grants.len()).filter(is_own).map(|at| self.parsed(at));
         let unmet = own.filter(|grant| !grant.is_met_by(principal.claims())).cloned().collect();
         Arc::get_mut(&mut principal.rights).expect("its rights are new").unmet = unmet;
@@ -151,9 +175,12 @@ impl Rules {
 }
 
 /// The values of `Grant.principal` that match the principal `id`. Nodes and key pairs are not subject to grants.
-fn names_in_grants(id: &str) -> impl Iterator<Item = &str> {
-    let is_subject = matches!(id.split_once(':'), Some(("key" | "cert" | "jwt", _)));
-    is_subject.then_some(id).into_iter().chain(id.starts_with("jwt:").then_some(ANY_TOKEN))
+fn names_in_grants(id: &str) -> Vec<String> {
+    match issuer::any_subject(id) {
+        Some(any) => vec![id.to_owned(), any],
+        None if matches!(id.split_once(':'), Some(("key" | "cert", _))) => vec![id.to_owned()],
+        None => Vec::new(),
+    }
 }
 
 /// Indexes each grant under its rarest condition, so that the grants of many tenants do not share an entry.

@@ -137,14 +137,24 @@ const AUDIT: Table = table(
 
 const JWT: Table = table(
     "jwt",
-    "The OIDC provider whose [JWTs](security.md#jwts) are accepted. Use the same values on every peer server.",
+    "The OIDC provider whose [JWTs](security.md#jwts) are accepted, as the principals `jwt:SUBJECT`. Use the same values \
+     on every server. A transactor needs them only for [administration with a JWT](security.md#administration-with-a-jwt).",
     &[
-        optional("issuer", "The exact value of the claim `iss`. Without one, JWTs are rejected"),
-        optional("audience", "A value that the claim `aud` must include. Required with `issuer`"),
+        optional(
+            "issuer",
+            "The exact value of the claim `iss`. Without one, only the JWTs of `issuers` are accepted",
+        ),
+        optional(
+            "audience",
+            "A value that the claim `aud` must include. `issuer` requires this or `audiences`",
+        ),
+        optional("audiences", "Further values, of which the claim must include any one").default("[]"),
+        optional("audience_claim", "The claim to check in place of `aud`, such as `client_id` or `azp`")
+            .default("\"aud\""),
         optional(
             "algorithms",
             "The list of allowed signature algorithms. Defaults to RS256, RS384, RS512, PS256, PS384, PS512, ES256, \
-             ES384 and EdDSA",
+             ES384 and EdDSA, which is also called Ed25519",
         ),
         optional(
             "jwks_url",
@@ -162,6 +172,19 @@ const JWT: Table = table(
             .unit("ms, 1,000 to 86,400,000"),
     ],
 );
+
+const JWT_ISSUERS: Table = Table {
+    name: "jwt.issuers",
+    is_array: true,
+    description: "[Further issuers](security.md#several-issuers). An entry can have every key of `[jwt]`, and inherits none.",
+    keys: &[
+        required(
+            "name",
+            "The name in its principals `jwt/NAME:SUBJECT`: up to 64 lowercase letters, digits, `-` and `_`",
+        ),
+        required("issuer", "The exact value of the claim `iss`, which no other entry has"),
+    ],
+};
 
 const CACHE: &[Definition] = &[
     optional(
@@ -215,6 +238,8 @@ pub(super) const TRANSACTOR: &[Table] = &[
          to speculative transactions on peer servers.",
         TRANSACTION_LIMITS,
     ),
+    JWT,
+    JWT_ISSUERS,
     AUDIT,
     TRACING,
 ];

@@ -7,8 +7,13 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::IntoIter;
 use std::fmt::{self, Display};
 
+use annals_edn::Error;
 use serde::de::value::StrDeserializer;
-use serde::de::{self, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
+use serde::de::{
+    self, DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor,
+};
+
+use super::Settings;
 
 /// A value that may contain untyped strings.
 #[derive(Clone, Debug)]
@@ -42,6 +47,27 @@ impl Value {
                 table.entry(first.to_owned()).or_insert(Value::Table(BTreeMap::new())).put(rest, text);
             }
         }
+    }
+
+    /// Removes a key such as `tls.cert`, or a whole table.
+    fn remove(&mut self, key: &str) {
+        let Value::Table(table) = self else { return };
+        match key.split_once('.') {
+            None => drop(table.remove(key)),
+            Some((first, rest)) => table.get_mut(first).into_iter().for_each(|inner| inner.remove(rest)),
+        }
+    }
+}
+
+impl Settings {
+    /// Like [`Settings::read`], as if `keys` were not set, because another type reads them.
+    ///
+    /// # Errors
+    /// As [`Settings::read`].
+    pub fn read_without<T: DeserializeOwned>(&self, keys: &[&str]) -> Result<T, Error> {
+        let mut merged = self.merged()?;
+        keys.iter().for_each(|key| merged.remove(key));
+        T::deserialize(merged).map_err(|cause| self.locate::<T>(&cause))
     }
 }
 

@@ -15,7 +15,7 @@ use hyper_util::rt::TokioTimer;
 
 use crate::server::registry::Usage;
 
-/// The time that a connection with a principal gets in addition to the header timeout.
+/// The default time that a connection with a principal gets in addition to the header timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(70);
 
 /// How long a connection that is due to close waits for another request. It is shorter than a drain's final wait.
@@ -35,8 +35,22 @@ pub(super) async fn until_request<F: Future>(
     tokio::time::timeout(LINGER, request).await.ok().flatten()
 }
 
-/// The timer of one connection.
-pub(super) struct HeaderTimer(pub(super) Arc<Usage>);
+/// How long an HTTP/1 connection may wait for the complete headers of its next request.
+#[derive(Clone, Copy)]
+pub(in crate::server) struct IdleTimeouts {
+    pub(in crate::server) anonymous: Duration,
+    /// For a connection that has a principal. It is never in effect shorter than `anonymous`.
+    pub(in crate::server) authenticated: Duration,
+}
+
+impl IdleTimeouts {
+    pub(super) fn by_default(header_timeout: Duration) -> Self {
+        Self { anonymous: header_timeout, authenticated: header_timeout + KEEP_ALIVE }
+    }
+}
+
+/// The timer of one connection, for which hyper is given the anonymous timeout.
+pub(super) struct HeaderTimer(pub(super) Arc<Usage>, pub(super) IdleTimeouts);
 
 impl Timer for HeaderTimer {
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
@@ -44,7 +58,8 @@ impl Timer for HeaderTimer {
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
-        TokioTimer::new().sleep_until(if self.0.is_named() { deadline + KEEP_ALIVE } else { deadline })
+        let extension = self.1.authenticated.saturating_sub(self.1.anonymous);
+        TokioTimer::new().sleep_until(if self.0.is_named() { deadline + extension } else { deadline })
     }
 
     fn now(&self) -> Instant {

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::{Audit, AuditLevel};
 use crate::auth::identity::{Principal, Role};
 use crate::auth::routes::{Access, Lifetime, Protocol, Route};
-use crate::context::{Notes, Party, RequestId};
+use crate::context::{NotedChange, Notes, Party, RequestId};
 
 /// How a request ended: the code of its error, and for a failed authentication the reason, such as `expired`.
 pub(crate) type Outcome = Result<(), (Code, Option<String>)>;
@@ -40,7 +40,11 @@ struct Line<'a> {
     operation: &'a str,
     databases: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
-    change: Option<&'a str>,
+    query_id: Option<&'a str>,
+    #[serde(flatten)]
+    change: Option<&'a NotedChange>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_id: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     changed: Option<bool>,
     outcome: &'a str,
@@ -105,10 +109,16 @@ impl Record {
             forwarded_by: node.filter(|_| node != principal),
             operation: self.route.map_or("unknown", operation),
             databases: &noted.databases,
+            query_id: noted.query_id.as_deref(),
             change: None,
+            key_id: noted.key_id.as_deref().filter(|_| is_denied),
             changed: None,
             outcome: outcome.as_ref().map_or_else(|(code, _)| code.as_str(), |()| "OK"),
-            reason: outcome.err().and_then(|(_, reason)| reason),
+            reason: if is_denied && noted.is_revoked {
+                Some("revoked".to_owned())
+            } else {
+                outcome.err().and_then(|(_, reason)| reason)
+            },
             t: noted.t,
             suppressed: Some(suppressed).filter(|count| *count > 0),
         };
@@ -116,7 +126,7 @@ impl Record {
             log.write(line.encode());
         }
         for (at, change) in noted.changes.iter().enumerate() {
-            line.change = Some(change);
+            (line.change, line.key_id) = (Some(change), change.key_id.as_deref());
             line.changed = noted.effects.get(at).copied();
             log.write(line.encode());
         }

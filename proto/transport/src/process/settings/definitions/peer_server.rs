@@ -1,8 +1,8 @@
 //! The configuration keys of a peer server.
 
 use super::{
-    AUDIT, CACHE, CLUSTER_ID, Definition, HEALTH_LISTEN, JWT, LISTEN, TLS, TRACING, Table, optional,
-    required, table,
+    AUDIT, CACHE, CLUSTER_ID, Definition, HEALTH_LISTEN, JWT, JWT_ISSUERS, LISTEN, TLS, TRACING, Table,
+    optional, required, table,
 };
 
 pub(crate) const PEER_SERVER: &[Table] = &[
@@ -29,7 +29,8 @@ pub(crate) const PEER_SERVER: &[Table] = &[
         keys: &[
             required(
                 "name",
-                "The client name in a certificate, `key:NAME`, `pair:KEY`, `jwt:SUBJECT`, or `jwt:*` for each subject",
+                "The client name in a certificate, `key:NAME`, `pair:KEY`, `jwt:SUBJECT` or `jwt/ISSUER:SUBJECT`. The subject \
+                 `*` stands for each subject of that issuer",
             ),
             optional("concurrency", "Overrides `quotas.concurrency`"),
             optional("queue", "Overrides `quotas.queue`"),
@@ -43,6 +44,7 @@ pub(crate) const PEER_SERVER: &[Table] = &[
     table("slow_queries", "The [slow-query log](slow-queries.md).", SLOW_QUERIES),
     table("auth", "[Authentication](access.md) in addition to certificates, access keys and JWTs.", AUTH),
     JWT,
+    JWT_ISSUERS,
     table(
         "web",
         "The [web listener](web-listener.md), which serves only HTTP and never asks for a client certificate.",
@@ -181,6 +183,20 @@ const WEB: &[Definition] = &[
         "Allow plain HTTP even if `listen` is not a loopback address, for use behind a proxy",
     )
     .default("false"),
+    optional(
+        "idle_timeout_seconds",
+        "How long an HTTP/1.1 connection that has carried a valid credential waits for its next request. Keep it \
+         above the idle timeout of a [proxy](web-listener.md#behind-a-proxy)",
+    )
+    .default("75")
+    .unit("s, 1 to 3,600"),
+    optional(
+        "anonymous_idle_timeout_seconds",
+        "The same for any other connection, such as one that has carried only preflight requests. At most \
+         `idle_timeout_seconds`",
+    )
+    .default("5")
+    .unit("s, 1 to 3,600"),
 ];
 
 const HTTP: &[Definition] = &[
@@ -198,7 +214,13 @@ const HTTP: &[Definition] = &[
     )
     .default("0")
     .unit("s"),
-    optional("cache_public", "Let shared caches store responses, separately for each credential").default("false"),
+    optional("cache_public", "Let shared caches store responses. It has no effect without `cache_key_has_authorization`").default("false"),
+    optional(
+        "cache_key_has_authorization",
+        "Declares that every shared cache in front of this server has the headers `Authorization` and `Token` in its \
+         [cache key](http.md#shared-caches). If one does not, it serves one caller's data to anyone",
+    )
+    .default("false"),
     optional("datahike_at_root", "Also serve Datahike's routes without the prefix `/datahike` on the web listener")
         .default("false"),
 ];

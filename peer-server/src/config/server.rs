@@ -1,0 +1,114 @@
+//! The complete configuration of a peer server.
+//!
+//! Programs can build a [`Config`] and its tables as literals, so those types cannot get new fields. New keys are added
+//! here instead.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use annals_edn::{Code, Error};
+use annals_transport::{JwtIssuers, Settings};
+use serde::Deserialize;
+
+use super::Config;
+use crate::Result;
+
+/// The keys and tables that [`Config`] does not read.
+const OWN_KEYS: [&str; 4] = [
+    "jwt",
+    "http.cache_key_has_authorization",
+    "web.idle_timeout_seconds",
+    "web.anonymous_idle_timeout_seconds",
+];
+const IDLE_SECONDS: RangeInclusive<u64> = 1..=3600;
+
+/// Every setting of a peer server.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ServerConfig {
+    /// Most of the settings. Its `jwt` is not used.
+    pub core: Config,
+    /// The issuers whose JWTs are accepted.
+    pub jwt: JwtIssuers,
+    /// Whether all shared caches keep the responses of different credentials apart. `http.cache_public` requires it.
+    pub cache_key_has_authorization: bool,
+    /// How long a connection of the web listener that has carried a valid credential waits for a request.
+    pub web_idle_timeout: Duration,
+    /// The same for any other connection.
+    pub web_anonymous_idle_timeout: Duration,
+}
+
+/// [`OWN_KEYS`], as a file has them.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct OwnKeys {
+    jwt: JwtIssuers,
+    http: HttpKeys,
+    web: WebKeys,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct HttpKeys {
+    cache_key_has_authorization: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(default)]
+struct WebKeys {
+    idle_timeout_seconds: u64,
+    anonymous_idle_timeout_seconds: u64,
+}
+
+impl Default for WebKeys {
+    fn default() -> WebKeys {
+        WebKeys { idle_timeout_seconds: 75, anonymous_idle_timeout_seconds: 5 }
+    }
+}
+
+impl From<Config> for ServerConfig {
+    fn from(mut core: Config) -> ServerConfig {
+        let jwt = std::mem::take(&mut core.jwt).into();
+        ServerConfig::new(core, OwnKeys { jwt, ..OwnKeys::default() })
+    }
+}
+
+impl ServerConfig {
+    /// Builds the configuration from a process's combined settings.
+    ///
+    /// # Errors
+    /// `CONFIG`, with the source and the key.
+    pub fn of(settings: &Settings) -> Result<ServerConfig> {
+        let own = settings.read()?;
+        let core = settings.read_without::<Config>(&OWN_KEYS)?.completed(settings)?;
+        let mut config = ServerConfig::new(core, own);
+        config.check()?;
+        config.jwt.resolve_paths(settings);
+        Ok(config)
+    }
+
+    pub(crate) fn check(&self) -> Result<()> {
+        self.core.check()?;
+        self.jwt.check()?;
+        let (idle, anonymous) = (self.web_idle_timeout.as_secs(), self.web_anonymous_idle_timeout.as_secs());
+        let (key, expected) = if !IDLE_SECONDS.contains(&idle) {
+            ("web.idle_timeout_seconds", IDLE_SECONDS.end().to_string())
+        } else if !(*IDLE_SECONDS.start()..=idle).contains(&anonymous) {
+            ("web.anonymous_idle_timeout_seconds", format!("web.idle_timeout_seconds, which is {idle}"))
+        } else {
+            return Ok(());
+        };
+        let message = format!("{key} must be between {} and {expected}", IDLE_SECONDS.start());
+        Err(Error::new(Code::Config, message).with("field", key))
+    }
+
+    fn new(core: Config, OwnKeys { jwt, http, web }: OwnKeys) -> ServerConfig {
+        ServerConfig {
+            core,
+            jwt,
+            cache_key_has_authorization: http.cache_key_has_authorization,
+            web_idle_timeout: Duration::from_secs(web.idle_timeout_seconds),
+            web_anonymous_idle_timeout: Duration::from_secs(web.anonymous_idle_timeout_seconds),
+        }
+    }
+}
