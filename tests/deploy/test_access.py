@@ -46,6 +46,20 @@ def test_only_peer_servers_mount_pairs_and_keys(value: str, kind: str) -> None:
     assert objects.one("NetworkPolicy", "annals-egress")["spec"]["egress"][2:] == []
 
 
+def test_each_issuer_has_its_own_files_and_port_on_both_servers() -> None:
+    pool = {"name": "pool", "issuer": "pool", "audiences": ["a", "b"], "audienceClaim": "azp", "jwksSecret": "pool"}
+    staff = {"name": "staff", "issuer": "https://sso.example:8443", "audience": "a"}
+    objects = render({"jwt": JWT | {"jwksSecret": "keys", "issuers": [pool, staff], "onTransactors": True}})
+    jwt = settings(objects)["jwt"]
+    assert settings(objects, "transactor")["jwt"] == jwt
+    expected = {"name": "pool", "issuer": "pool", "audiences": ["a", "b"], "audience_claim": "azp"}
+    assert jwt["issuers"] == [expected | {"jwks_file": "jwks-pool.json"}, staff]
+    for kind, name in [("Deployment", "annals-peer"), ("StatefulSet", "annals-transactor")]:
+        mounted = files(objects.one(kind, name)["spec"]["template"])
+        assert [mounted["jwks.json"], mounted["jwks-pool.json"]] == [("secret", "keys"), ("secret", "pool")]
+    assert objects.one("NetworkPolicy", "annals-egress")["spec"]["egress"][2:] == [{"ports": [{"port": 8443}]}]
+
+
 @pytest.mark.parametrize("text", ["12345", "true", 'a"\n[auth]\ndisabled = true', "é \\ # <{{ .Values }}>"])
 def test_text_stays_text(text: str) -> None:
     jwt = {"issuer": text, "audience": text, "subjectClaim": text, "jwksSecret": "keys", "algorithms": ["ES256"]}
@@ -79,6 +93,7 @@ def test_the_port_of_the_identity_provider_is_open(jwt: Object, port: int) -> No
         ({"jwt": {"issuer": "https://login.example"}}, "both jwt.issuer and jwt.audience"),
         ({"jwt": {"jwksSecret": "keys"}}, "both jwt.issuer and jwt.audience"),
         ({"jwt": JWT | {"jwksSecret": "keys", "jwksUrl": "https://a"}}, "only one of"),
+        ({"jwt": {"issuers": [{"name": "a", "issuer": "https://a"}]}}, r"jwt.issuers\[a\].audience"),
         ({"jwt": JWT | {"issuer": "login"}}, "https URL"),
         ({"jwt": JWT | {"jwksUrl": "http://a"}}, "jwksUrl"),
         ({"jwt": JWT | {"algorithms": ["HS256"]}}, "algorithms"),

@@ -20,6 +20,7 @@ HTTP = {
     "corsOriginPatterns": [r"https://[a-z]{1,9}\.example\.com"],
     "cacheMaxAgeSeconds": 31536000,
     "cachePublic": True,
+    "cacheKeyHasAuthorization": True,
     "datahikeAtRoot": True,
 }
 
@@ -84,8 +85,11 @@ def test_the_network_policy_admits_the_proxy_only_to_the_web_listener() -> None:
 
 
 def test_the_server_accepts_the_settings(tmp_path: Path) -> None:
-    objects = render({"web": {"enabled": True}, "http": HTTP})
-    names = ["cors_origins", "cors_origin_patterns", "cache_max_age_seconds", "cache_public", "datahike_at_root"]
+    web = {"enabled": True, "idleTimeoutSeconds": 620, "anonymousIdleTimeoutSeconds": 610}
+    objects = render({"web": web, "http": HTTP})
+    assert [settings(objects)["web"][f"{kind}idle_timeout_seconds"] for kind in ("", "anonymous_")] == [620, 610]
+    names = ["cors_origins", "cors_origin_patterns", "cache_max_age_seconds", "cache_public"]
+    names += ["cache_key_has_authorization", "datahike_at_root"]
     assert settings(objects)["http"] == dict(zip(names, HTTP.values(), strict=True))
     file = tmp_path / "peer.toml"
     file.write_text(objects.one("ConfigMap", "annals-peer")["data"]["peer.toml"])

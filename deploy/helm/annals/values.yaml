@@ -157,6 +157,13 @@ web:
   # -- Host names of the Ingress or the HTTPRoute
   # @schema {"items": {"type": "string", "pattern": "^(\\*\\.)?[a-z0-9]([a-z0-9.-]*[a-z0-9])?$"}}
   hostNames: []
+  # -- Seconds that a connection which has carried a valid credential waits for its next request. Keep it above the idle
+  # timeout of the load balancer. If 0, it is 75
+  # @schema {"minimum": 0, "maximum": 3600}
+  idleTimeoutSeconds: 0
+  # -- The same for any other connection, and at most `web.idleTimeoutSeconds`. If 0, it is 5
+  # @schema {"minimum": 0, "maximum": 3600}
+  anonymousIdleTimeoutSeconds: 0
   service:
     # -- Type of the Service. `LoadBalancer` requires `web.tlsSecret`
     # @schema {"enum": ["ClusterIP", "LoadBalancer", "NodePort"]}
@@ -178,7 +185,7 @@ web:
     # @schema {"items": {"type": "object", "required": ["name"]}}
     parentRefs: []
     # -- Request timeout of the HTTPRoute. `0s` disables it, so that it does not end WebSockets, change feeds and large
-    # results. If empty, the gateway's default applies
+    # results. If empty, the gateway's default applies. GKE requires an empty value (docs/kubernetes.md)
     # @schema {"pattern": "^([0-9]{1,5}(h|m|s|ms)){0,4}$"}
     timeout: 0s
 
@@ -193,8 +200,11 @@ http:
   # -- Seconds for which a cache may reuse a response whose URL fixes the database value (docs/http.md)
   # @schema {"minimum": 0, "maximum": 4294967295}
   cacheMaxAgeSeconds: 0
-  # -- Let shared caches store responses, separately for each credential
+  # -- Let shared caches store responses. It has no effect without `http.cacheKeyHasAuthorization`
   cachePublic: false
+  # -- Declares that every shared cache in front of the servers has the headers `Authorization` and `Token` in its cache
+  # key. If one does not, it serves one caller's data to anyone (docs/http.md)
+  cacheKeyHasAuthorization: false
   # -- Also serve Datahike's routes without the prefix `/datahike` on the web listener
   datahikeAtRoot: false
 
@@ -266,12 +276,18 @@ auth:
   staleAfterSeconds: 30
 
 jwt:
-  # -- The exact `iss` claim of the tokens to accept, such as `https://login.example.com/`. If empty, JWTs are rejected
+  # -- The exact `iss` claim of the tokens to accept, such as `https://login.example.com/`. Their principals are
+  # `jwt:SUBJECT`. If empty, only the JWTs of `jwt.issuers` are accepted
   issuer: ""
-  # -- A value that the `aud` claim must include. Required with `jwt.issuer`
+  # -- A value that the `aud` claim must include. `jwt.issuer` requires this or `jwt.audiences`
   audience: ""
+  # -- Further values, of which the claim must include any one
+  # @schema {"items": {"type": "string"}}
+  audiences: []
+  # -- The claim to check in place of `aud`, such as `client_id` for Cognito or `azp` for Clerk
+  audienceClaim: ""
   # -- Allowed signature algorithms, such as `[RS256]`. If empty, all supported algorithms are allowed
-  # @schema {"items": {"enum": ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"]}}
+  # @schema {"items": {"enum": ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA", "Ed25519"]}}
   algorithms: []
   # -- The claim that names the principal. Defaults to `sub`
   subjectClaim: ""
@@ -284,6 +300,12 @@ jwt:
   jwksSecret: ""
   # -- ConfigMap with the CA of the provider's TLS certificate in `ca.crt`. If empty, the public CAs are trusted
   caConfigMap: ""
+  # -- Further issuers, such as `[{name: staff, issuer: "https://sso.example.com/", audience: annals}]`, whose principals
+  # are `jwt/NAME:SUBJECT`. An entry can have each of the values above, and inherits none
+  # @schema {"items": {"type": "object", "required": ["name", "issuer"], "additionalProperties": false, "properties": {"name": {"type": "string", "pattern": "^[a-z0-9_-]{1,64}$"}, "issuer": {"type": "string"}, "audience": {"type": "string"}, "audiences": {"type": "array", "items": {"type": "string"}}, "audienceClaim": {"type": "string"}, "algorithms": {"type": "array", "items": {"type": "string"}}, "subjectClaim": {"type": "string"}, "jwksUrl": {"type": "string"}, "jwksConfigMap": {"type": "string"}, "jwksSecret": {"type": "string"}, "caConfigMap": {"type": "string"}}}}
+  issuers: []
+  # -- Accept JWTs on the transactors too, which `annals backup`, `fork` and `cluster` call directly
+  onTransactors: false
 
 audit:
   # -- What the servers record in their logs (docs/audit.md). `admin`: denied requests and administrative operations.
@@ -401,8 +423,8 @@ networkPolicy:
   # -- Destinations that the pods can reach on the port of `tracing.endpoint`, in the `to` format of a NetworkPolicy. If
   # empty, any destination is allowed on that port
   collector: []
-  # -- Destinations that the pods can reach on the port of `jwt.jwksUrl`, or else of `jwt.issuer`, in the same format.
-  # If empty, any destination is allowed on that port
+  # -- Destinations that the pods can reach on the port of `jwt.jwksUrl`, or else of `jwt.issuer`, and likewise for
+  # each of `jwt.issuers`, in the same format. If empty, any destination is allowed on that port
   identityProvider: []
   # -- Egress rules in addition to DNS, the collector, the identity provider and traffic within the release. If empty
   # while `backup.destination` or any `store` value is set, all egress is allowed

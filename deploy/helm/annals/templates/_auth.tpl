@@ -1,4 +1,4 @@
-{{/* Key pairs and JWTs on the peer servers. Their values are missing after `--reuse-values` from an earlier chart. */}}
+{{/* Key pairs and JWTs. Their values are missing after `--reuse-values` from an earlier chart. */}}
 
 {{/* The tables `auth` and `jwt`, as JSON. Defaults are omitted, so that the chart also runs an earlier image. */}}
 {{- define "annals.auth.settings" -}}
@@ -18,27 +18,44 @@
 {{- toJson $settings }}
 {{- end }}
 
+{{/* The table `jwt`, as JSON. */}}
 {{- define "annals.jwt" -}}
+{{- $jwt := include "annals.jwt.issuer" (.Values.jwt | default dict) | fromJson }}
+{{- $named := list }}
+{{- range (.Values.jwt).issuers }}{{ $named = append $named (include "annals.jwt.issuer" . | fromJson) }}{{ end }}
+{{- with $named }}{{ $_ := set $jwt "issuers" . }}{{ end }}
+{{- toJson $jwt }}
+{{- end }}
+
+{{/* The settings of one issuer, as JSON. The files of a named issuer have its name as a suffix. */}}
+{{- define "annals.jwt.issuer" -}}
 {{- $jwt := dict }}
-{{- with .Values.jwt }}
-{{- $given := dict "issuer" .issuer "audience" .audience "algorithms" .algorithms "subject_claim" .subjectClaim
-  "jwks_url" .jwksUrl "jwks_file" (and (or .jwksConfigMap .jwksSecret) "jwks.json") "ca" (and .caConfigMap "jwt-ca.crt") }}
+{{- $suffix := empty .name | ternary "" (print "-" .name) }}
+{{- $at := empty .name | ternary "jwt" (print "jwt.issuers[" .name "]") }}
+{{- $given := dict "name" .name "issuer" .issuer "audience" .audience "audiences" .audiences "audience_claim" .audienceClaim
+  "algorithms" .algorithms "subject_claim" .subjectClaim "jwks_url" .jwksUrl
+  "jwks_file" (and (or .jwksConfigMap .jwksSecret) (print "jwks" $suffix ".json"))
+  "ca" (and .caConfigMap (print "jwt-ca" $suffix ".crt")) }}
 {{- range $key, $value := $given }}{{ if $value }}{{ $_ := set $jwt $key $value }}{{ end }}{{ end }}
 {{- $sources := len (compact (list .jwksUrl .jwksConfigMap .jwksSecret)) }}
-{{- if and $jwt (not (and .issuer .audience)) }}
-{{- fail "JWTs require both jwt.issuer and jwt.audience; to turn them off, clear all jwt values" }}
+{{- if and $jwt (not (and .issuer (or .audience .audiences))) }}
+{{- fail (printf "JWTs require both %[1]s.issuer and %[1]s.audience; to turn them off, clear all jwt values" $at) }}
 {{- else if gt $sources 1 }}
-{{- fail "set only one of jwt.jwksUrl, jwt.jwksConfigMap and jwt.jwksSecret" }}
+{{- fail (printf "set only one of %[1]s.jwksUrl, %[1]s.jwksConfigMap and %[1]s.jwksSecret" $at) }}
 {{- else if and .issuer (eq $sources 0) (not (hasPrefix "https://" .issuer)) }}
-{{- fail "keys can be discovered only if jwt.issuer is an https URL; set jwt.jwksUrl, jwt.jwksConfigMap or jwt.jwksSecret" }}
-{{- end }}
+{{- fail (printf "keys can be discovered only if %[1]s.issuer is an https URL; set %[1]s.jwksUrl, %[1]s.jwksConfigMap or %[1]s.jwksSecret" $at) }}
 {{- end }}
 {{- toJson $jwt }}
 {{- end }}
 
-{{/* The URL from which keys are fetched or discovered, or an empty string. */}}
-{{- define "annals.jwt.url" -}}
-{{- with include "annals.jwt" . | fromJson }}{{ if not .jwks_file }}{{ .jwks_url | default .issuer }}{{ end }}{{ end }}
+{{/* The URLs from which keys are fetched or discovered, as JSON. */}}
+{{- define "annals.jwt.urls" -}}
+{{- $jwt := include "annals.jwt" . | fromJson }}
+{{- $urls := list }}
+{{- range prepend ($jwt.issuers | default list) $jwt }}
+{{- if and .issuer (not .jwks_file) }}{{ $urls = append $urls (.jwks_url | default .issuer) }}{{ end }}
+{{- end }}
+{{- toJson $urls }}
 {{- end }}
 
 {{/* The sources that a peer server's projected volume has for these settings. */}}
@@ -48,16 +65,23 @@
     name: {{ quote . }}
     items: [{key: pairs, path: pairs}]
 {{- end }}
-{{- range $kind, $name := dict "configMap" (.Values.jwt).jwksConfigMap "secret" (.Values.jwt).jwksSecret }}
+{{- include "annals.jwt.sources" . }}
+{{- end }}
+
+{{- define "annals.jwt.sources" -}}
+{{- range prepend ((.Values.jwt).issuers | default list) (.Values.jwt | default dict) }}
+{{- $suffix := empty .name | ternary "" (print "-" .name) }}
+{{- range $kind, $name := dict "configMap" .jwksConfigMap "secret" .jwksSecret }}
 {{- with $name }}
 - {{ $kind }}:
     name: {{ quote . }}
-    items: [{key: jwks.json, path: jwks.json}]
+    items: [{key: jwks.json, path: jwks{{ $suffix }}.json}]
 {{- end }}
 {{- end }}
-{{- with (.Values.jwt).caConfigMap }}
+{{- with .caConfigMap }}
 - configMap:
     name: {{ quote . }}
-    items: [{key: ca.crt, path: jwt-ca.crt}]
+    items: [{key: ca.crt, path: jwt-ca{{ $suffix }}.crt}]
+{{- end }}
 {{- end }}
 {{- end }}

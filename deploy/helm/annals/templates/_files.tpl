@@ -46,6 +46,7 @@
   "rejoin" true
   "enroll" true
   "members" (include "annals.members" . | fromJsonArray) }}
+{{- with and (.Values.jwt).onTransactors (include "annals.jwt" . | fromJson) }}{{ $_ := set $own "jwt" . }}{{ end }}
 {{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own (deepCopy .Values.transactor.config)) }}
 {{- end }}
 

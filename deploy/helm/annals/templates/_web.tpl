@@ -5,12 +5,15 @@
 {{- $settings := dict }}
 {{- if (.Values.web).enabled }}
 {{- $web := ternary (dict "allow_plaintext" true) (dict "cert" "web.crt" "key" "web.key") (empty .Values.web.tlsSecret) }}
+{{- with .Values.web.idleTimeoutSeconds }}{{ $_ := set $web "idle_timeout_seconds" . }}{{ end }}
+{{- with .Values.web.anonymousIdleTimeoutSeconds }}{{ $_ := set $web "anonymous_idle_timeout_seconds" . }}{{ end }}
 {{- $_ := set $settings "web" (set $web "listen" (printf "%s:7090" .Values.listenHost)) }}
 {{- end }}
 {{- $http := dict }}
 {{- with .Values.http }}
 {{- $given := dict "cors_origins" .corsOrigins "cors_origin_patterns" .corsOriginPatterns
-  "cache_max_age_seconds" .cacheMaxAgeSeconds "cache_public" .cachePublic "datahike_at_root" .datahikeAtRoot }}
+  "cache_max_age_seconds" .cacheMaxAgeSeconds "cache_public" .cachePublic
+  "cache_key_has_authorization" .cacheKeyHasAuthorization "datahike_at_root" .datahikeAtRoot }}
 {{- range $key, $value := $given }}{{ if $value }}{{ $_ := set $http $key $value }}{{ end }}{{ end }}
 {{- end }}
 {{- with $http }}{{ $_ := set $settings "http" . }}{{ end }}

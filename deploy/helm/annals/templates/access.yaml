@@ -76,7 +76,11 @@ spec:
     - ports: [{port: 7101}, {port: 7071}]
       to:
         - {{- toYaml $own | nindent 10 }}
-    {{- range list (list ($.Values.tracing).endpoint .collector) (list (include "annals.jwt.url" $) .identityProvider) }}
+    {{- $destinations := list (list ($.Values.tracing).endpoint .collector) }}
+    {{- range include "annals.jwt.urls" $ | fromJsonArray }}
+    {{- $destinations = append $destinations (list . $.Values.networkPolicy.identityProvider) }}
+    {{- end }}
+    {{- range $destinations }}
     {{- if first . }}
     {{- $url := urlParse (first .) }}
     {{- $port := regexFind ":[0-9]+$" $url.host | trimPrefix ":" | default (eq $url.scheme "https" | ternary "443" "80") }}
