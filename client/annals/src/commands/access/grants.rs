@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use annals_client::{Client, Code, Edn, Error, Read};
 use annals_edn::read_one;
+use annals_transport::auth::{any_subject, read_predicate};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 
@@ -25,8 +26,10 @@ const FUNCTION_QUERY: &str = "[:find ?e . :in $ ?ident :where [(entid $ ?ident) 
 
 pub async fn create(client: &Client, arguments: GrantArguments) -> Result<(), Failure> {
     let GrantArguments { name, principal, role, when, rights, replace } = arguments;
-    if principal.contains('*') && principal != "jwt:*" {
-        let message = format!("invalid principal {principal:?}: only jwt:* is a wildcard");
+    if principal.contains('*') && any_subject(&principal).as_ref() != Some(&principal) {
+        let message = format!(
+            "invalid principal {principal:?}: only jwt:* is a wildcard, and jwt/ISSUER:* for a named issuer"
+        );
         let hint = "name one principal, or use 'jwt:*' with --when CLAIM=VALUE";
         return Err(Error::new(Code::InvalidArgument, message).hint(hint).into());
     }
@@ -55,7 +58,7 @@ pub fn of(
 ) -> Result<v1::Grant, Failure> {
     let RightsArguments { database, read_policy, write_policy, function } = rights;
     for call in read_policy.iter().chain(&write_policy) {
-        read_one(call).map_err(|error| Failure::in_source(error, call))?;
+        read_predicate(call).map_err(|error| Failure::in_source(error, call))?;
     }
     let role = match role {
         GrantRole::Reader => v1::AccessRole::Reader,
@@ -156,7 +159,7 @@ async fn missing_functions<'a>(client: &Client, database: &str, functions: &'a [
 /// lacks.
 async fn warn_of_policy(client: &Client, database: &str, grant: &v1::Grant) {
     // The claims of a JWT are unknown, except that they satisfy the conditions of the grant.
-    let is_jwt = grant.principal.starts_with("jwt:");
+    let is_jwt = any_subject(&grant.principal).is_some();
     let request = v1::CheckAccessRequest {
         principal: grant.principal.clone(),
         claims: if is_jwt { grant.when.clone() } else { Vec::new() },
