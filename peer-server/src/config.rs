@@ -13,6 +13,7 @@ use annals_edn::{Code, Error};
 use annals_peer::query::{QueryLimits, Resources, SpillSpace};
 use annals_peer::spill::SpillFolder;
 use annals_peer::store::{CacheConfig, Caches, MemoryConfig};
+use annals_transport::telemetry::secrets::shown;
 use annals_transport::{AuditConfig, JwtConfig, Settings, TlsFiles, TracingConfig};
 use serde::Deserialize;
 
@@ -195,7 +196,7 @@ impl Queries {
 }
 
 /// Certificate files.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tls {
     /// The CA certificate, in PEM format.
@@ -204,6 +205,17 @@ pub struct Tls {
     pub cert: PathBuf,
     /// Its private key, in PEM format.
     pub key: PathBuf,
+}
+
+// The key may be PEM text.
+impl std::fmt::Debug for Tls {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Tls")
+            .field("ca", &shown(&self.ca))
+            .field("cert", &shown(&self.cert))
+            .field("key", &shown(&self.key))
+            .finish()
+    }
 }
 
 impl Config {

@@ -53,6 +53,7 @@ use annals_db::Limits;
 use annals_edn::{Code, Error};
 use annals_store::config::bytes;
 use annals_store::{CacheConfig, Caches, MemoryConfig};
+use annals_transport::telemetry::secrets::shown;
 use annals_transport::{AuditConfig, JwtIssuers, Settings, TlsFiles, TracingConfig};
 use serde::Deserialize;
 
@@ -247,7 +248,7 @@ impl RaftTimes {
 }
 
 /// PEM files.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsConfig {
     /// The trusted CA certificates.
@@ -256,6 +257,17 @@ pub struct TlsConfig {
     pub cert: PathBuf,
     /// This member's private key.
     pub key: PathBuf,
+}
+
+// The key may be PEM text.
+impl std::fmt::Debug for TlsConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TlsConfig")
+            .field("ca", &shown(&self.ca))
+            .field("cert", &shown(&self.cert))
+            .field("key", &shown(&self.key))
+            .finish()
+    }
 }
 
 /// The thresholds for indexing and write backpressure. The defaults suit ample memory; [`Config::of`] lowers them to

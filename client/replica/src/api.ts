@@ -16,6 +16,8 @@ export interface ReplicaOptions {
    * not used. Required if `token` is a function, because a replica must open without the network.
    */
   user?: string;
+  /** The name of the JWT's issuer in the server's `jwt.issuers`, unless it is the default one. It has its own stores. */
+  issuer?: string;
   /** What `annals/claim` returns in predictions. Defaults to the claims of `token`, unless that is a function. */
   claims?: Readonly<Record<string, Value>>;
   /** Defaults to `indexedDbStore()` where IndexedDB exists, and otherwise to `memoryStore()`. */

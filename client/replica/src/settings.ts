@@ -18,7 +18,7 @@ export interface Settings {
 const COUNT_MAX = 2 ** 32 - 1;
 
 export function settingsOf(options: ReplicaOptions): Settings {
-  const { database, token, history = {}, lingerMs = 30_000, onRejected } = options;
+  const { database, token, issuer, history = {}, lingerMs = 30_000, onRejected } = options;
   if (typeof database !== "string" || !database) throw invalid("the database is missing", "pass its name as database");
   const url = socketUrl(options.url);
   if (!options.WebSocket && !globalThis.WebSocket) {
@@ -31,15 +31,16 @@ export function settingsOf(options: ReplicaOptions): Settings {
   }
   const credential = token === undefined ? token : bearer(ofUser(token, user), "token");
   const isKey = typeof token === "string" && !own;
+  const name = user === undefined && isKey ? fingerprint(token.trim()) : escaped(user ?? "");
   const engine = {
     database,
     historyCount: count("history.count", history.count ?? 0),
     historyMs: BigInt(count("history.ms", history.ms ?? 0)),
-    principal: user ? `${isKey ? "key" : "jwt"}:${user}` : "",
+    principal: user ? `${isKey ? "key" : issuer ? `jwt/${issuer}` : "jwt"}:${user}` : "",
     claims: encode.value(new Map(Object.entries(options.claims ?? own ?? {}))),
   };
   return {
-    storeName: `${escaped(database)}@${user === undefined && isKey ? fingerprint(token.trim()) : escaped(user ?? "")}`,
+    storeName: `${escaped(database)}@${name}${issuer ? `@${escaped(issuer)}` : ""}`,
     carrier: new WebSocketCarrier(url, options.WebSocket, credential, typeof token === "function"),
     engine,
     lingerMs: lingerMs === Infinity ? lingerMs : count("lingerMs", lingerMs),

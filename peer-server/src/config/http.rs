@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use annals_edn::{Code, Error};
 use annals_transport::Settings;
 use annals_transport::front_end::{FrontEnds, HttpOptions};
+use annals_transport::telemetry::secrets::shown;
 use annals_transport::tls::WebTls;
 use serde::Deserialize;
 
@@ -30,7 +31,7 @@ pub struct Http {
 }
 
 /// The listener that serves only HTTP, and never asks for a client certificate.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Web {
     /// The listen address, `host:port`. Without one, there is no web listener.
@@ -41,6 +42,18 @@ pub struct Web {
     pub key: Option<PathBuf>,
     /// Whether plain HTTP is permitted on an address other than loopback.
     pub allow_plaintext: bool,
+}
+
+// The key may be PEM text.
+impl std::fmt::Debug for Web {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Web")
+            .field("listen", &self.listen)
+            .field("cert", &self.cert.as_ref().map(shown))
+            .field("key", &self.key.as_ref().map(shown))
+            .field("allow_plaintext", &self.allow_plaintext)
+            .finish()
+    }
 }
 
 impl Http {

@@ -153,8 +153,8 @@ pub struct GrantArguments {
 pub enum RevocationCommand {
     /// Revoke one certificate permanently and end its open streams
     Revoke {
-        /// The PEM file of the certificate, or its serial number in hexadecimal
-        #[arg(value_name = "FILE|SERIAL")]
+        /// The PEM file or text of the certificate, or its serial number in hexadecimal
+        #[arg(value_name = "FILE|SERIAL", allow_hyphen_values = true)]
         certificate: String,
         /// Revoke it even if this command is using it, or if the serial number is unusually short
         #[arg(long)]

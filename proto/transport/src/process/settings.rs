@@ -387,12 +387,17 @@ fn takes_pem(key: &str) -> bool {
 fn may_reveal_key(key: &str, toml: &str) -> bool {
     match toml.parse::<toml::Value>() {
         Ok(toml::Value::String(path)) if takes_pem(key) => secrets::shown(&path) != path,
+        // The contents of a file in place of its path: a key pair, or a JSON Web Key.
+        Ok(toml::Value::String(path)) if key.ends_with("_file") && path.contains([',', '"']) => {
+            !Path::new(&path).exists()
+        }
         _ => may_have_key(toml),
     }
 }
 
-/// Removes the user name and password from a URL.
+/// Removes the user name, the password and the query, which can have a signature, from a URL.
 fn without_password(text: &str) -> String {
+    let text = text.split_once('?').filter(|(url, _)| url.contains("://")).map_or(text, |(url, _)| url);
     match text.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.split_once('@')?.1))) {
         Some((scheme, host)) => format!("{scheme}://{host}"),
         None => text.to_owned(),

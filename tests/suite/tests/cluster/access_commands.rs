@@ -180,6 +180,44 @@ fn a_key_reads_one_tenant_until_it_is_revoked() {
 }
 
 #[test]
+fn policy_mistakes_and_widened_rights_get_a_warning() {
+    let folder = Folder::new("access-widening");
+    let admin = Shell::of(&folder);
+    let _server = admin.cluster();
+    admin.write(
+        "typo.edn",
+        "[{:db/ident :doc/typo? :db/fn {:params [?e ?tenant] :where [[?e :doc/tenant ?tennant]]}}]",
+    );
+    admin.ok("transact docs typo.edn");
+    let policy = r#"--read-policy '(doc/read? ?e "acme")'"#;
+    for (line, warning) in [
+        (
+            r#"access key create a --role reader --database do* --read-policy '(doc/typo? ?e "a")'"#,
+            "?tenant is not used",
+        ),
+        (
+            "access key create b --role reader --database docs --claim n:=7 --read-policy '(doc/read? ?e ?claim/n)'",
+            "?tenant must be of the type string",
+        ),
+        ("access grant create wide --principal key:b --role reader", "the policy of the grant key:b hides"),
+        (&format!("access grant create bob --principal cert:bob --role writer --database docs {policy}"), ""),
+        ("access grant remove bob", "now applies to all data in docs"),
+    ] {
+        let output = admin.output(line);
+        let errors = errors(&output);
+        assert!(output.status.success() && errors.contains(warning), "{line}: {errors}");
+        assert_eq!(errors.contains("warning"), !warning.is_empty(), "{line}: {errors}");
+    }
+    let checked = admin.ok("access check key:a docs");
+    assert!(
+        checked.lines().any(|line| line.starts_with("warning ") && line.contains("?tennant")),
+        "{checked}"
+    );
+    let deleted = errors(&admin.output("db delete docs"));
+    assert!(deleted.contains("any new database named docs: key:b;"), "{deleted}");
+}
+
+#[test]
 fn likely_mistakes_get_a_warning_or_an_error() {
     let folder = Folder::new("access-mistakes");
     let admin = Shell::of(&folder);

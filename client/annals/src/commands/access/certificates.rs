@@ -4,6 +4,7 @@ use std::path::Path;
 
 use annals_client::{Client, Code, Error};
 use annals_transport::auth::serial_of;
+use annals_transport::telemetry::secrets::shown;
 use annals_transport::tls::certificate::{is_authority, read_file};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
@@ -56,7 +57,7 @@ fn read(file: &Path) -> Result<(String, String), Error> {
         error.hint("specify the PEM file of the certificate, or its serial number in hexadecimal digits")
     })?;
     if is_authority(file)? {
-        let message = format!("{} is a CA certificate, which cannot be revoked", file.display());
+        let message = format!("{} is a CA certificate, which cannot be revoked", shown(file));
         return Err(Error::new(Code::InvalidArgument, message).hint(
             "revoke the certificates that it issued, or replace the CA (docs/security.md#rotation-and-revocation)",
         ));

@@ -45,7 +45,8 @@ impl Details {
                 "Transactions",
                 "",
                 "An endless stream with one event per transaction. Its id is the t, and its data is a `LogEntry`. An \
-                 event named `problem` precedes a failure.",
+                 event named `problem` precedes a failure. Under a policy, an entry with `\"resync\": true` means that a \
+                 copy of the data must be read again.",
             ),
             Action::List => database("Databases", "The databases."),
             Action::Describe => database("Database", "The database."),

@@ -94,10 +94,10 @@ const HEALTH_LISTEN: Definition = optional(
     "The address that serves health checks and [metrics](metrics.md) over plain HTTP",
 );
 
-const CA: Definition = required("ca", "The PEM file of the CA certificate");
-const KEY: Definition = required("key", "The PEM file of the private key");
+const CA: Definition = required("ca", "The PEM file or text of the CA certificate");
+const KEY: Definition = required("key", "The PEM file or text of the private key");
 const TLS: Table =
-    table("tls", "", &[CA, required("cert", "The PEM file of this server's certificate"), KEY]);
+    table("tls", "", &[CA, required("cert", "The PEM file or text of this server's certificate"), KEY]);
 
 const TRACING: Table = table(
     "tracing",
@@ -163,7 +163,7 @@ const JWT: Table = table(
         optional("jwks_file", "A file with the provider's key set, instead of `jwks_url`"),
         optional(
             "ca",
-            "The PEM file of the CA of the provider's TLS certificate. Defaults to the system's CAs",
+            "The PEM file or text of the CA of the provider's TLS certificate. Defaults to the system's CAs",
         ),
         optional("subject_claim", "The claim that names the principal").default("\"sub\""),
         optional("refresh_ms", "The interval at which the key set is loaded again")
@@ -383,8 +383,8 @@ pub(super) const PROFILE: &[Table] = &[table(
         )
         .default("[]"),
         CA,
-        optional("cert", "The PEM file of the client's certificate"),
-        optional("key", "The PEM file of the certificate's private key"),
+        optional("cert", "The PEM file or text of the client's certificate"),
+        optional("key", "The PEM file or text of the certificate's private key"),
         optional(
             "access_key",
             "An [access key](access.md#credentials), a key pair as `KEY:SECRET`, or a JWT. If it is set, `cert` and \

@@ -131,6 +131,10 @@ fn passwords_are_not_shown() {
     let settings = of_text(text);
     assert_eq!(settings.lookup("store_secret_key").unwrap().unwrap().0, "\"(not shown)\"");
     assert_eq!(settings.lookup("store").unwrap().unwrap().0, "\"s3://host/x\"");
+    for text in ["store = 'https://host/x?sig=hunter2'", "pairs_file = 'me,hunter2'"] {
+        let shown = of_text(text).lookup(text.split(' ').next().unwrap()).unwrap().unwrap().0;
+        assert!(!shown.contains("hunter2"), "{shown}");
+    }
     let error = of_text("secret_key = hunter2").read::<Sample>().unwrap_err();
     assert!(!error.message().contains("hunter2") && error.message().contains("line 1"), "{error}");
 }

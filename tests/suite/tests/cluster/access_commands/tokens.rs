@@ -129,6 +129,9 @@ fn only_scopes_match_by_word_and_any_claim_can_be_named() {
     }
     assert!(admin.ok("access export").contains(&json!(call).to_string()));
     audited(admin, &json!({"when": ["a = \"b\""], "read_policy": call}));
+    let bo = main.token(json!({"aud": "api", "sub": "bo", "a": "b", "https://app.example/tenant": "beta"}));
+    admin.with(&bo).until("db list", 0);
+    assert_eq!(admin.with(&bo).ok(&format!("query docs '{TITLES}'")).trim(), r#"["b"]"#);
 }
 
 #[test]

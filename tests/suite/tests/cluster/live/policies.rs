@@ -128,7 +128,7 @@ impl Observer {
 
     /// Checks everything that arrives up to `t`, which is the current basis. Returns the number of marks in it.
     async fn check(&mut self, t: u64) -> usize {
-        let mut sent = [Vec::new(), Vec::new()];
+        let (mut sent, mut logged) = ([Vec::new(), Vec::new()], Vec::new());
         for (stream, sent) in self.streams.iter_mut().zip(&mut sent) {
             stream.reach(t).await;
             stream.assert_fresh().await;
@@ -136,7 +136,7 @@ impl Observer {
         }
         loop {
             let response = self.log.message().await.expect("the log continues").expect("a response");
-            sent[1].extend(response.encode_to_vec());
+            logged.extend(response.encode_to_vec());
             if response.through_t >= t {
                 break;
             }
@@ -146,9 +146,13 @@ impl Observer {
         let hidden: Vec<_> =
             present.iter().filter(|mark| !now.contains(*mark) && !self.visible.contains(*mark)).collect();
         assert!(hidden.is_empty(), "{} received {hidden:?} at t {t}", self.name);
-        assert!(past.is_subset(&self.readable(true).await), "{} received {past:?} at t {t}", self.name);
+        let history = self.readable(true).await;
+        assert!(past.is_subset(&history), "{} received {past:?} at t {t}", self.name);
+        // So does the log.
+        let logged = marks(&logged);
+        assert!(logged.is_subset(&(&history | &self.visible)), "{} received {logged:?} at t {t}", self.name);
         self.visible = now;
-        present.len() + past.len()
+        present.len() + past.len() + logged.len()
     }
 }
 
@@ -202,6 +206,26 @@ async fn no_response_has_a_hidden_value_under_random_policies() {
         }
     }
     assert!(seen > 20, "only {seen} marks were sent");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_gets_the_deletions_of_its_tenant_or_is_told_to_resynchronize() {
+    let cluster = Cluster::start("deletions", 1, &[]);
+    let (admin, tenant) = (&cluster.admin, user(&cluster, "u", "a", POLICIES[0]).await);
+    create_docs(admin, DOCS).await;
+    let docs = r#"{:doc/id 0 :doc/tenant "a" :doc/title "mark-00000"} {:doc/id 1 :doc/tenant "a"}"#;
+    let start = commit_at(admin, DOCS, 1, docs).await;
+    tenant.client.sync(DOCS, Some(start), crate::server::PATIENCE).await.expect("the basis");
+    let mut live = tenant.client.follow(DOCS, Some(start), &Read::default()).await.expect("a feed");
+    commit_at(admin, DOCS, 2, "[:db/retractEntity [:doc/id 0]]").await;
+    commit_at(admin, DOCS, 3, r#"{:doc/id 1 :doc/tenant "b"}"#).await;
+    let mut replay = tenant.client.follow(DOCS, Some(start), &Read::default()).await.expect("a feed");
+    let summary = |transaction: Result<annals_client::Transaction, _>| {
+        let transaction = transaction.expect("a transaction");
+        (marks(format!("{transaction:?}").as_bytes()).len(), transaction.needs_resync())
+    };
+    assert_eq!([summary(live.next().await), summary(live.next().await)], [(1, false), (0, true)]);
+    assert_eq!([summary(replay.next().await), summary(replay.next().await)], [(0, true), (0, false)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

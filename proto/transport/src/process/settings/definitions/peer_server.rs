@@ -174,10 +174,10 @@ const WEB: &[Definition] = &[
     optional("listen", "The address to listen on. Without one, there is no web listener"),
     optional(
         "cert",
-        "The PEM file of its certificate, from any CA, followed by any intermediate certificates. Without one, it \
+        "The PEM file or text of its certificate, from any CA, followed by any intermediate certificates. Without one, it \
          serves plain HTTP",
     ),
-    optional("key", "The PEM file of the private key"),
+    optional("key", "The PEM file or text of the private key"),
     optional(
         "allow_plaintext",
         "Allow plain HTTP even if `listen` is not a loopback address, for use behind a proxy",
