@@ -6,7 +6,7 @@ use std::sync::Arc;
 use annals_db::{Datom, Db};
 use annals_edn::Error;
 use annals_live::{Answer, Context, Limits, Progress, Registry, StreamId, Subject, ViewId};
-use annals_query::PreparedCell;
+use annals_query::{PreparedCell, WeightedCache};
 use annals_results::Statement;
 use annals_wire::v1::subscription::Subject as Asked;
 use annals_wire::{encode_error, v1 as wire};
@@ -14,8 +14,9 @@ use annals_wire::{encode_error, v1 as wire};
 use crate::Result;
 use crate::v1::{LocalChange, ROW_FORMAT};
 
-/// The maximum number of query texts whose prepared queries are cached.
-const CACHED_QUERIES: usize = 256;
+/// The capacity of the cache of prepared queries, and the size of an entry without its text and its queries.
+const CACHE_BYTES: usize = 4 << 20;
+const ENTRY_BYTES: usize = 4 << 10;
 /// Smaller than on a server: a replica has few subscriptions, and an edit waits for the evaluation of its slice.
 const SLICE_ROWS: usize = 32;
 
@@ -26,7 +27,7 @@ pub(crate) struct Local {
     /// Whether an update has been interrupted.
     is_updating: bool,
     /// Valid for one schema.
-    plans: HashMap<String, Arc<PreparedCell>>,
+    plans: WeightedCache<String, Arc<PreparedCell>>,
     subscriptions: BTreeMap<u64, Subscription>,
     by_view: HashMap<ViewId, u64>,
 }
@@ -59,7 +60,10 @@ impl annals_live::Definition for Definition {
 impl Local {
     pub(crate) fn new(db: Db) -> Local {
         let mut registry = Registry::new(db);
-        let (stream, (plans, subscriptions, by_view)) = (registry.open(|| {}), Default::default());
+        let (stream, (subscriptions, by_view)) = (registry.open(|| {}), Default::default());
+        let plans = WeightedCache::<String, Arc<PreparedCell>>::new(CACHE_BYTES, |text, plans| {
+            ENTRY_BYTES + text.len() + plans.bytes()
+        });
         Local { registry, stream, is_updating: false, plans, subscriptions, by_view }
     }
 
@@ -157,11 +161,10 @@ impl Local {
     }
 
     fn parse(&mut self, asked: Option<&Asked>) -> Result<Statement> {
-        if self.plans.len() >= CACHED_QUERIES {
-            self.plans.clear();
-        }
         Statement::parse(asked, self.registry.db(), |text| {
-            self.plans.entry(text.to_owned()).or_default().clone()
+            let plans = self.plans.get(text).cloned().unwrap_or_default();
+            self.plans.insert(text.to_owned(), plans.clone());
+            plans
         })
     }
 

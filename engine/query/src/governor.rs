@@ -1,4 +1,7 @@
-//! The interface through which queries share the cores and memory of their process.
+//! The interface through which queries share the cores and memory of their process, and the cache that
+//! bounds what they keep between runs.
+
+pub(crate) mod weighted_cache;
 
 /// Controls the pace and the memory of one query or pull. The methods can be called from several threads. To end the
 /// query, a governor sets the cancellation flag that the query was given.

@@ -8,6 +8,7 @@ pub(crate) mod bind;
 pub(crate) mod nested_queries;
 pub(crate) mod plan_cache;
 pub(crate) mod prepared_cell;
+pub(crate) mod size;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -57,6 +58,8 @@ pub struct Prepared {
     nested: Arc<NestedCell>,
     /// the shared cores and spill space that its runs may use
     resources: Option<Arc<Resources>>,
+    /// the estimated memory of what does not change after it is prepared
+    fixed_bytes: usize,
 }
 
 /// The properties of an argument that a prepared query depends on.
@@ -92,7 +95,8 @@ impl Prepared {
     /// # Errors
     /// Any error that can be detected before execution, with a span and a hint.
     pub fn new(query: &Edn, args: &[Argument]) -> Result<Prepared, Error> {
-        Prepared::of(parsed(query, args)?, args)
+        let prepared = Prepared::of(parsed(query, args)?, args)?;
+        Ok(Prepared { fixed_bytes: prepared.fixed_bytes + size::compiled_bytes(query), ..prepared })
     }
 
     fn of(parsed: Parsed, args: &[Argument]) -> Result<Prepared, Error> {
@@ -107,7 +111,32 @@ impl Prepared {
         let shapes = shapes(&parsed, args);
         let point = is_point(&logic);
         let (plans, fallback_plans, nested) = Default::default();
-        Ok(Prepared { checked, logic, shapes, stored, plans, fallback_plans, point, nested, resources: None })
+        let forms = shapes.iter().map(|shape| match shape {
+            ArgumentShape::Rules(form) => size::compiled_bytes(form),
+            ArgumentShape::Db(_) | ArgumentShape::Data => size_of::<ArgumentShape>(),
+        });
+        let bodies = stored.iter().map(|(_, function)| function.body.len() * size::BYTES_PER_TEXT_BYTE);
+        // The logical plan may get a fallback of the same size.
+        let fixed_bytes = 2 * size::logic_bytes(&logic) + forms.chain(bodies).sum::<usize>();
+        let resources = None;
+        Ok(Prepared {
+            checked,
+            logic,
+            shapes,
+            stored,
+            plans,
+            fallback_plans,
+            point,
+            nested,
+            resources,
+            fixed_bytes,
+        })
+    }
+
+    /// The estimated memory of the query, with the plans and nested queries that its runs have cached so far.
+    pub(crate) fn bytes(&self) -> usize {
+        // A nested query may also be prepared in its batched form.
+        self.fixed_bytes + self.plans.bytes() + self.fallback_plans.bytes() + 2 * self.nested.bytes()
     }
 
     /// Lets the query use the idle cores of `resources` if that is faster, and their disk if it runs out of memory.

@@ -8,22 +8,22 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_db::{Call, Db, Fuel, Function, Functions};
 use annals_edn::{Code, Edn, Error, Keyword, Symbol, read_one};
-use rustc_hash::FxHashMap;
 
 use crate::database_hooks::stored_query::StoredQuery;
 use crate::functions::{Nested, Operand};
+use crate::governor::weighted_cache::WeightedCache;
+use crate::prepared::size::compiled_bytes;
 use crate::syntax::stored::body::check_arity;
 use crate::syntax::stored::body::{Body, DefaultAnswer, FunctionKind, Refusal, TransactionTemplate};
 use crate::syntax::stored::template::Bindings;
 use crate::values::datum::Datum;
 
-/// The maximum number of cached bodies. When it is reached, the cache is cleared and refills on demand.
-const KEPT: usize = 1024;
+/// The capacity of the cache of compiled bodies.
+const CACHE_BYTES: usize = 8 << 20;
 
 /// Evaluates stored functions and caches their compiled form.
-#[derive(Default)]
 pub struct Datalog {
-    bodies: Mutex<FxHashMap<Arc<str>, Arc<CompiledFunction>>>,
+    bodies: Mutex<WeightedCache<Arc<str>, Arc<CompiledFunction>>>,
 }
 
 /// A compiled body, with its most recently prepared queries.
@@ -33,6 +33,18 @@ struct CompiledFunction {
     query: StoredQuery,
     /// one for each of [`Body::require`]
     requirements: Vec<StoredQuery>,
+    /// the estimated memory of `body`
+    body_bytes: usize,
+}
+
+impl Default for Datalog {
+    fn default() -> Datalog {
+        let weigh = |text: &Arc<str>, compiled: &Arc<CompiledFunction>| {
+            let queries = compiled.requirements.iter().chain([&compiled.query]);
+            text.len() + compiled.body_bytes + queries.map(StoredQuery::bytes).sum::<usize>()
+        };
+        Datalog { bodies: Mutex::new(WeightedCache::new(CACHE_BYTES, weigh)) }
+    }
 }
 
 impl Functions for Datalog {
@@ -77,13 +89,11 @@ impl Datalog {
         if let Some(known) = bodies.get(&function.body) {
             return Ok(known.clone());
         }
-        let body = read_one(&function.body).and_then(|form| Body::parse(&form));
-        let body = body.map_err(|error| error.with("function", &function.name))?;
+        let body = read_one(&function.body).and_then(|form| Ok((Body::parse(&form)?, compiled_bytes(&form))));
+        let (body, body_bytes) = body.map_err(|error| error.with("function", &function.name))?;
         let requirements = body.require.iter().map(|_| StoredQuery::default()).collect();
-        let compiled = Arc::new(CompiledFunction { body, query: StoredQuery::default(), requirements });
-        if bodies.len() >= KEPT {
-            bodies.clear();
-        }
+        let compiled =
+            Arc::new(CompiledFunction { body, query: StoredQuery::default(), requirements, body_bytes });
         bodies.insert(function.body.clone(), compiled.clone());
         Ok(compiled)
     }

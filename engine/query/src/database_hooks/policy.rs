@@ -12,13 +12,13 @@ use std::sync::{Arc, PoisonError, RwLock};
 use annals_db::database::Stamp;
 use annals_db::{Actor, Batch, Datom, Db, Incarnation, View};
 use annals_edn::{Code, Edn, Error};
-use rustc_hash::FxHashMap;
 
 use super::predicate::{DatomPredicate, OnFailure, Purpose, States, is_transient};
+use crate::governor::weighted_cache::WeightedCache;
 use read::ReadPolicy;
 
-/// The maximum number of cached predicates. When it is reached, the cache is cleared and refills on demand.
-const KEPT: usize = 4096;
+/// The capacity of the cache of compiled predicates.
+const CACHE_BYTES: usize = 32 << 20;
 
 /// The policy of one caller for one database.
 #[derive(Clone, Copy)]
@@ -32,16 +32,18 @@ pub struct Policy<'a> {
 }
 
 /// Evaluates policies, and caches their compiled predicates. One instance serves all databases of a process.
-#[derive(Default)]
 pub struct Policies {
-    compiled: RwLock<CompiledPredicates>,
+    compiled: RwLock<WeightedCache<(Incarnation, Edn), CachedPredicate>>,
 }
 
-#[derive(Default)]
-struct CompiledPredicates {
-    /// each predicate with the last database value in which its definition was found unchanged
-    by_database: FxHashMap<Incarnation, FxHashMap<Edn, (Arc<DatomPredicate>, Stamp)>>,
-    count: usize,
+/// A predicate, with the last database value in which its definition was found unchanged.
+type CachedPredicate = (Arc<DatomPredicate>, Stamp);
+
+impl Default for Policies {
+    fn default() -> Policies {
+        let weigh = |_: &(Incarnation, Edn), (compiled, _): &CachedPredicate| compiled.bytes();
+        Policies { compiled: RwLock::new(WeightedCache::new(CACHE_BYTES, weigh)) }
+    }
 }
 
 impl Policies {
@@ -92,9 +94,10 @@ impl Policies {
 
     /// `predicate`, compiled for the definitions in `present`, which has no view.
     fn compiled(&self, predicate: &Edn, present: &Db) -> Result<Arc<DatomPredicate>, Error> {
+        let key = (present.incarnation(), predicate.clone());
         let known = {
             let all = self.compiled.read().unwrap_or_else(PoisonError::into_inner);
-            match all.by_database.get(&present.incarnation()).and_then(|known| known.get(predicate)) {
+            match all.get(&key) {
                 Some((compiled, stamp)) if present.has_stamp(stamp) => return Ok(compiled.clone()),
                 known => known.map(|(compiled, _)| compiled.clone()),
             }
@@ -104,24 +107,8 @@ impl Policies {
             _ => Arc::new(DatomPredicate::compile(present, predicate, Purpose::Policy)?),
         };
         let mut all = self.compiled.write().unwrap_or_else(PoisonError::into_inner);
-        all.insert(predicate, present, compiled.clone());
+        all.insert(key, (compiled.clone(), present.stamp()));
         Ok(compiled)
-    }
-}
-
-impl CompiledPredicates {
-    fn insert(&mut self, predicate: &Edn, present: &Db, compiled: Arc<DatomPredicate>) {
-        if self.count >= KEPT {
-            *self = CompiledPredicates::default();
-        }
-        let known = self.by_database.entry(present.incarnation()).or_default();
-        match known.get_mut(predicate) {
-            Some(entry) => *entry = (compiled, present.stamp()),
-            None => {
-                known.insert(predicate.clone(), (compiled, present.stamp()));
-                self.count += 1;
-            }
-        }
     }
 }
 

@@ -137,6 +137,11 @@ impl DatomPredicate {
         (!self.reads_actor).then(|| self.call.given.iter().map(form).collect())
     }
 
+    /// Its estimated memory.
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.name.len() + self.prepared.bytes()
+    }
+
     /// The predicate as written.
     pub(super) fn name(&self) -> &str {
         &self.name

@@ -32,6 +32,11 @@ struct PreparedForSchema {
 }
 
 impl StoredQuery {
+    /// The estimated memory of its prepared forms.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.bytes()
+    }
+
     /// Whether the condition `ask` is satisfied.
     pub(super) fn holds(&self, ask: &BodyQuery, call: &Call<'_>) -> Result<bool, Error> {
         Ok(matches!(self.answer(ask, call)?.node, Node::Bool(true)))

@@ -2,6 +2,7 @@
 //! or a string.
 
 use std::cell::RefCell;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use annals_db::Value;
 use annals_edn::{Code, Error};
@@ -13,13 +14,19 @@ use super::size::take_part;
 use super::text::{self, text};
 use super::text_builder::TextBuilder;
 use crate::functions::CallResult;
+use crate::governor::weighted_cache::WeightedCache;
 use crate::values::datum::Datum;
 
 /// The maximum size of a compiled pattern in bytes.
 const MAX_COMPILED_BYTES: usize = 1 << 20;
 
-/// The number of compiled patterns cached per thread, for the query that it runs.
+/// The number of small patterns that each thread caches.
 const MAX_KEPT: usize = 32;
+/// The maximum size of a small pattern as written, and compiled.
+const SMALL_TEXT_BYTES: usize = 1 << 10;
+const SMALL_COMPILED_BYTES: usize = 16 << 10;
+/// The capacity of the cache of larger patterns, which all threads share.
+const SHARED_BYTES: usize = 32 << 20;
 
 /// A pattern and whether it must match the whole text.
 type RegexKey = (Box<str>, bool);
@@ -28,29 +35,45 @@ thread_local! {
     static KEPT: RefCell<Vec<(RegexKey, Regex)>> = const { RefCell::new(Vec::new()) };
 }
 
+/// A compiled pattern does not report its size, so each counts as the maximum.
+static SHARED: LazyLock<Mutex<WeightedCache<RegexKey, Arc<Regex>>>> = LazyLock::new(|| {
+    Mutex::new(WeightedCache::new(SHARED_BYTES, |key: &RegexKey, _| key.0.len() + MAX_COMPILED_BYTES))
+});
+
 pub(super) fn compiled<T>(pattern: &str, whole: bool, run: impl FnOnce(&Regex) -> T) -> Result<T, Error> {
     KEPT.with_borrow_mut(|kept| {
-        let at = match kept.iter().rposition(|((known, all), _)| **known == *pattern && *all == whole) {
-            Some(at) => at,
-            None => {
-                let regex = compile(pattern, whole)?;
-                if kept.len() == MAX_KEPT {
-                    kept.remove(0);
-                }
-                kept.push(((pattern.into(), whole), regex));
-                kept.len() - 1
+        if let Some((_, regex)) = kept.iter().rfind(|((known, all), _)| **known == *pattern && *all == whole)
+        {
+            return Ok(run(regex));
+        }
+        let key: RegexKey = (pattern.into(), whole);
+        let shared = || SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = shared().get(&key).cloned();
+        if let Some(regex) = known {
+            return Ok(run(&regex));
+        }
+        if pattern.len() <= SMALL_TEXT_BYTES
+            && let Ok(regex) = compile(pattern, whole, SMALL_COMPILED_BYTES)
+        {
+            if kept.len() == MAX_KEPT {
+                kept.remove(0);
             }
-        };
-        Ok(run(&kept[at].1))
+            let result = run(&regex);
+            kept.push((key, regex));
+            return Ok(result);
+        }
+        let regex = Arc::new(compile(pattern, whole, MAX_COMPILED_BYTES)?);
+        shared().insert(key, regex.clone());
+        Ok(run(&regex))
     })
 }
 
-fn compile(pattern: &str, whole: bool) -> Result<Regex, Error> {
+fn compile(pattern: &str, whole: bool, max_bytes: usize) -> Result<Regex, Error> {
     let mut translated = translated(pattern).map_err(|reason| invalid(pattern, &reason))?;
     if whole {
         translated = format!(r"\A(?:{translated})\z");
     }
-    RegexBuilder::new(&translated).size_limit(MAX_COMPILED_BYTES).build().map_err(|error| match error {
+    RegexBuilder::new(&translated).size_limit(max_bytes).build().map_err(|error| match error {
         regex::Error::CompiledTooBig(_) => invalid(pattern, "pattern is too large"),
         other => {
             let text = other.to_string();
@@ -269,6 +292,15 @@ fn parts<'a>(regex: &Regex, whole: &'a str, most: Option<usize>) -> Vec<&'a str>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_thread_keeps_only_small_patterns() {
+        for (pattern, text) in [("a+", "aa".to_owned()), ("[ab]{3000}", "ab".repeat(1500))] {
+            assert!((0..2).all(|_| compiled(pattern, true, |regex| regex.is_match(&text)).unwrap()));
+            let is_kept = KEPT.with_borrow(|kept| kept.iter().any(|((known, _), _)| **known == *pattern));
+            assert_eq!(is_kept, pattern == "a+");
+        }
+    }
 
     #[test]
     fn groups_count_among_the_parts_of_an_answer() {

@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 use crate::batches::frame::FrameColumn;
 use crate::plan::statistics::value_sample::ValueSample;
 use crate::plan::statistics::{CountKey, PlanningCosts, Statistics, ValueSamples, magnitude};
+use crate::prepared::size::plan_bytes;
 use crate::result::shape::ShapedPlan;
 use crate::run::context::BoundArguments;
 use crate::sources::{QuerySources, SourceKind};
@@ -51,6 +52,11 @@ impl PlanCaches {
         let caches = if sources.are_recorded() { self.recorded.get_or_init(Box::default) } else { self };
         if any(true) { (!any(false)).then_some(&caches.restricted) } else { Some(&caches.unrestricted) }
     }
+
+    /// The estimated memory of all plans, samples and counts.
+    pub(crate) fn bytes(&self) -> usize {
+        self.unrestricted.bytes() + self.restricted.bytes() + self.recorded.get().map_or(0, |it| it.bytes())
+    }
 }
 
 /// Shared by the runs of a prepared query.
@@ -67,6 +73,8 @@ struct CachedPlans {
     asked: Arc<Vec<CountKey>>,
     value_samples: ValueSamples,
     known: FxHashMap<PlanKey, ShapedPlan>,
+    /// the estimated memory of the other fields
+    bytes: usize,
 }
 
 /// The result of counting all ranges.
@@ -78,6 +86,8 @@ struct RecentCounts {
     ranges: Vec<Option<CountedRange>>,
     /// the number of datoms that may be asserted or retracted before the ranges are counted again
     tolerance: u64,
+    /// the estimated memory of `ranges`
+    bytes: usize,
 }
 
 /// The magnitude of a range, and the values of the variables that it depends on.
@@ -145,9 +155,18 @@ impl PlanCache {
         let statistics = Statistics::new(&bound.sources, &bound.fixed);
         let key = self.key(&plans, &statistics, bound)?;
         plans.known.insert(key, plan.clone());
+        plans.bytes = size_of_val(plans.asked.as_slice())
+            + plans.value_samples.values().map(|sample| sample.bytes()).sum::<usize>()
+            + plans.known.iter().map(|(key, known)| key.len() + plan_bytes(&known.plan)).sum::<usize>();
         // If two plans are inserted concurrently, one is lost and is recreated when needed.
         self.plans.store(Arc::new(plans));
         Ok(())
+    }
+
+    fn bytes(&self) -> usize {
+        self.point.get().map_or(0, |point| plan_bytes(&point.plan))
+            + self.plans.load().bytes
+            + self.counts.load().as_ref().map_or(0, |counts| counts.bytes)
     }
 
     fn key(
@@ -199,7 +218,10 @@ impl PlanCache {
         }
         let tolerance = if is_restricted { 0 } else { MAX_CHANGES.min((largest / ROWS_PER_CHANGE) as u64) };
         let at = databases(bound).map(DatabaseState::of).collect();
-        self.counts.store(Some(Arc::new(RecentCounts { at, asked: plans.asked.clone(), ranges, tolerance })));
+        let arguments = ranges.iter().flatten().flat_map(|range| &range.arguments);
+        let heap_bytes: usize = arguments.map(|(_, value)| Datum::Value(value.clone()).heap_bytes()).sum();
+        let (asked, bytes) = (plans.asked.clone(), size_of_val(ranges.as_slice()) + heap_bytes);
+        self.counts.store(Some(Arc::new(RecentCounts { at, asked, ranges, tolerance, bytes })));
         Ok(key)
     }
 }

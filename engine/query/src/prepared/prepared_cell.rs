@@ -34,6 +34,12 @@ impl<Note> PreparedCell<Note> {
         kept.last().map(|known| known.prepared.clone())
     }
 
+    /// The estimated memory of the cached queries and their plans, in bytes. It grows as they run.
+    pub fn bytes(&self) -> usize {
+        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.iter().map(|known| known.prepared.bytes()).sum()
+    }
+
     /// Returns a cached query that fits `args` and whose note satisfies `holds`. If there is none, calls `prepare` and
     /// caches the result.
     ///

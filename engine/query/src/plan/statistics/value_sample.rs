@@ -6,6 +6,8 @@ use std::ops::Bound;
 
 use annals_db::{AttrId, CompactSort, Db, Value};
 
+use crate::values::datum::Datum;
+
 /// The default selectivity of a range if there are no statistics.
 const UNKNOWN_PART: f64 = 0.3;
 
@@ -47,6 +49,11 @@ impl ValueSample {
         let distinct = distinct.clamp(1.0, datoms.max(1.0));
         let datoms_per_shared_value = (datoms * pairs / (n * (n - 1.0)).max(1.0)).max(datoms / distinct);
         ValueSample { sample, clustered, datoms, distinct, datoms_per_shared_value }
+    }
+
+    /// The estimated memory of the sample.
+    pub(crate) fn bytes(&self) -> usize {
+        self.sample.iter().map(|value| size_of::<Value>() + Datum::Value(value.clone()).heap_bytes()).sum()
     }
 
     /// The number of datoms when the sample was taken.
