@@ -63,7 +63,7 @@ pub fn init(format: LogFormat, level: &str) -> Result<(), Error> {
         LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
-    let lines = lines.with_filter(dynamic_filter_fn(|metadata, _| metadata.target() != SPAN_TARGET));
+    let lines = lines.with_filter(dynamic_filter_fn(|metadata, _| traces::is_logged(metadata)));
     let done = tracing_subscriber::registry().with(lines).with(traces::layer()).with(filter).try_init();
     done.map_err(|error| Error::new(Code::Config, format!("logging is already initialized: {error}")))?;
     let reload = Box::new(move |filter: EnvFilter| handle.reload(filter));

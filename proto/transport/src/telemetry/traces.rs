@@ -19,10 +19,10 @@ use opentelemetry::trace::{
 };
 use opentelemetry::{Context, KeyValue, Value};
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
+use opentelemetry_sdk::resource::TelemetryResourceDetector;
 use opentelemetry_sdk::trace::{IdGenerator, SdkTracer, SdkTracerProvider};
 use tokio::runtime::{Builder, Runtime};
-use tracing::{Span, Subscriber};
+use tracing::{Metadata, Span, Subscriber};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::dynamic_filter_fn;
@@ -115,7 +115,10 @@ fn resource(service: &'static str, variables: &Variables<'_>) -> Resource {
     ];
     Resource::builder_empty()
         .with_attributes(defaults)
-        .with_detectors(&[Box::new(TelemetryResourceDetector), Box::new(EnvResourceDetector::new())])
+        .with_detector(Box::new(TelemetryResourceDetector))
+        .with_attributes(
+            variables.resource_attributes().into_iter().map(|(key, value)| KeyValue::new(key, value)),
+        )
         .with_attributes(variables.get("OTEL_SERVICE_NAME").map(|name| KeyValue::new("service.name", name)))
         .build()
 }
@@ -170,6 +173,16 @@ pub fn applying(parent: TraceParent, database: &str, t: u64) -> RequestContext {
 fn span_context(parent: TraceParent) -> SpanContext {
     let flags = TraceFlags::default().with_sampled(parent.is_sampled);
     SpanContext::new(parent.request_id.0.into(), parent.span_id.into(), flags, true, TraceState::NONE)
+}
+
+/// Whether a span or an event belongs in the log. Of the events of the OpenTelemetry library, which repeat with every
+/// batch, only its first report of spans that the collector has rejected does. The exporter logs the other failures.
+pub(super) fn is_logged(metadata: &Metadata<'_>) -> bool {
+    static HAS_REPORTED: AtomicBool = AtomicBool::new(false);
+    if metadata.target().starts_with("opentelemetry") {
+        return metadata.name().ends_with(".PartialSuccess") && !HAS_REPORTED.swap(true, Ordering::Relaxed);
+    }
+    metadata.target() != SPAN_TARGET
 }
 
 /// The layer that converts spans for export. It never sees log events, whose messages can quote data.

@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, Error, Outcome, Read, StreamOptions, TxId};
 use annals_wire::v1;
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTracePartialSuccess, ExportTraceServiceRequest, ExportTraceServiceResponse,
+};
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
@@ -19,6 +21,8 @@ use crate::server::{Folder, PATIENCE, Process, annals, errors};
 
 /// Part of every value that must not leave the cluster.
 const CANARY: &str = "canary";
+/// The collector reports this with every batch.
+const REJECTION: &str = "one span is too old";
 const FORCED_PER_SECOND: usize = 20;
 const CLIENT_SPAN: u64 = 7;
 const SCHEMA: &str =
@@ -107,7 +111,10 @@ fn serve(stream: TcpStream, bodies: &mpsc::Sender<Vec<u8>>, responds: bool) -> O
         stream.read_exact(&mut body).ok()?;
         bodies.send(body).ok()?;
         if responds {
-            stream.get_mut().write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").ok()?;
+            let rejected = ExportTracePartialSuccess { rejected_spans: 1, error_message: REJECTION.into() };
+            let body = ExportTraceServiceResponse { partial_success: Some(rejected) }.encode_to_vec();
+            let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
+            stream.get_mut().write_all(&[head.as_bytes(), &body].concat()).ok()?;
         }
     }
 }
@@ -157,6 +164,8 @@ async fn requests_are_traced_across_a_cluster_without_their_data() {
     let is_expected = |span: &Span| (1..=7).any(|trace: u128| span.trace_id == trace.to_be_bytes());
     assert!(collector.spans.iter().all(is_expected), "a request without trace context was sampled");
     forced_sampling_is_capped(&client, &mut collector).await;
+    let log = std::fs::read_to_string(folder.path().join("peer-1.log")).expect("the log");
+    assert_eq!(log.matches(REJECTION).count(), 1, "{log}");
 }
 
 async fn transactions_that_share_a_call(client: &Client, collector: &mut Collector) {

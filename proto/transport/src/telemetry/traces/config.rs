@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use annals_edn::{Code, Error};
 use http::Uri;
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 
 use super::sampler::Sampler;
@@ -77,13 +78,12 @@ impl TracingConfig {
 
     /// The collector, or `None` if tracing is off. The keys must be valid.
     pub(super) fn collector(&self, variables: &Variables<'_>) -> Option<Collector> {
-        let is_disabled =
-            variables.get("OTEL_SDK_DISABLED").is_some_and(|text| text.eq_ignore_ascii_case("true"));
-        let exporters = variables.get("OTEL_TRACES_EXPORTER");
-        if is_disabled || exporters.is_some_and(|list| !list.split(',').any(|name| name.trim() == "otlp")) {
+        let is_disabled = variables.choice("OTEL_SDK_DISABLED", |text| text.parse::<bool>().ok());
+        if is_disabled == Some(true) || variables.choice("OTEL_TRACES_EXPORTER", selects_otlp) == Some(false)
+        {
             return None;
         }
-        let from_variables = || variables.parsed(&variables.otlp_name("PROTOCOL"), protocol);
+        let from_variables = || variables.choice(&variables.otlp_name("PROTOCOL"), protocol);
         let protocol = self.protocol.as_deref().and_then(protocol).or_else(from_variables);
         let protocol = protocol.unwrap_or(Protocol::Http);
         let with_path = |base: &str| match protocol {
@@ -106,7 +106,7 @@ impl TracingConfig {
     pub(super) fn sampler(&self, variables: &Variables<'_>) -> Sampler {
         let ratio = |text: &str| text.parse().ok().filter(|ratio: &f64| (0.0..=1.0).contains(ratio));
         let argument = || variables.parsed("OTEL_TRACES_SAMPLER_ARG", ratio);
-        let named = variables.parsed("OTEL_TRACES_SAMPLER", |name| {
+        let named = variables.choice("OTEL_TRACES_SAMPLER", |name| {
             let root = name.strip_prefix("parentbased_");
             let ratio = match root.unwrap_or(name) {
                 "always_on" => 1.0,
@@ -134,6 +134,23 @@ impl Variables<'_> {
         if self.get(&for_traces).is_some() { for_traces } else { format!("OTEL_EXPORTER_OTLP_{option}") }
     }
 
+    /// The attributes in `OTEL_RESOURCE_ATTRIBUTES`, percent-decoded. One invalid entry invalidates all of them.
+    pub(super) fn resource_attributes(&self) -> Vec<(String, String)> {
+        let decoded = |text: &str| Some(percent_decode_str(text.trim()).decode_utf8().ok()?.into_owned());
+        let attribute = |entry: &str| {
+            let (key, value) = entry.split_once('=')?;
+            Some((decoded(key).filter(|key| !key.is_empty())?, decoded(value)?))
+        };
+        let all =
+            |list: &str| list.split(',').filter(|entry| !entry.trim().is_empty()).map(attribute).collect();
+        self.parsed("OTEL_RESOURCE_ATTRIBUTES", all).unwrap_or_default()
+    }
+
+    /// Parses a variable whose value is one of several names, in any case.
+    fn choice<T>(&self, name: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
+        self.parsed(name, |text| parse(&text.trim().to_ascii_lowercase()))
+    }
+
     fn parsed<T>(&self, name: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
         let value = parse(&self.get(name)?);
         if value.is_none() {
@@ -141,6 +158,20 @@ impl Variables<'_> {
         }
         value
     }
+}
+
+/// Whether a list of exporters has OTLP. `None` if it has no name that the specification defines.
+fn selects_otlp(list: &str) -> Option<bool> {
+    let has = |wanted: &str| list.split(',').any(|name| name.trim() == wanted);
+    if has("otlp") || has("none") {
+        return Some(has("otlp"));
+    }
+    ["zipkin", "jaeger", "console", "logging", "otlp/stdout"].into_iter().any(has).then(|| {
+        tracing::warn!(
+            "tracing is off because OTEL_TRACES_EXPORTER does not list otlp, the only supported exporter"
+        );
+        false
+    })
 }
 
 fn protocol(text: &str) -> Option<Protocol> {
@@ -173,7 +204,10 @@ mod tests {
             (key, "EXPORTER_OTLP_PROTOCOL=grpc", Some("Grpc http://key:1/")),
             (key, "EXPORTER_OTLP_PROTOCOL=smoke", Some("Http http://key:1/v1/traces")),
             (key, "SDK_DISABLED=TRUE", None),
-            (key, "TRACES_EXPORTER=none", None),
+            (key, "TRACES_EXPORTER=None", None),
+            (key, "TRACES_EXPORTER=zipkin", None),
+            (key, "TRACES_EXPORTER=console,OTLP EXPORTER_OTLP_PROTOCOL=GRPC", Some("Grpc http://key:1/")),
+            (key, "TRACES_EXPORTER=smoke SDK_DISABLED=1", Some("Http http://key:1/v1/traces")),
             ("endpoint = ''", "EXPORTER_OTLP_ENDPOINT=http://any:1", None),
             ("", "EXPORTER_OTLP_ENDPOINT=https://any/otlp", Some("Http https://any/otlp/v1/traces")),
             ("", "EXPORTER_OTLP_TRACES_ENDPOINT=http://own/x", Some("Http http://own/x")),
@@ -192,12 +226,22 @@ mod tests {
             ("", "TRACES_SAMPLER=always_on", (1.0, false)),
             ("", "TRACES_SAMPLER=parentbased_always_off", (0.0, true)),
             ("", "TRACES_SAMPLER=parentbased_traceidratio TRACES_SAMPLER_ARG=0.25", (0.25, true)),
+            ("", "TRACES_SAMPLER=ALWAYS_ON", (1.0, false)),
             ("", "TRACES_SAMPLER=xray", (0.01, true)),
             ("sample_ratio = 0.5", "TRACES_SAMPLER=parentbased_always_on", (0.5, true)),
         ] {
             let sampler = with(toml, set, TracingConfig::sampler);
             assert_eq!((sampler.ratio, sampler.follows_clients), expected, "{toml} {set}");
         }
+    }
+
+    #[test]
+    fn resource_attributes_are_percent_decoded() {
+        let read = |set| with("", set, |_, variables| variables.resource_attributes());
+        let expected =
+            [("team", "a b,c"), ("load", "5%")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+        assert_eq!(read("RESOURCE_ATTRIBUTES=team=a%20b%2Cc,load=5%,"), expected);
+        assert_eq!(read("RESOURCE_ATTRIBUTES=team=a,broken"), []);
     }
 
     #[test]
