@@ -53,6 +53,8 @@ struct Account {
 struct Charge {
     subscriptions: usize,
     bytes: usize,
+    /// Whether an evaluation of the view was cancelled while it ran as a job of this principal.
+    is_cancelled: bool,
 }
 
 /// A principal and its quota.
@@ -133,6 +135,24 @@ impl Accounts {
     /// Whether several principals subscribe to the view `key`.
     pub(super) fn is_shared(&self, key: &ViewKey) -> bool {
         self.usage().payers.get(key).is_some_and(|count| *count > 1)
+    }
+
+    /// Records that the principal's subscriptions to the view `key` are cancelled. Those of others continue.
+    pub(super) fn cancel(&self, payer: &Payer, key: &ViewKey) {
+        if let Some(charge) =
+            self.usage().principals.get_mut(&payer.name).and_then(|it| it.views.get_mut(key))
+        {
+            charge.is_cancelled = true;
+        }
+    }
+
+    /// Whether [`Accounts::cancel`] applies to the principal's subscriptions to the view `key`.
+    pub(super) fn is_cancelled(&self, payer: &Payer, key: &ViewKey) -> bool {
+        self.usage()
+            .principals
+            .get(&payer.name)
+            .and_then(|it| it.views.get(key))
+            .is_some_and(|it| it.is_cancelled)
     }
 
     /// Charges `bytes` for a view that the principal subscribes to, in place of the previous amount.

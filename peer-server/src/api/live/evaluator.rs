@@ -15,7 +15,7 @@ use super::hub::Hub;
 use crate::Result;
 use crate::api::Api;
 use crate::api::read::clock::timer;
-use crate::scheduler::{Job, Work};
+use crate::scheduler::{CANCELLED_BY, Job, Work};
 
 /// A job starts no further evaluation after this long, so that other reads get their turn.
 const JOB_TIME: Duration = Duration::from_millis(5);
@@ -142,9 +142,11 @@ impl Runner {
                 evaluated.map_error(|error| self.job.failure(definition.statement.located(error)))
             }
             Err(error) => {
-                return self
-                    .interrupted(definition.statement.located(error))
-                    .map(|error| evaluation.fail(error));
+                let error = self.interrupted(definition.statement.located(error))?;
+                if is_cancellation(&error) {
+                    accounts.cancel(payer, &definition.key);
+                }
+                return Ok(evaluation.fail(error));
             }
         };
         let mut fits =
@@ -171,6 +173,11 @@ impl Runner {
         let error = job.failure(error);
         if is_abandoned || is_transient(&error) { Err(error) } else { Ok(error) }
     }
+}
+
+/// Whether `error` is the result of `annals cancel`.
+pub(super) fn is_cancellation(error: &Error) -> bool {
+    error.details().iter().any(|(name, _)| name == CANCELLED_BY)
 }
 
 fn is_transient(error: &Error) -> bool {

@@ -11,6 +11,7 @@ use annals_wire::{encode_error, v1};
 use super::{Session, back_off};
 use crate::Result;
 use crate::api::live::definition::Definition;
+use crate::api::live::evaluator::is_cancellation;
 use crate::api::live::requests::{Command, invalid};
 use crate::api::live::token::Receipt;
 use crate::api::read::cursor::seal::Seal;
@@ -112,8 +113,11 @@ impl Session<'_> {
             let definition = subscription.definition.clone();
             has_new |= !matches!(seen, Seen::Answer(_));
             let bytes = definition.bytes() + answer.bytes();
+            let is_cancelled = answer.error().is_some_and(is_cancellation)
+                && self.api.live.accounts.is_cancelled(&self.payer, &definition.key);
             match (self.api.live.accounts.resize(&self.payer, &definition.key, bytes), answer.error()) {
                 (Err(error), _) => self.report(id, &error, true).await?,
+                (Ok(()), Some(error)) if is_cancelled => self.report(id, error, true).await?,
                 (Ok(()), Some(error)) if is_repeated(error, &seen) => {}
                 (Ok(()), Some(error)) => self.report(id, error, is_final(error, &definition, &seen)).await?,
                 (Ok(()), None) => self.send(id, (&definition, seen), (&answer, &db), &seal).await?,

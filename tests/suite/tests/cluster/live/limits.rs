@@ -1,5 +1,6 @@
 //! Limits, which are rejected by the name of their setting, and invalid requests.
 
+use annals_client::activity::ServerCall;
 use annals_client::{Code, Subject};
 use annals_edn::Error;
 use annals_wire::{decode_error, from_status, v1};
@@ -211,4 +212,37 @@ async fn an_invalid_subscription_or_transaction_leaves_its_stream_open() {
     };
     assert_eq!(decode_error(status).kind(), annals_client::Kind::Incorrect);
     assert_eq!(stream.subscriptions[&0].rows.len(), 4);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cancelled_subscription_ends() {
+    const ENDLESS: &str = "[:find ?a :where [?a :item/n] [?b :item/n] [?c :item/n] [?d :item/n] [?e :item/n]
+                           [(str ?a ?b ?c ?d ?e) ?s] [(= ?s \"none\")]]";
+    let cluster = Cluster::start("cancel", 1, &["limits.rows=1000000000000", "live.timeout_ms=600000"]);
+    create_shop(&cluster.admin, 100).await;
+    let mut stream = Caller::admin(&cluster.folder, 0).open(latest(SHOP), &[point(1)]).await;
+    let cancel = async {
+        loop {
+            let reports =
+                cluster.admin.inspect(&ServerCall::ListQueries { id: None }).await.expect("reports");
+            if let Some(job) =
+                reports.into_iter().flat_map(|report| report.queries).find(|job| job.text.contains("str"))
+            {
+                return cluster
+                    .admin
+                    .inspect(&ServerCall::CancelQuery { id: job.id })
+                    .await
+                    .expect("reports");
+            }
+            tokio::task::yield_now().await;
+        }
+    };
+    let subject = query(ENDLESS);
+    let (subscription, _) = tokio::join!(stream.add(&subject), cancel);
+    assert_eq!(
+        (subscription.error.as_ref().map(Error::code), subscription.ended),
+        (Some(Code::Cancelled), true)
+    );
+    // Another evaluation would hold up this update.
+    stream.reach(cluster.commit("[{:item/id 101 :item/n 101}]").await).await;
 }
