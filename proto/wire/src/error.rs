@@ -36,6 +36,9 @@ pub const PUSHBACK_TRAILER: &str = "grpc-retry-pushback-ms";
 /// better one through DNS or a load balancer.
 pub const RECONNECT: &str = "reconnect";
 
+/// The detail that is sent as `false` with an error that [`is_too_demanding`].
+pub const RETRYABLE: &str = "retryable";
+
 /// The name of [`RETRY_AFTER_MS`] in errors that predate it.
 const RETRY_AFTER_MS_ALIAS: &str = "retry-after-ms";
 const RETRY_INFO_URL: &str = "type.googleapis.com/google.rpc.RetryInfo";
@@ -159,6 +162,12 @@ pub fn retry_delay(error: &Error) -> Option<Duration> {
     retry_after_ms(error).map(|delay_ms| Duration::from_millis(delay_ms.into()))
 }
 
+/// Whether the request exceeds a limit by itself, so that it would fail again although its kind is `busy`.
+#[must_use]
+pub fn is_too_demanding(error: &Error) -> bool {
+    error.kind() == Kind::Busy && !matches!(error.code(), Code::Overloaded | Code::DiskFull)
+}
+
 /// Whether the error has the detail [`RECONNECT`].
 #[must_use]
 pub fn asks_to_reconnect(error: &Error) -> bool {
@@ -209,6 +218,9 @@ fn metadata(error: &Error) -> BTreeMap<String, String> {
         .map(|(name, value)| (name.to_string(), cut(value, FACT_BYTES_MAX).to_owned()))
         .collect();
     facts.insert("anomaly".into(), error.kind().name().into());
+    if is_too_demanding(error) {
+        facts.insert(RETRYABLE.into(), "false".into());
+    }
     if let Some(span) = error.span() {
         facts.insert("span".into(), format!("{}..{}", span.start, span.end));
     }
@@ -243,7 +255,7 @@ fn from_info(code: RpcCode, message: &str, info: ErrorInfo) -> Error {
     }
     for (name, value) in info.metadata {
         error = match name.as_str() {
-            "anomaly" => error,
+            "anomaly" | RETRYABLE => error,
             "span" => parse_span(&value).map_or(error.clone(), |span| error.at(span)),
             "hint" => error.hint(value),
             _ => error.with(name, value),

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
-use annals_wire::error::{AS_OF, RECONNECT, asks_to_reconnect, retry_delay};
+use annals_wire::error::{AS_OF, RECONNECT, RETRYABLE, asks_to_reconnect, is_too_demanding, retry_delay};
 use http::header::{ALLOW, CONNECTION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 
@@ -59,6 +59,7 @@ pub fn method_not_allowed(allow: &str) -> Error {
 /// The details of `error` that belong in a response body.
 pub fn public_details(error: &Error) -> impl Iterator<Item = (&str, &str)> {
     let details = error.details().iter().map(|(name, value)| (&**name, value.as_str()));
+    let details = details.chain(is_too_demanding(error).then_some((RETRYABLE, "false")));
     details.filter(|(name, _)| {
         *name != RECONNECT && !INTERNAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     })

@@ -29,6 +29,9 @@ pub fn to_status(error: &Error) -> Status {
     let mut status = Status::with_details(code, message, details.encode_to_vec().into());
     if let Some(delay_ms) = retry_after_ms(error) {
         status.metadata_mut().insert(PUSHBACK_TRAILER, delay_ms.into());
+    } else if super::is_too_demanding(error) {
+        // A negative delay tells the retry policy of a gRPC library not to retry.
+        status.metadata_mut().insert(PUSHBACK_TRAILER, (-1_i32).into());
     }
     status
 }
@@ -149,6 +152,19 @@ mod tests {
 
     use super::super::*;
     use super::*;
+
+    #[test]
+    fn a_request_that_exceeds_a_limit_by_itself_is_marked_as_not_retryable() {
+        let marks = |code| {
+            let status = to_status(&Error::new(code, "too much"));
+            let pushback = status.metadata().get(PUSHBACK_TRAILER).is_some_and(|delay| delay == "-1");
+            (pushback, String::from_utf8_lossy(status.details()).contains("retryable"))
+        };
+        for code in [Code::QueryTooComplex, Code::MemoryBudgetExceeded, Code::MessageTooLarge] {
+            assert_eq!(marks(code), (true, true));
+        }
+        assert_eq!(marks(Code::Overloaded), (false, false));
+    }
 
     #[test]
     fn the_page_of_a_balancer_is_no_answer() {
