@@ -13,6 +13,7 @@ pub(crate) mod transact;
 
 use std::sync::Arc;
 
+use annals_transport::process::memory::{limit, reserving};
 use annals_transport::{Backlog, Caller, Routes};
 use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::activity_service_server::ActivityServiceServer;
@@ -28,10 +29,16 @@ use crate::api::Api;
 use crate::api::read::QUERY_BYTES;
 use crate::forward::MESSAGE_BYTES;
 use crate::forward::status::status_of;
+use crate::scheduler::REQUESTS;
 
 /// The maximum size of a transaction request. The text of a transaction that expands to 4 MiB is rarely larger than
 /// that, but an import's can be.
 pub(crate) const TRANSACT_BYTES: usize = 16 << 20;
+
+/// The messages that are read ahead from streams get the memory limit divided by this, up to a maximum. They are
+/// counted in their encoded size.
+const BACKLOG_SHARE: u64 = 48;
+const MAX_BACKLOG_BYTES: u64 = 256 << 20;
 
 /// Implements all services.
 #[derive(Clone)]
@@ -46,7 +53,8 @@ type Reply<T> = Result<Response<T>, Status>;
 /// The gRPC services of a peer server.
 #[must_use]
 pub fn routes(api: Arc<Api>) -> Routes {
-    let service = Service { api, backlog: Backlog::default() };
+    let backlog = Backlog::with_capacity((limit() / BACKLOG_SHARE).min(MAX_BACKLOG_BYTES) as usize);
+    let service = Service { api, backlog };
     let query = QueryServiceServer::new(service.clone()).max_decoding_message_size(QUERY_BYTES);
     let transact = TransactServiceServer::new(service.clone())
         .max_decoding_message_size(TRANSACT_BYTES)
@@ -54,13 +62,14 @@ pub fn routes(api: Arc<Api>) -> Routes {
     let databases = DatabaseServiceServer::new(service.clone());
     let access = AccessServiceServer::new(service.clone()).max_decoding_message_size(TRANSACT_BYTES);
     let live = LiveServiceServer::new(service.clone()).max_decoding_message_size(TRANSACT_BYTES);
-    Routes::new(query)
+    let routes = Routes::new(query)
         .add_service(live)
         .add_service(access)
         .add_service(transact)
         .add_service(databases)
         .add_service(ActivityServiceServer::new(service.clone()))
-        .add_service(AdminServiceServer::new(service))
+        .add_service(AdminServiceServer::new(service));
+    reserving(routes, &REQUESTS)
 }
 
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {

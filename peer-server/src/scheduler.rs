@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Error};
 use annals_peer::query::{Governor, QueryLimits};
 use annals_transport::Caller;
+use annals_transport::process::memory::{RequestMemory, set_limit};
 use annals_transport::telemetry::metrics::Counter;
 use annals_wire::error::RETRY_AFTER_MS;
 
@@ -38,6 +39,9 @@ const SETTING: &str = "setting";
 pub(crate) const RESULT_BYTES_SETTING: &str = "quotas.result_bytes";
 /// The error detail that names who cancelled a job.
 pub(crate) const CANCELLED_BY: &str = "cancelled-by";
+
+/// The memory for parsing the requests of all protocols, which precedes their jobs.
+pub(crate) static REQUESTS: RequestMemory = RequestMemory::new();
 
 /// What a scheduler shares out.
 pub struct Capacity {
@@ -88,9 +92,10 @@ pub struct Slot {
 }
 
 impl Scheduler {
-    /// Creates a scheduler without jobs.
+    /// Creates a scheduler without jobs. Its memory limit becomes that of the process.
     #[must_use]
     pub fn new(capacity: &Capacity, quotas: Quotas) -> Scheduler {
+        set_limit(capacity.memory.limit_bytes);
         Scheduler {
             quotas,
             admission: Admission::new(capacity.workers, capacity.cores),

@@ -13,6 +13,7 @@ mod transact;
 use std::time::Duration;
 
 use annals_transactions::catalog::incarnation_of;
+use annals_transport::process::memory::{RequestMemory, reserving};
 use annals_transport::{Caller, Routes};
 use annals_wire::to_status;
 use annals_wire::v1::access_service_server::AccessServiceServer;
@@ -38,6 +39,9 @@ const MAX_RAFT_MESSAGE_BYTES: usize = 64 << 20;
 /// Above the request limit, so that an oversized transaction is rejected with a specific error.
 const MAX_CALL_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 
+/// The memory for decoding transactions as they arrive.
+static REQUESTS: RequestMemory = RequestMemory::new();
+
 /// All services of a member. `draining` ends the feeds and the streams of transactions.
 #[must_use]
 pub fn routes<E: Engine>(group: &GroupMember<E>, draining: CancellationToken) -> Routes {
@@ -54,7 +58,8 @@ pub fn routes<E: Engine>(group: &GroupMember<E>, draining: CancellationToken) ->
         .max_decoding_message_size(MAX_RAFT_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_RAFT_MESSAGE_BYTES);
     let feed = feed::Service::new(group.clone(), draining);
-    let routes = Routes::new(raft).add_service(transact).add_service(database).add_service(admin);
+    let routes = reserving(Routes::new(transact), &REQUESTS);
+    let routes = routes.add_service(raft).add_service(database).add_service(admin);
     routes.add_service(access).add_service(segments).add_service(feed)
 }
 

@@ -30,6 +30,7 @@ use annals_transport::auth::routes::Route;
 use annals_transport::front_end::{Credential, Exchange, FrontEnd, Head, Response, with_status};
 use annals_wire::rows::Cell;
 use annals_wire::{Message, v1};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Method, StatusCode};
 
@@ -76,7 +77,8 @@ impl FrontEnd for Datomic {
         Box::pin(async move {
             let head = exchange.head().clone();
             let encoding = encoding_of(&head).ok_or_else(not_transit)?;
-            let (route, request) = parsed(&mut exchange, move |body| {
+            let measure = move |body: &Bytes| request::footprint(body, encoding);
+            let (route, request) = parsed(&mut exchange, measure, move |body| {
                 signature::check_body(&head, &body)?;
                 request::read(&body, encoding)
             })

@@ -24,8 +24,10 @@ mod tags;
 mod writer;
 
 use annals_edn::{Edn, Error, Node};
+use annals_wire::footprint::Footprint;
 use annals_wire::value::untyped_decimal;
 
+use crate::footprint::Meter;
 use crate::syntax::{self, Open, Token, Tokens, span};
 pub(crate) use scanner::{Scanner, scan};
 pub use tags::{attribute_value, entity, input, transaction_form, value};
@@ -40,6 +42,15 @@ pub use writer::{Style, to_string, write, write_cell, write_long, write_string};
 /// too large an exponent, and `MESSAGE_TOO_LARGE` for too many values. The message ends with the line and the column.
 pub fn read(bytes: &[u8]) -> Result<Edn, Error> {
     scan(bytes, form)
+}
+
+/// The memory that [`read`] will take, up to its first error.
+#[must_use]
+pub fn footprint(bytes: &[u8]) -> Footprint {
+    let mut meter = Meter::new(None);
+    // Reading reports the error.
+    let _ = scan(bytes, |tokens| meter.read(tokens));
+    meter.footprint()
 }
 
 fn form(scanner: &mut Scanner<'_>) -> Result<Edn, Error> {

@@ -7,8 +7,10 @@
 //! accept at most [`VALUES_LIMIT`] values. Every error has a position.
 //!
 //! Modules: `view` (one interface to forms and cells, for all writers), `text` (scalars as text), `syntax` (tokens, and
-//! the checks that all readers share), and one module per format: [`json`], [`edn`], [`csv`] and [`transit`].
+//! the checks that all readers share), `footprint` (the memory that reading will take), and one module per format:
+//! [`json`], [`edn`], [`csv`] and [`transit`].
 
+mod footprint;
 mod syntax;
 mod text;
 mod view;

@@ -20,8 +20,11 @@ mod reader;
 mod writer;
 
 use annals_edn::{Edn, Error};
+use annals_wire::footprint::Footprint;
 
+use crate::footprint::Meter;
 use crate::json;
+use cache::{ReadCache, is_cacheable};
 pub use writer::Writer;
 
 /// The format that carries the transit values.
@@ -45,6 +48,28 @@ pub fn read(bytes: &[u8], encoding: Encoding) -> Result<Edn, Error> {
         Encoding::Json => json::scan(bytes, |tokens| reader::read(tokens, bytes.len())),
         Encoding::MessagePack => message_pack::scan(bytes, |tokens| reader::read(tokens, bytes.len())),
     }
+}
+
+/// The memory that [`read`] will take, up to its first error. A reference counts as a copy of its string.
+#[must_use]
+pub fn footprint(bytes: &[u8], encoding: Encoding) -> Footprint {
+    let mut lengths = ReadCache::new(bytes.len());
+    let mut resolve = |text: &str, is_key: bool| {
+        if text.starts_with('^') {
+            return lengths.get(text);
+        }
+        if is_cacheable(text, is_key) {
+            lengths.insert(text, text.len());
+        }
+        Ok(text.len())
+    };
+    let mut meter = Meter::new(Some(&mut resolve));
+    // Reading reports the error.
+    let _ = match encoding {
+        Encoding::Json => json::scan(bytes, |tokens| meter.read(tokens)),
+        Encoding::MessagePack => message_pack::scan(bytes, |tokens| meter.read(tokens)),
+    };
+    meter.footprint()
 }
 
 /// Encodes one value.

@@ -1,6 +1,7 @@
 //! A transaction as a client sent it: its id and its unparsed data.
 
 use annals_edn::{Code, Error};
+use annals_wire::footprint::{MessageType, edn_bytes};
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
@@ -45,6 +46,18 @@ impl Request {
         // Differs from the hash of text with the same bytes.
         let request_hash = hash(&tx_data).rotate_left(1);
         Self { tx_id, request_hash, tx_data, format: DataFormat::Values }
+    }
+
+    /// The estimated memory of the data while it is parsed, in bytes.
+    #[must_use]
+    pub fn parsed_bytes(&self) -> usize {
+        match self.format {
+            DataFormat::Text => edn_bytes(&self.tx_data),
+            DataFormat::Values => {
+                let footprint = MessageType::named("ValueList").map(|of| of.footprint(&self.tx_data));
+                footprint.map_or(0, |footprint| footprint.parsed + footprint.message + footprint.interpreted)
+            }
+        }
     }
 
     /// Checks the size of the data.

@@ -2,8 +2,9 @@
 //! one per file. This is the only crate that uses prost. It does not use sockets or TLS.
 //!
 //! Modules: [`error`] (errors as gRPC statuses), [`error_location`] (the position of an error in a request),
-//! [`maybe_applied`] (retried requests), [`sizes`] (response size limits), [`lag`] (replication lag), [`value`] (EDN as
-//! protobuf values), [`rows`] (reading chunks), [`services`] (service and method names) and [`v1`] (generated code,
+//! [`maybe_applied`] (retried requests), [`sizes`] (response size limits), [`footprint`] (the memory of parsed
+//! requests), [`lag`] (replication lag), [`value`] (EDN as protobuf values),
+//! [`rows`] (reading chunks), [`services`] (service and method names) and [`v1`] (generated code,
 //! checked in so that the build needs no protobuf compiler). The feature `db` adds [`db`] (database values, columns and
 //! datoms). The thin client builds without it. The default feature `grpc` adds the services and everything else that
 //! needs tonic. The WebAssembly module builds without it.
@@ -14,6 +15,7 @@ pub mod error;
 pub mod error_location;
 #[cfg(feature = "grpc")]
 pub mod feed;
+pub mod footprint;
 pub mod lag;
 #[cfg(feature = "grpc")]
 pub mod maybe_applied;

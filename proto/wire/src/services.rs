@@ -23,7 +23,7 @@ pub fn method_names() -> Vec<String> {
     files().iter().flat_map(of_file).collect()
 }
 
-fn files() -> Vec<FileDescriptorProto> {
+pub(crate) fn files() -> Vec<FileDescriptorProto> {
     FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("a test compares them with the files").file
 }
 

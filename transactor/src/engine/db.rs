@@ -15,6 +15,7 @@ use annals_query::policy::Policies;
 use annals_store::{Probe, RemoteSegments, Store};
 use annals_transactions::{Evaluated, Evaluator};
 use annals_transport::SegmentSource;
+use annals_transport::process::memory::{self, RequestMemory, Reservation};
 use annals_wire::v1;
 use bytes::Bytes;
 
@@ -26,6 +27,14 @@ use crate::machine::{RootRef, Tx};
 use index_jobs::{IndexJobs, ProgressSink};
 use rate_limiter::RateLimiter;
 use store_marker::StoreMarker;
+
+/// A transaction up to this size is not measured.
+const SMALL_BYTES: usize = 1 << 10;
+/// The memory that evaluating a transaction takes for each of its datoms.
+const DATOM_BYTES: usize = 256;
+
+/// The memory for parsing and evaluating transactions.
+static EVALUATIONS: RequestMemory = RequestMemory::new();
 
 /// Removing excised data from a cache is best effort, so a failure is only logged.
 fn log_purge_failure(done: Result<(), Error>) {
@@ -83,6 +92,7 @@ impl DbEngine {
         }
         let caches = config.caches();
         config.memory.limit_column_caches();
+        memory::set_limit(config.memory.limit_bytes());
         engine.store = match (&config.store, &config.data_dir) {
             (Some(url), dir) => {
                 let store = Store::shared_with(url, engine.remote_segments(), &caches)?;
@@ -116,6 +126,8 @@ impl DbEngine {
         author: Option<&Author>,
         now_ms: i64,
     ) -> Result<Decision<Db>, Error> {
+        let _reservation =
+            (request.tx_data.len() > SMALL_BYTES).then(|| self.reserve(request)).transpose()?;
         let evaluator =
             Evaluator { limits: self.limits, functions: &*self.functions, policies: &self.policies };
         let with_progress = |error| match author.and_then(Author::policy) {
@@ -128,6 +140,12 @@ impl DbEngine {
         let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded };
         // The transaction's instant is a datom too.
         Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
+    }
+
+    /// Waits for the memory that evaluating `request` takes. Its datoms are about as large as its forms.
+    fn reserve(&self, request: &Request) -> Result<Reservation, Error> {
+        let parsed = request.parsed_bytes();
+        EVALUATIONS.reserve_blocking(parsed + parsed.min(self.limits.datoms.saturating_mul(DATOM_BYTES)))
     }
 
     /// Passes on the error of a write to the store, and has the next check of the store test a write.
@@ -239,7 +257,7 @@ impl Engine for DbEngine {
         let mut followed = ProgressSink { sink: &mut sink, progress: &job.progress };
         let built = annals_db::build::build(value, build, job.lineage, &mut followed);
         // This thread may now be idle, and the allocator would keep the buffers of the job.
-        annals_transport::process::memory::release_free();
+        memory::release_free();
         let hash = built.map_err(|error| self.write_failed(error))?;
         store.claim(hash);
         Ok(RootRef { number: job.number, hash: hash.0, covers_t: value.basis().0, lineage: job.lineage })

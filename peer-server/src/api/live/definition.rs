@@ -11,6 +11,7 @@ use annals_results::Statement;
 use annals_transport::Caller;
 use annals_transport::auth::RowPolicy;
 use annals_wire::error_location::in_field;
+use annals_wire::footprint::MessageType;
 use annals_wire::v1::read_level::Level;
 use annals_wire::v1::subscription::Subject as Asked;
 use annals_wire::{Message, v1};
@@ -18,12 +19,10 @@ use annals_wire::{Message, v1};
 use crate::Result;
 use crate::api::Api;
 use crate::api::read::QUERY_BYTES;
-use crate::api::read::plans::Plans;
+use crate::api::read::plans::{CachedQueries, Plans};
 use crate::api::read::policy::actor_of;
 use crate::api::read::request::{Resolver, deadline, point_of};
 
-/// The memory of a definition for each byte of its request, which is parsed into forms.
-const BYTES_PER_REQUEST_BYTE: usize = 8;
 /// The memory of a prepared query and its plans, for each byte of its text.
 const PREPARED_BYTES_PER_BYTE: usize = 128;
 
@@ -53,6 +52,8 @@ struct Restriction {
 pub(super) struct Definition {
     lens: Arc<Lens>,
     pub(super) statement: Statement,
+    /// While the subscription exists, its queries count towards its own memory. Afterwards they count in the cache.
+    _cached: Option<CachedQueries>,
     pub(super) key: ViewKey,
     /// Identifies the subject, independently of the caller.
     pub(super) request: [u8; 16],
@@ -122,9 +123,11 @@ impl Lens {
                 format!("the subscription has {} bytes; the maximum is {QUERY_BYTES}", encoded.len());
             return Err(Error::new(Code::MessageTooLarge, message).with("limit", QUERY_BYTES));
         }
-        let mut bytes = size_of::<Definition>() + encoded.len() * BYTES_PER_REQUEST_BYTE;
+        let forms = MessageType::named("Subscription").map_or(0, |of| of.footprint(&encoded).interpreted);
+        let mut bytes = size_of::<Definition>() + encoded.len() + forms;
+        let mut cached = None;
         let statement = Statement::parse(subscription.subject.as_ref(), db, |text| {
-            let plans = self.plans.of(text);
+            let plans = cached.insert(self.plans.cached(text)).shared();
             // The first subscription keeps the prepared query alive. The other reference is that of the cache.
             bytes += if Arc::strong_count(&plans) <= 2 { text.len() * PREPARED_BYTES_PER_BYTE } else { 0 };
             plans
@@ -133,6 +136,7 @@ impl Lens {
         Ok(Definition {
             lens: self.clone(),
             statement,
+            _cached: cached,
             key: blake3::keyed_hash(self.rights.as_bytes(), request.as_bytes()).into(),
             request: *request.as_bytes().first_chunk().expect("a hash has 32 bytes"),
             bytes,

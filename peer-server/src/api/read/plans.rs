@@ -1,24 +1,54 @@
 //! A cache of prepared queries, keyed by their text, so that a repeated query is not parsed and validated again.
 //!
-//! Prepared queries hold no facts, so all callers share them.
+//! Prepared queries hold no facts, so all callers share them. The cache is bounded in bytes. An entry gains queries and
+//! plans while it is used, so it is weighed again after each use.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use annals_peer::query::policy::Policies;
 use annals_peer::query::{PreparedCell, Resources};
+use annals_transport::process::memory::limit;
+use moka::policy::EvictionPolicy;
+use moka::sync::Cache;
 
-/// The maximum number of cached texts. A full cache is cleared, and frequent queries soon fill it again.
-const KEPT: usize = 1024;
+/// The cache gets the memory limit divided by this, up to a maximum.
+const SHARE: u64 = 32;
+const MAX_BYTES: u64 = 256 << 20;
+/// The size of an entry without its queries.
+const ENTRY_BYTES: usize = 512;
+/// An entry of this size causes its evictions at once. The cache otherwise defers them for dozens of insertions.
+const LARGE_BYTES: usize = 64 << 10;
 
 /// A bounded cache of prepared queries.
-#[derive(Default)]
 pub struct Plans {
-    by_text: Mutex<HashMap<String, Arc<PreparedCell>>>,
+    /// By the hash of the text, which can be long.
+    by_text: Cache<blake3::Hash, Arc<Entry>>,
     /// The compiled predicates of policies.
     pub(crate) policies: Policies,
     /// The threads and spill space that the queries share.
     pub(crate) resources: Option<Arc<Resources>>,
+}
+
+struct Entry {
+    key: blake3::Hash,
+    cell: Arc<PreparedCell>,
+    /// The size of `cell` when it was last weighed.
+    bytes: AtomicUsize,
+}
+
+/// The prepared queries of one text, in use. Dropping this weighs them again.
+pub(crate) struct CachedQueries {
+    plans: Arc<Plans>,
+    entry: Arc<Entry>,
+}
+
+impl Default for Plans {
+    fn default() -> Plans {
+        Plans::with_capacity((limit() / SHARE).min(MAX_BYTES))
+    }
 }
 
 impl Plans {
@@ -28,16 +58,91 @@ impl Plans {
         Plans { resources: Some(Arc::new(resources)), ..Plans::default() }
     }
 
-    /// The prepared queries for `text`, one for each shape of arguments.
+    fn with_capacity(bytes: u64) -> Plans {
+        let weigh = |_: &blake3::Hash, entry: &Arc<Entry>| {
+            u32::try_from(ENTRY_BYTES + entry.bytes.load(Relaxed)).unwrap_or(u32::MAX)
+        };
+        let builder = Cache::builder().max_capacity(bytes).weigher(weigh);
+        let by_text = builder.eviction_policy(EvictionPolicy::lru()).build();
+        Plans { by_text, policies: Policies::default(), resources: None }
+    }
+
+    /// The prepared queries for `text`, one for each shape of arguments. What is added to them counts towards the
+    /// capacity from the next use of `text`.
     #[must_use]
     pub fn of(&self, text: &str) -> Arc<PreparedCell> {
-        let mut plans = self.by_text.lock().expect("no holder panics");
-        if let Some(known) = plans.get(text) {
-            return known.clone();
+        let entry = self.entry(text);
+        self.weigh(&entry);
+        entry.cell.clone()
+    }
+
+    /// Like [`Plans::of`], but what is added counts as soon as the result is dropped.
+    pub(crate) fn cached(self: &Arc<Self>, text: &str) -> CachedQueries {
+        CachedQueries { plans: self.clone(), entry: self.entry(text) }
+    }
+
+    fn entry(&self, text: &str) -> Arc<Entry> {
+        let key = blake3::hash(text.as_bytes());
+        self.by_text.get_with(key, || Arc::new(Entry { key, cell: Arc::default(), bytes: 0.into() }))
+    }
+
+    /// The cache asks for the weight of an entry only when it is inserted.
+    fn weigh(&self, entry: &Arc<Entry>) {
+        let (bytes, before) = (entry.cell.bytes(), entry.bytes.load(Relaxed));
+        // The size varies slightly with the arguments of the latest run.
+        if bytes.abs_diff(before) <= before / 16 {
+            return;
         }
-        if plans.len() >= KEPT {
-            plans.clear();
+        entry.bytes.store(bytes, Relaxed);
+        self.by_text.insert(entry.key, entry.clone());
+        if bytes >= LARGE_BYTES {
+            self.by_text.run_pending_tasks();
         }
-        plans.entry(text.to_string()).or_default().clone()
+    }
+}
+
+impl CachedQueries {
+    /// The queries, which stay alive after an eviction for as long as they are referenced.
+    pub(crate) fn shared(&self) -> Arc<PreparedCell> {
+        self.entry.cell.clone()
+    }
+}
+
+impl Deref for CachedQueries {
+    type Target = PreparedCell;
+
+    fn deref(&self) -> &PreparedCell {
+        &self.entry.cell
+    }
+}
+
+impl Drop for CachedQueries {
+    fn drop(&mut self) {
+        self.plans.weigh(&self.entry);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_peer::query::Argument;
+    use annals_results::queries::prepare;
+
+    use super::*;
+
+    #[test]
+    fn large_queries_evict_each_other_but_not_one_in_use() {
+        let plans = Arc::new(Plans::with_capacity(1 << 20));
+        let is_cached = |constant: &str| {
+            let text = format!("[:find ?x :in ?y :where [(ground \"{constant}\") ?x]]");
+            let mut arguments = [Argument::Form(annals_edn::Edn::long(1))];
+            prepare(&text, &plans.cached(&text), None, &mut arguments).unwrap().1
+        };
+        let large = |number: usize| format!("{number}{}", "x".repeat(50_000));
+        assert!(!is_cached("frequent"));
+        for number in 0..30 {
+            assert!(!is_cached(&large(number)) && is_cached("frequent"), "{number}");
+        }
+        assert!(is_cached(&large(29)) && !is_cached(&large(0)));
+        assert!((1 << 19..=1 << 20).contains(&plans.by_text.weighted_size()));
     }
 }

@@ -12,8 +12,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use annals_edn::{Code, Edn, Error};
 use annals_peer::db::{Actor, Context, Db, EntityId, Limits, TxBody};
 use annals_peer::query::Datalog;
+use annals_transport::process::memory::RequestMemory;
 use annals_wire::db::{datoms_of, tx_data};
 use annals_wire::error_location::in_field;
+use annals_wire::footprint::edn_bytes;
 use annals_wire::v1;
 use annals_wire::v1::transaction_data::Data;
 
@@ -24,6 +26,11 @@ use crate::api::Api;
 
 /// The maximum number of transactions in one speculation.
 const MAX_TRANSACTIONS: usize = 64;
+/// The memory that evaluating a transaction takes for each of its datoms.
+const DATOM_BYTES: usize = 256;
+
+/// The memory for evaluating speculative transactions, which stored functions can make far larger than their request.
+static EVALUATIONS: RequestMemory = RequestMemory::new();
 
 /// The result of speculative transactions.
 pub struct Speculation {
@@ -72,13 +79,17 @@ impl Speculator {
         let mut speculation = Speculation { db: db.fork(), bodies: Vec::with_capacity(count) };
         for (at, given) in transactions.iter().enumerate() {
             let before = &speculation.db;
+            let text = match &given.data {
+                Some(Data::Edn(text)) => Some(text.as_str()),
+                _ => None,
+            };
+            // What functions will add is unknown, so the previous transaction serves as the estimate.
+            let expanded = speculation.bodies.last().map_or(0, |body| body.datoms.len() * DATOM_BYTES);
+            let parsed = text.map_or(0, |text| edn_bytes(text.as_bytes()));
+            let _reservation = EVALUATIONS.reserve_blocking(parsed + expanded)?;
             let decided =
                 tx_data(before, given).and_then(|tx_data| self.transact(before, &tx_data, now, false));
             let (after, body) = decided.map_err(|error| {
-                let text = match &given.data {
-                    Some(Data::Edn(text)) => Some(text.as_str()),
-                    _ => None,
-                };
                 // A span would be read as one in the query.
                 in_field(error, format_args!("{field}[{at}]"), text).without_span().with("with", at)
             })?;

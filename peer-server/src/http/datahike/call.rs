@@ -79,9 +79,13 @@ impl Call {
             arguments.finish()?;
             Ok((translated, encoded))
         };
+        let measure = move |encoded: &Bytes| match function {
+            "transact" => format.footprint(encoded).forwarded(),
+            _ => format.footprint(encoded),
+        };
         let (translated, encoded) = match self.encoded.take() {
             Some(encoded) => parse(encoded)?,
-            None => parsed(&mut self.exchange, parse).await?,
+            None => parsed(&mut self.exchange, measure, parse).await?,
         };
         self.encoded = Some(encoded);
         Ok(translated)

@@ -4,6 +4,7 @@ use annals_edn::{Code, Edn, Error};
 use annals_formats::transit::{self, Encoding};
 use annals_transport::front_end::{Head, Response, with_status};
 use annals_wire::error_location::in_field;
+use annals_wire::footprint::Footprint;
 use http::StatusCode;
 
 use super::tagged_json;
@@ -76,6 +77,15 @@ impl Format {
 
     fn of_media_type(name: &str) -> Option<Format> {
         Format::ALL.into_iter().find(|format| format.media_type().eq_ignore_ascii_case(name))
+    }
+
+    /// The memory of a parsed request.
+    pub fn footprint(self, bytes: &[u8]) -> Footprint {
+        match self {
+            Format::Json => annals_formats::json::footprint(bytes),
+            Format::Edn => Footprint::of_edn(bytes),
+            Format::Transit => transit::footprint(bytes, Encoding::Json),
+        }
     }
 
     /// Parses a request. The numbers of JSON remain untyped.

@@ -7,6 +7,7 @@ use annals_edn::{Code, Edn, Error, Node};
 use annals_formats::transit::{self, Encoding};
 use annals_transport::Role;
 use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
+use annals_wire::footprint::Footprint;
 use annals_wire::v1;
 use annals_wire::value::from_edn;
 use bytes::Bytes;
@@ -105,6 +106,24 @@ pub(super) fn read(bytes: &Bytes, encoding: Encoding) -> Result<(&'static Route,
     let body = Body::read(bytes.clone(), encoding)?;
     let operation = body.operation()?;
     Ok((&operation.route, (operation.translate)(&body)))
+}
+
+/// The memory of a request. Its operation is not known before it is parsed, but only a transaction has a `:tx-id`.
+pub(super) fn footprint(bytes: &Bytes, encoding: Encoding) -> Footprint {
+    const TX_ID: &[u8] = b"~:tx-id";
+    let mut own = transit::footprint(bytes, encoding);
+    if bytes.windows(TX_ID.len()).any(|window| window == TX_ID) {
+        return own.forwarded();
+    }
+    // The request for a further chunk has the first request in its token, and little else.
+    let of_token = || {
+        let map = transit::read(bytes, encoding).ok()?;
+        Some(transit::footprint(&token::read_continuation(map.get("next-token")?).ok()?.1, encoding))
+    };
+    if own.parsed < 2 * bytes.len() {
+        own += of_token().unwrap_or_default();
+    }
+    own
 }
 
 const fn route(name: &'static str, role: Role) -> Route {

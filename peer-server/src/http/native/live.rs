@@ -8,6 +8,7 @@ use annals_transport::Role::Reader;
 use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
 use annals_transport::front_end::websocket::{Messages, Renew, WebSocket, WebSocketService};
 use annals_transport::front_end::{Exchange, FrontEnd, Head, Response, method_not_allowed};
+use annals_wire::footprint::MessageType;
 use annals_wire::{Message, encode_error, v1};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -19,6 +20,7 @@ use crate::Result;
 use crate::api::Api;
 use crate::api::live::LiveInput;
 use crate::grpc::TRANSACT_BYTES;
+use crate::scheduler::REQUESTS;
 
 const PATH: &str = "/v1/live";
 /// The upgrade needs no credential, because a browser cannot send one with it.
@@ -93,7 +95,11 @@ fn inputs(messages: Messages, renew: Renew) -> impl Stream<Item = Result<LiveInp
     let of_message = move |(at, message): (usize, Result<Bytes>)| {
         let renew = renew.clone();
         async move {
-            let mut request = decode(message?)?;
+            let message = message?;
+            let footprint = MessageType::named("LiveRequest").map(|of| of.footprint(&message));
+            let reservation = REQUESTS.reserve(footprint.unwrap_or_default().peak_bytes()).await?;
+            let mut request = decode(message)?;
+            drop(reservation);
             let token = std::mem::take(&mut request.token);
             let caller = if at == 0 || token.is_empty() { None } else { Some(renew(token).await?) };
             let request = (request != v1::LiveRequest::default()).then_some(LiveInput::Request(request));

@@ -12,7 +12,9 @@ pub(super) mod routing;
 use std::borrow::Cow;
 
 use annals_edn::{Code, Error};
+use annals_formats::json;
 use annals_transport::front_end::{Exchange, Head, with_status};
+use annals_wire::footprint::{Footprint, edn_bytes};
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{Method, StatusCode};
@@ -50,7 +52,26 @@ pub(super) async fn translated<T: Send + 'static>(
     if head.method == Method::POST {
         is_edn(&head)?;
     }
-    parsed(exchange, move |body| from_parts(&head, &body, operation, translate)).await
+    let is_edn = is_type(&head, EDN);
+    let measure = move |body: &Bytes| footprint(operation, is_edn, body);
+    parsed(exchange, measure, move |body| from_parts(&head, &body, operation, translate)).await
+}
+
+fn footprint(operation: &Operation, is_edn: bool, body: &[u8]) -> Footprint {
+    if check_size(operation, body).is_err() {
+        return Footprint::default();
+    }
+    match (operation.action == Action::Transact, is_edn) {
+        // The tree is built once, to find the parameters, and the text is forwarded.
+        (true, true) => {
+            let mut footprint = Footprint::of_string(body.len()).forwarded();
+            footprint.parsed += edn_bytes(body);
+            footprint
+        }
+        (true, false) => json::footprint(body).forwarded(),
+        (false, true) => Footprint::of_edn(body),
+        (false, false) => json::footprint(body),
+    }
 }
 
 /// Whether the request is a GET or a HEAD.

@@ -1,6 +1,30 @@
-//! The memory that this process occupies, as the kernel counts it against a limit.
+//! The memory that this process occupies, as the kernel counts it against a limit, and the admission of requests
+//! by the memory that they will take.
+
+mod messages;
+mod requests;
 
 use std::fs;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+pub use messages::reserving;
+pub use requests::{RequestMemory, Reservation};
+
+/// 0 until a server sets it.
+static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
+
+/// Sets the limit of the process to a server's `memory.limit`. With several servers, as in `annals dev`, the largest
+/// applies, because the resident size cannot be divided between them.
+pub fn set_limit(bytes: u64) {
+    LIMIT_BYTES.fetch_max(bytes, Relaxed);
+}
+
+/// The limit of the process in bytes, or `u64::MAX` if it has none.
+#[must_use]
+pub fn limit() -> u64 {
+    Some(LIMIT_BYTES.load(Relaxed)).filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
+}
 
 /// The resident bytes that the kernel cannot reclaim, which excludes mapped files. 0 if `/proc` is unavailable.
 #[must_use]

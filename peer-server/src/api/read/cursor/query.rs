@@ -28,7 +28,7 @@ use super::token::{self, Lead};
 use super::{Page, Producer, Sink};
 use crate::Result;
 use crate::api::read::QUERY_BYTES;
-use crate::api::read::plans::Plans;
+use crate::api::read::plans::{CachedQueries, Plans};
 use crate::api::read::request::{Argument as Resolved, Options, Resolver, one_of};
 use crate::scheduler::Job;
 
@@ -40,7 +40,8 @@ const PLAN_KEPT_AFTER: Duration = Duration::from_millis(10);
 /// A query with its resolved inputs.
 pub struct Ask {
     texts: Texts,
-    plans: Arc<PreparedCell>,
+    /// `None` if the query must be prepared for this request alone.
+    plans: Option<CachedQueries>,
     resources: Option<Arc<Resources>>,
     arguments: Vec<Argument>,
     window: Page,
@@ -81,7 +82,7 @@ pub async fn ask(
     check_size("query", request.query.len())?;
     let field = if request.args.is_empty() { "inputs" } else { "args" };
     let texts = Texts::new("query", &request.query).and("argument", field, inputs.iter().map(text_of));
-    let (resources, plans) = (plans.resources.clone(), plans.of(&request.query));
+    let (resources, plans) = (plans.resources.clone(), plans.cached(&request.query));
     let (known, mut parsed) = (plans.newest(), None);
     let query = queries::with_inputs(&texts, known.as_deref(), &mut parsed)?;
     let mut given = inputs.iter().enumerate();
@@ -98,7 +99,7 @@ pub async fn ask(
         return Err(queries::too_many(inputs.len()));
     }
     // Two speculations may have different schemas of one revision, so plans are made for each.
-    let plans = if resolver.speculates() { Arc::default() } else { plans };
+    let plans = (!resolver.speculates()).then_some(plans);
     let time = u64::try_from(options.timeout.as_nanos()).unwrap_or(u64::MAX);
     let budget = Budget { limits: QueryLimits { time, ..limits }, since: options.deadline - options.timeout };
     // Execution statistics count hidden facts too.
@@ -155,7 +156,8 @@ impl Ask {
         let planned = (prepared.clone(), arguments.clone());
         job.set_planner(move || planned.0.explain(&planned.1, None).ok());
         let (limit, want_stats) = (self.window.limit, self.want_stats);
-        Ok(Box::new(Run { texts, prepared, arguments, job, position, limit, want_stats, budget }))
+        let _plans = self.plans;
+        Ok(Box::new(Run { texts, prepared, arguments, job, position, limit, want_stats, budget, _plans }))
     }
 
     /// Explains the query; with `analyze` runs it to the end and measures that.
@@ -201,7 +203,9 @@ impl Ask {
     }
 
     fn prepare(&mut self) -> Result<(Arc<Prepared>, bool)> {
-        let prepared = prepare(self.texts.main(), &self.plans, self.resources.as_ref(), &mut self.arguments);
+        let uncached = PreparedCell::default();
+        let plans = self.plans.as_deref().unwrap_or(&uncached);
+        let prepared = prepare(self.texts.main(), plans, self.resources.as_ref(), &mut self.arguments);
         prepared.map_err(|error| self.texts.told(error))
     }
 
@@ -231,6 +235,8 @@ struct Run {
     limit: Option<u64>,
     want_stats: bool,
     budget: Budget,
+    /// Dropped after the run, which adds its plan.
+    _plans: Option<CachedQueries>,
 }
 
 /// The position at which the engine resumes.

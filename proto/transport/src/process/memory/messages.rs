@@ -1,0 +1,133 @@
+//! Holds back each gRPC request message until there is room to decode it.
+//!
+//! The reservation lasts until the response begins. In a stream, it lasts until the next message is requested.
+
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use annals_wire::footprint::MessageType;
+use annals_wire::to_status;
+use axum::BoxError;
+use axum::body::{Body, BodyDataStream};
+use axum::middleware::{Next, from_fn};
+use bytes::{Bytes, BytesMut};
+use futures_util::{TryStreamExt, stream};
+use http::Request;
+use tonic::service::Routes;
+
+use super::{RequestMemory, Reservation};
+
+/// The size of the prefix of a message: a compression flag and a 32-bit length.
+const PREFIX_BYTES: usize = 5;
+/// A message up to this size is not measured.
+const SMALL_BYTES: usize = 1 << 10;
+
+/// The reservation of a call's latest message.
+type Held = Mutex<Option<Arc<Reservation>>>;
+
+/// Splits a request body into prefixes and messages.
+struct Messages {
+    body: BodyDataStream,
+    /// What has been received and not passed on.
+    unread: Bytes,
+    /// The length in the prefix that was passed on last, or 0 if a prefix is next.
+    length: usize,
+    of: MessageType,
+    memory: &'static RequestMemory,
+    /// Covers the message that is being decoded.
+    decoding: Option<Arc<Reservation>>,
+    /// Exists until the response begins.
+    held: Weak<Held>,
+}
+
+/// Makes the services that `routes` has so far reserve `memory` for their request messages.
+#[must_use]
+pub fn reserving(routes: Routes, memory: &'static RequestMemory) -> Routes {
+    let layer = from_fn(move |request: Request<Body>, next: Next| async move {
+        let Some(of) = MessageType::of_method(request.uri().path()) else { return next.run(request).await };
+        let held = Arc::new(Held::default());
+        let request = request.map(|body| {
+            let (body, held) = (body.into_data_stream(), Arc::downgrade(&held));
+            let messages =
+                Messages { body, unread: Bytes::new(), length: 0, of, memory, decoding: None, held };
+            Body::from_stream(stream::try_unfold(messages, Messages::next))
+        });
+        let response = next.run(request).await;
+        drop(held);
+        response
+    });
+    routes.into_axum_router().layer(layer).into()
+}
+
+impl Messages {
+    /// A prefix is passed on by itself, so that the decoder rejects an oversized message before it is buffered.
+    async fn next(mut self) -> Result<Option<(Bytes, Messages)>, BoxError> {
+        self.decoding = None;
+        let length = std::mem::take(&mut self.length);
+        let part = self.read(if length == 0 { PREFIX_BYTES } else { length }).await?;
+        if length == 0 {
+            self.length = part.last_chunk().map_or(0, |length| u32::from_be_bytes(*length) as usize);
+        } else if length > SMALL_BYTES {
+            self.hold(None);
+            let reserved = self.memory.reserve(self.of.footprint(&part).peak_bytes()).await;
+            self.decoding = Some(Arc::new(reserved.map_err(|error| to_status(&error))?));
+            self.hold(self.decoding.clone());
+        }
+        Ok((!part.is_empty()).then_some((part, self)))
+    }
+
+    /// The next `length` bytes, or fewer at the end of the body.
+    async fn read(&mut self, length: usize) -> Result<Bytes, BoxError> {
+        let mut whole = BytesMut::new();
+        loop {
+            let part = self.unread.split_to(self.unread.len().min(length - whole.len()));
+            if part.len() == length {
+                return Ok(part);
+            }
+            whole.extend_from_slice(&part);
+            if whole.len() == length {
+                return Ok(whole.freeze());
+            }
+            match self.body.try_next().await.map_err(axum::Error::into_inner)? {
+                Some(data) => self.unread = data,
+                // Nothing follows a truncated part.
+                None => {
+                    self.body = Body::empty().into_data_stream();
+                    return Ok(whole.freeze());
+                }
+            }
+        }
+    }
+
+    fn hold(&self, reservation: Option<Arc<Reservation>>) {
+        if let Some(held) = self.held.upgrade() {
+            *held.lock().unwrap_or_else(PoisonError::into_inner) = reservation;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn messages_are_passed_on_whole_wherever_the_body_is_split() {
+        static MEMORY: RequestMemory = RequestMemory::new();
+        let message = |length: u32| [&[0], &length.to_be_bytes()[..], &vec![7; length as usize]].concat();
+        let data = Bytes::from([message(3), message(0), message(2000), vec![0, 0]].concat());
+        for at in (0..30).chain([1000, data.len()]) {
+            let frames = [data.slice(..at), data.slice(at..)].map(Ok::<_, BoxError>);
+            let messages = Messages {
+                body: Body::from_stream(stream::iter(frames)).into_data_stream(),
+                unread: Bytes::new(),
+                length: 0,
+                of: MessageType::named("QueryRequest").unwrap(),
+                memory: &MEMORY,
+                decoding: None,
+                held: Weak::new(),
+            };
+            let parts: Vec<Bytes> = stream::try_unfold(messages, Messages::next).try_collect().await.unwrap();
+            assert_eq!(parts.iter().map(Bytes::len).collect::<Vec<_>>(), [5, 3, 5, 5, 2000, 2], "{at}");
+            assert_eq!(parts.concat(), data);
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! The memory of parsed requests and of prepared queries counts towards `memory.limit`.
+
+use annals_client::Code;
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use super::{DATABASE, User, detail};
+use crate::server::{Folder, PATIENCE, Process};
+
+const LIMIT_MIB: u64 = 256;
+const JSON: &str = "application/json";
+
+/// A client of the web listener.
+#[derive(Clone)]
+struct Web {
+    client: reqwest::Client,
+    url: String,
+    key: String,
+}
+
+impl Web {
+    async fn post(&self, path: &str, content_type: &str, body: String) -> (StatusCode, String) {
+        let request =
+            self.client.post(format!("{}{path}", self.url)).bearer_auth(&self.key).timeout(PATIENCE);
+        let response =
+            request.header("content-type", content_type).body(body).send().await.expect("a response");
+        assert!(!response.headers().contains_key("retry-after"), "{response:?}");
+        (response.status(), response.text().await.expect("a body"))
+    }
+
+    async fn query(&self, body: &Value) -> (StatusCode, String) {
+        self.post(&format!("/v1/databases/{DATABASE}/query"), JSON, body.to_string()).await
+    }
+}
+
+/// Starts both servers in one process, with an empty database.
+async fn start(folder: &Folder) -> (Process, Web) {
+    let server = folder.dev(&["--web", "127.0.0.1:0", "--set", &format!("memory.limit={LIMIT_MIB}MiB")]);
+    folder.client().create_database(DATABASE, Default::default(), false).await.expect("a database");
+    let web = std::fs::read(folder.path().join("web.json")).expect("the web listener is described");
+    let web: Value = serde_json::from_slice(&web).expect("web.json is JSON");
+    let [url, key] = [&web["urls"][0], &web["key"]].map(|text| text.as_str().expect("a string").to_owned());
+    // Fails only if another test has installed it.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client");
+    (server, Web { client, url, key })
+}
+
+fn assert_peak_is_within_the_limit(server: &Process) {
+    let Ok(status) = std::fs::read_to_string(format!("/proc/{}/status", server.pid())) else {
+        return annals_suite::harness::skip_test("the peak memory is read from /proc");
+    };
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
+    let peak_mib = peak.and_then(|kib| kib.parse::<u64>().ok()).expect("the peak resident size") >> 10;
+    assert!(peak_mib <= LIMIT_MIB, "{peak_mib} MiB");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_cannot_fit_is_rejected_before_it_is_parsed() {
+    let folder = Folder::new("oversized-requests");
+    let (server, web) = start(&folder).await;
+    let nested = format!("[{}]", "[[[[1]]]]".repeat(350_000));
+    let numbers = format!("[[{}1]]", "1,".repeat(1_500_000));
+    let transact = format!("/v1/databases/{DATABASE}/transact");
+    for (path, content_type, body) in [
+        (transact.as_str(), JSON, format!(r#"{{"data": {numbers}}}"#)),
+        (transact.as_str(), "application/edn", nested.clone()),
+        ("/datahike/q", "application/edn", nested.clone()),
+        ("/", "application/transit+json", numbers),
+    ] {
+        let (status, body) = web.post(path, content_type, body).await;
+        assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE, "{path}: {body}");
+        assert!(body.contains("memory.limit") && body.contains("retryable"), "{path}: {body}");
+    }
+    // The peer server forwards text unparsed, so the transactor rejects it.
+    let error = folder.client().transact(DATABASE, &nested).await.expect_err("it is too large");
+    assert_eq!((error.code(), detail(&error, "setting")), (Code::MessageTooLarge, Some("memory.limit")));
+    let argument = format!("[{}]", "[[[[1]]]]".repeat(110_000));
+    let query = "[:find ?x :in [?x ...]]";
+    User::new(&folder, "ann").exceeds(query, &[&argument], Code::MessageTooLarge, "memory.limit").await;
+    assert_peak_is_within_the_limit(&server);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_large_requests_take_turns() {
+    let folder = Folder::new("concurrent-requests");
+    let (server, web) = start(&folder).await;
+    let mut responses = JoinSet::new();
+    for number in 0..8 {
+        let query = format!(
+            "[:find (count ?x) . :where [(ground [{}]) [[?x]]]]",
+            format!("[{number}]").repeat(100_000)
+        );
+        let web = web.clone();
+        responses.spawn(async move { web.query(&json!({ "query": query })).await });
+    }
+    for (status, body) in responses.join_all().await {
+        assert_eq!(status, StatusCode::OK, "{body}");
+    }
+    assert_peak_is_within_the_limit(&server);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn distinct_queries_do_not_fill_the_memory() {
+    let folder = Folder::new("distinct-queries");
+    let (server, web) = start(&folder).await;
+    // Each text is prepared with four sets of rules.
+    let (query, constants) = ("[:find (count ?x) . :in % :where (rule ?x)]", "[1]".repeat(20_000));
+    for number in 0..40 {
+        let query = format!("{query}{}", " ".repeat(number / 4));
+        let rules = format!("[[(rule ?x) [(ground [[{number}] {constants}]) [[?x]]]]]");
+        let (status, body) = web.query(&json!({ "query": query, "inputs": [rules] })).await;
+        assert_eq!(status, StatusCode::OK, "{body}");
+    }
+    assert_peak_is_within_the_limit(&server);
+}
