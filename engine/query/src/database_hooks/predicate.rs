@@ -170,7 +170,12 @@ impl DatomPredicate {
 
     /// Its estimated memory.
     pub(super) fn bytes(&self) -> usize {
-        size_of::<Self>() + self.name.len() + self.prepared.bytes()
+        // The analysis of a policy is about as large as its prepared query.
+        let prepared = self.prepared.bytes() * (1 + usize::from(self.safety.is_some()));
+        size_of::<Self>()
+            + self.name.len()
+            + prepared
+            + self.former.iter().map(|former| former.bytes()).sum::<usize>()
     }
 
     /// The predicate as written.
