@@ -90,19 +90,27 @@ fn memory() -> u64 {
 
 /// The lowest memory limit of a process's cgroup and its ancestors. `cgroups` is the content of `/proc/self/cgroup`.
 fn cgroup_limit(mount: &Path, cgroups: &str) -> Option<u64> {
-    let lowest = |controller: &str, file: &str| {
+    let lowest = |controller: &str, file: &str, key: &str| {
         let own = cgroups.lines().find_map(|line| {
             let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
             controllers.split(',').any(|name| name == controller).then_some(path)
         });
         let limit = |group: &Path| {
-            fs::read_to_string(mount.join(controller).join(group).join(file)).ok()?.trim().parse::<u64>().ok()
+            let text = fs::read_to_string(mount.join(controller).join(group).join(file)).ok()?;
+            text.lines().find_map(|line| line.strip_prefix(key)?.trim().parse::<u64>().ok())
         };
         // In a container, the mount may begin at the process's own cgroup: that is the last, empty ancestor.
         Path::new(own.unwrap_or_default().trim_start_matches('/')).ancestors().filter_map(limit).min()
     };
-    // The unified hierarchy of cgroup v2 has no controller name.
-    lowest("", "memory.max").into_iter().chain(lowest("memory", "memory.limit_in_bytes")).min()
+    let limits = [
+        // The unified hierarchy of cgroup v2 has no controller name. It throttles a process above `memory.high`.
+        lowest("", "memory.max", ""),
+        lowest("", "memory.high", ""),
+        lowest("memory", "memory.limit_in_bytes", ""),
+        // This includes the ancestors that a container cannot see.
+        lowest("memory", "memory.stat", "hierarchical_memory_limit "),
+    ];
+    limits.into_iter().flatten().min()
 }
 
 #[cfg(test)]
@@ -141,5 +149,9 @@ mod tests {
         assert_eq!(limit("5:cpu:/other\n4:hugetlb,memory:/docker/1\n0::/\n"), Some(2_000));
         set("memory.max", "4000");
         assert_eq!([limit("0::/not/mounted\n"), limit("")], [Some(4_000); 2]);
+        set("system.slice/annals.service/memory.high", "2500");
+        assert_eq!(limit("0::/system.slice/annals.service\n"), Some(2_500));
+        set("memory/memory.stat", "cache 1\nhierarchical_memory_limit 1500\nhierarchical_memsw_limit 9");
+        assert_eq!(limit("4:memory:/docker/1\n"), Some(1_500));
     }
 }
