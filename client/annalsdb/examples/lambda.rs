@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use annalsdb::{Client, Code, Edn, Error, Result, TxId};
 use http_body_util::BodyExt;
 use hyper::body::Bytes;
-use hyper::{Method, Request, Response};
+use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::client::legacy::{Client as HttpClient, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use serde_json::{Value, json};
@@ -140,7 +140,8 @@ impl Runtime {
         let url = format!("http://{}/2018-06-01/runtime/{path}", self.address);
         let request = Request::builder().method(method).uri(url).body(body)?;
         let (head, body) = self.http.request(request).await?.into_parts();
-        if !head.status.is_success() {
+        // Lambda itself fails an invocation whose response exceeds 6 MB. The instance keeps its caches for the next one.
+        if !head.status.is_success() && head.status != StatusCode::PAYLOAD_TOO_LARGE {
             return Err(format!("the runtime API responded to {path} with {}", head.status).into());
         }
         Ok(Response::from_parts(head, body.collect().await?.to_bytes()))

@@ -24,6 +24,7 @@ class Instance:
     """One execution environment. Like Lambda, it is frozen between invocations."""
 
     process: subprocess.Popen[bytes]
+    max_response_bytes = 6 << 20
 
     def __init__(self) -> None:
         self.events = Queue[tuple[str, bytes]]()
@@ -55,8 +56,9 @@ def runtime_api(instance: Instance) -> type[BaseHTTPRequestHandler]:
             self.wfile.write(event)
 
         def do_POST(self) -> None:
-            result = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            self.send_response(202)
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            result = json.loads(body)
+            self.send_response(202 if len(body) <= instance.max_response_bytes else 413)
             self.send_header("Content-Length", "0")
             self.end_headers()
             instance.results.put((self.path, result))
@@ -109,6 +111,11 @@ def the_lambda_handlers_write_once_and_read_everything(setup: Setup) -> None:
         store.run("admin", "gc", "--retain", "0s")
         assert writer.invoke(second) == {"t": 3, "replayed": True}
         assert reader.invoke({"author": author}) == {"t": 3, "notes": [text, "second"]}
+
+        # An instance survives a response that Lambda rejects as too large.
+        reader.max_response_bytes = 20
+        reader.invoke({"author": author})
+        assert reader.invoke({"author": "nobody"}) == {"t": 3, "notes": []}
 
         assert writer.invoke(second | {"text": "changed"}, "error")["errorType"] == "TX_ID_REUSED"
         assert writer.invoke(second | {"idempotency_key": "7"}, "error")["errorType"] == "TX_ID_INVALID"
