@@ -41,12 +41,14 @@ def read_log(folder: Path, lineage_of: Callable[[bytes], bytes]) -> State | None
             break
     state = State(index[0], lineage_of(bytes.fromhex(index[1])), bytes.fromhex(index[1])) if index else None
     for entry in entries:
-        state = apply(state, entry)
+        state = apply(state, entry, lineage_of)
     return state
 
 
-def apply(state: State | None, entry: list[str]) -> State | None:
+def apply(state: State | None, entry: list[str], lineage_of: Callable[[bytes], bytes]) -> State | None:
     kind, incarnation, *rest = entry[0].split()
+    if kind == "restore" and not state:
+        return State(incarnation, lineage_of(bytes.fromhex(rest[0])), bytes.fromhex(rest[0]))
     lines = [b64decode(line) for line in entry[1:]]
     if kind == "create" and not state:
         return State(incarnation)

@@ -100,6 +100,8 @@ impl Store {
         while let Some(number) = greatest()? {
             let why = match self.state(incarnation, number) {
                 Ok(None) => "it is missing".to_owned(),
+                // The root files of a standalone store's view do not exist, and the error names the one that matters.
+                Err(error) if self.backend.is_standalone() => return Err(error),
                 Err(error) if is_lost(&error) => error.message().to_owned(),
                 state => return state.map(drop),
             };

@@ -12,16 +12,24 @@
 //! logs/<name>/roots/<number>        an index of the entries up to a position; only the highest number counts
 //! logs/<name>/priority              a writer's request that the others wait
 //! retired/<name>/<number>           the segments that only a replaced root needs, kept for a grace period
+//! catalog/<name>/<id>.<event>       a record that a database was created or deleted, or is being restored
 //! ```
 //!
-//! Layout: `format` encodes these files and `log_files` accesses them. `log` reads and appends, `index` publishes
-//! roots, and `collect` removes garbage. `view` presents the store as a read-only backup.
+//! Layout: `format` encodes these files, and `log_files` and `catalog` access them. `log` reads and appends,
+//! `identity` checks whose log it is, and `index` publishes roots. `survey` accounts for all segments, and `collect`
+//! removes garbage. `view` presents the store as a read-only backup, `reseal` copies the segments of a restored
+//! database, and `repair` replaces lost files.
 
+mod catalog;
 mod collect;
 mod format;
+mod identity;
 mod index;
 mod log;
 mod log_files;
+mod repair;
+mod reseal;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -31,17 +39,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use bytes::Bytes;
 pub use index::{IndexJob, StoredIndex};
 pub use log::{Appended, Head, Log};
 use log_files::{LOGS, Listing, LogFiles};
+pub use survey::Inspection;
 
 use crate::Result;
 use crate::backend::bucket::Bucket;
 use crate::backend::files::Files;
 use crate::backend::memory::Memory;
 use crate::backend::shared::SharedBackend;
+pub use crate::backend::shared::WARNINGS;
 use crate::backend::{Backend, STANDALONE_FORMAT};
 use crate::cache::{CachedPort, Caches};
 use crate::location::{Address, Location};
@@ -76,6 +87,10 @@ struct Shared {
     exists: AtomicBool,
     /// the logs as they were listed when the store was opened, which saves the first read of each a round trip
     hints: Mutex<HashMap<String, Listing>>,
+    /// the database that the newest root of each log had when it was last read in a search for twins
+    incarnations: Mutex<HashMap<String, Incarnation>>,
+    /// whether the backend's listings have been found fit for writers
+    is_checked: AtomicBool,
 }
 
 /// A [`Config`] with the defaults of its backend.
@@ -136,7 +151,9 @@ impl Standalone {
         };
         let hints = Mutex::new(Listing::by_name(&names.unwrap_or_default()));
         let port = Arc::new(CachedPort::with(Some(backend.clone() as Arc<dyn Backend>), None, caches)?);
-        Ok(Some(Standalone(Arc::new(Shared { location, backend, port, policy, exists, hints }))))
+        let (incarnations, is_checked) = Default::default();
+        let shared = Shared { location, backend, port, policy, exists, hints, incarnations, is_checked };
+        Ok(Some(Standalone(Arc::new(shared))))
     }
 
     /// Whether the store exists. It is created with its first database.
@@ -163,26 +180,47 @@ impl Standalone {
         Arc::new(view::View::new(self.clone()))
     }
 
-    /// The names that have a log, in order. They include deleted databases, whose [`Log::head`] is `None`.
+    /// The names that have a log or have lost it, in order. They include deleted databases, whose [`Log::head`] is `None`.
     ///
     /// # Errors
     /// If the backend fails.
     pub fn names(&self) -> Result<Vec<String>> {
-        Ok(self.0.backend.folders(LOGS)?.into_iter().filter(|name| log_files::is_name(name)).collect())
+        let backend = &*self.0.backend;
+        let (names, records) = both(backend, || backend.folders(LOGS), || catalog::read(backend));
+        let (mut names, records) = (names?, records?);
+        names.extend(catalog::undeleted(&records).map(|record| record.name.clone()));
+        Ok(names.into_iter().filter(|name| log_files::is_name(name)).collect())
     }
 
     /// Reads the log of `name`, with everything that was acknowledged before the call. The database need not exist.
     ///
     /// # Errors
-    /// `DB_NAME`; errors from [`Log::refresh`].
+    /// `DB_NAME`; `DIVERGED` if it is a copy of another log; errors from [`Log::refresh`].
     pub fn log(&self, name: &str) -> Result<Log> {
+        let (log, damage) = self.read_log(name)?;
+        damage.map_or(Ok(log), Err)
+    }
+
+    /// The state of `name` before the first entry that is missing or corrupt, if it has a database there.
+    ///
+    /// # Errors
+    /// Errors from [`Standalone::log`], other than those about such an entry.
+    pub fn intact_head(&self, name: &str) -> Result<Option<Head>> {
+        Ok(self.read_log(name)?.0.head().cloned())
+    }
+
+    /// Reads a log as far as it is intact, and also returns why the rest cannot be read.
+    fn read_log(&self, name: &str) -> Result<(Log, Option<Error>)> {
         let files = LogFiles::new(self.0.clone(), name)?;
         let hint = self.0.hints.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
-        Log::read(files, hint)
+        let (log, damage) = Log::read_intact(files, hint)?;
+        log.check_identity(damage.is_some())?;
+        Ok((log, damage))
     }
 
     /// Creates the store unless it exists, and checks that its backend can fence writers.
     fn make(&self) -> Result<()> {
+        self.0.check_listings()?;
         // The second check allows for the files of a process that has just created the store.
         if !self.exists()?
             && let Some(name) = self.0.backend.occupant()?
@@ -206,6 +244,17 @@ impl Standalone {
             return Err(Error::new(Code::Config, message).hint("use a new or empty directory or prefix"));
         }
         self.0.exists.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+impl Shared {
+    /// Precedes every write, and checks the backend once.
+    fn check_listings(&self) -> Result<()> {
+        if !self.is_checked.load(Ordering::Relaxed) {
+            self.backend.check_listings()?;
+            self.is_checked.store(true, Ordering::Relaxed);
+        }
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 //! system call instead of a round trip through an async runtime.
 
 mod drafts;
+mod mounts;
 mod shared;
 
 use std::fs::{self, File};

@@ -112,6 +112,10 @@ impl SharedBackend for Memory {
     fn occupant(&self) -> Result<Option<String>> {
         Ok(self.files().keys().next().cloned())
     }
+
+    fn can_lose_files(&self) -> bool {
+        false
+    }
 }
 
 impl SegmentSink for &Memory {

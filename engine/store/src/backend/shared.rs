@@ -8,6 +8,9 @@ use bytes::Bytes;
 use super::Backend;
 use crate::Result;
 
+/// The log target of the warnings about a standalone store that its user should see by default.
+pub const WARNINGS: &str = "annals::standalone";
+
 /// The backend of a standalone store. Every call observes the writes that completed before it, and its methods do not
 /// check the file `format`.
 pub(crate) trait SharedBackend: Backend {
@@ -43,4 +46,19 @@ pub(crate) trait SharedBackend: Backend {
 
     /// A file or directory that shows that the location is in use, if there is one.
     fn occupant(&self) -> Result<Option<String>>;
+
+    /// The files and subdirectories of a store in a directory, the latter with a trailing slash.
+    fn top_level(&self) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    /// Whether anything but this crate can remove files.
+    fn can_lose_files(&self) -> bool {
+        true
+    }
+
+    /// Fails if listings cannot fence writers, and warns if they may not.
+    fn check_listings(&self) -> Result<()> {
+        Ok(())
+    }
 }

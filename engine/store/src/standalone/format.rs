@@ -3,8 +3,10 @@
 //! ```text
 //! blake3 <64 hex>       the hash of all following lines
 //! <number> <32 hex>     the number in the file's name, and a random nonce: no two writers produce the same bytes
+//!                       in a root, `create` and `restore`, followed by the name of the database if that is known
 //!
-//! create <incarnation> <options>                     an entry is one of these three
+//! create <incarnation> <options>                     an entry is one of these four
+//! restore <incarnation> <64 hex>                     followed by the other segments, as in a root file
 //! delete <incarnation>
 //! transact <incarnation> <t>-<t> <confirmed|tentative>    followed by the lines of a tail file
 //!
@@ -17,7 +19,7 @@
 
 use annals_db::layout::{HASH_LINE, Piece, Position};
 use annals_db::segment::Hash;
-use annals_db::{Incarnation, Options};
+use annals_db::{Incarnation, Lineage, Options, T};
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -26,7 +28,10 @@ use crate::backup::tail;
 /// The content of a log entry.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Entry {
-    Create(Incarnation, Options),
+    /// with the name under which it was written, which earlier releases omit
+    Create(Incarnation, Options, Option<String>),
+    /// creates a database that starts from this index; with the name as well
+    Restore(Index, Option<String>),
     Delete(Incarnation),
     Transact(Batch),
 }
@@ -50,6 +55,8 @@ pub(super) struct RootFile {
     pub(super) position: u64,
     /// `None` if the name has no database at that position
     pub(super) index: Option<Index>,
+    /// the name of that database; see [`super::identity`]
+    pub(super) origin: Option<String>,
 }
 
 /// The index of a database.
@@ -62,11 +69,21 @@ pub(super) struct Index {
 }
 
 impl Entry {
+    /// An entry that only takes a position: it is tentative, and no database has its incarnation.
+    pub(super) fn void() -> Entry {
+        let (start, bodies) =
+            (Position { t: T(0), lineage: Lineage::default() }, vec![Bytes::from_static(b"-")]);
+        Entry::Transact(Batch { incarnation: Incarnation(0), start, is_tentative: true, bodies })
+    }
+
     pub(super) fn encode(&self, position: u64) -> Bytes {
         let text = match self {
-            Entry::Create(incarnation, options) => {
+            Entry::Create(incarnation, options, _) => {
                 let options = u8::from(options.schema_on_write) | u8::from(options.keep_history) << 1;
                 format!("create {} {options}\n", incarnation.to_hex())
+            }
+            Entry::Restore(Index { incarnation, root, preload }, _) => {
+                format!("restore {} {}\n{}", incarnation.to_hex(), root.to_hex(), hash_lines(preload))
             }
             Entry::Delete(incarnation) => format!("delete {}\n", incarnation.to_hex()),
             Entry::Transact(batch) => {
@@ -75,18 +92,23 @@ impl Entry {
                 format!("transact {} {first}-{last} {basis}\n{lines}", batch.incarnation.to_hex())
             }
         };
-        seal(position, &text)
+        match self {
+            Entry::Create(.., origin) | Entry::Restore(_, origin) => seal(position, origin.as_deref(), &text),
+            _ => seal(position, None, &text),
+        }
     }
 
     /// `None` if the file is corrupt.
     pub(super) fn decode(position: u64, bytes: &[u8]) -> Option<Entry> {
-        let (first_line, lines) = unseal(position, bytes)?.split_once('\n')?;
+        let (origin, text) = unseal(position, bytes)?;
+        let (first_line, lines) = text.split_once('\n')?;
         match first_line.split(' ').collect::<Vec<_>>()[..] {
             ["create", id, options] => {
                 let bits: u8 = options.parse().ok().filter(|bits| *bits < 4)?;
                 let options = Options { schema_on_write: bits & 1 != 0, keep_history: bits & 2 != 0 };
-                Some(Entry::Create(incarnation(id)?, options))
+                Some(Entry::Create(incarnation(id)?, options, origin))
             }
+            ["restore", id, root] => Some(Entry::Restore(Index::decode(id, root, lines.lines())?, origin)),
             ["delete", id] => Some(Entry::Delete(incarnation(id)?)),
             ["transact", id, range, basis @ ("confirmed" | "tentative")] => {
                 let (start, bodies) = Piece::named(range)?.decode(lines)?;
@@ -104,44 +126,52 @@ impl RootFile {
         if let Some(Index { incarnation, root, preload }) = &self.index {
             text += &format!("{}\n{}\n{}", incarnation.to_hex(), root.to_hex(), hash_lines(preload));
         }
-        seal(self.number, &text)
+        seal(self.number, self.origin.as_deref(), &text)
     }
 
     /// `None` if the file is corrupt.
     pub(super) fn decode(number: u64, bytes: &[u8]) -> Option<RootFile> {
-        let mut lines = unseal(number, bytes)?.lines();
+        let (origin, text) = unseal(number, bytes)?;
+        let mut lines = text.lines();
         let position = lines.next()?.parse().ok()?;
-        let Some(id) = lines.next() else { return Some(RootFile { number, position, index: None }) };
-        let root = Hash::from_hex(lines.next()?)?;
-        let preload = lines.map(Hash::from_hex).collect::<Option<_>>()?;
-        Some(RootFile {
-            number,
-            position,
-            index: Some(Index { incarnation: incarnation(id)?, root, preload }),
-        })
+        let index = match lines.next() {
+            Some(id) => Some(Index::decode(id, lines.next()?, lines)?),
+            None => None,
+        };
+        Some(RootFile { number, position, index, origin })
+    }
+}
+
+impl Index {
+    fn decode<'a>(id: &str, root: &str, preload: impl Iterator<Item = &'a str>) -> Option<Index> {
+        let preload = preload.map(Hash::from_hex).collect::<Option<_>>()?;
+        Some(Index { incarnation: incarnation(id)?, root: Hash::from_hex(root)?, preload })
     }
 }
 
 pub(super) fn encode_retired(number: u64, segments: &[Hash]) -> Bytes {
-    seal(number, &hash_lines(segments))
+    seal(number, None, &hash_lines(segments))
 }
 
 /// `None` if the file is corrupt.
 pub(super) fn decode_retired(number: u64, bytes: &[u8]) -> Option<Vec<Hash>> {
-    unseal(number, bytes)?.lines().map(Hash::from_hex).collect()
+    unseal(number, bytes)?.1.lines().map(Hash::from_hex).collect()
 }
 
 /// The nonce comes from the operating system, because processes restored from one snapshot share any seeded generator.
-fn seal(number: u64, text: &str) -> Bytes {
-    let content = format!("{number} {}\n{text}", Uuid::new_v4().simple());
+fn seal(number: u64, origin: Option<&str>, text: &str) -> Bytes {
+    let origin = origin.map_or_else(String::new, |name| format!(" {name}"));
+    let content = format!("{number} {}{origin}\n{text}", Uuid::new_v4().simple());
     format!("{HASH_LINE}{}\n{content}", Hash::of(content.as_bytes()).to_hex()).into()
 }
 
-fn unseal(number: u64, bytes: &[u8]) -> Option<&str> {
+/// The name in the header of a file, and the text after that.
+fn unseal(number: u64, bytes: &[u8]) -> Option<(Option<String>, &str)> {
     let (hash, content) = str::from_utf8(bytes).ok()?.strip_prefix(HASH_LINE)?.split_once('\n')?;
     let (header, text) = content.split_once('\n')?;
     let is_intact = hash == Hash::of(content.as_bytes()).to_hex();
-    (is_intact && header.split_once(' ')?.0.parse() == Ok(number)).then_some(text)
+    let origin = header.split(' ').nth(2).map(str::to_owned);
+    (is_intact && header.split_once(' ')?.0.parse() == Ok(number)).then_some((origin, text))
 }
 
 fn hash_lines(hashes: &[Hash]) -> String {

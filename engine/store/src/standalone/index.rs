@@ -12,9 +12,10 @@ use annals_db::segment::{Build, Hash, Segment, SegmentPort};
 use annals_edn::{Code, Error};
 use uuid::Uuid;
 
+use super::catalog;
 use super::format::{Index, RootFile};
-use super::log::{Head, Log};
-use super::log_files::LogFiles;
+use super::log::{Deletion, Head, Log};
+use super::log_files::{LogFiles, is_gone};
 use super::{Standalone, collect};
 use crate::Result;
 use crate::store::Store;
@@ -42,6 +43,10 @@ struct Successor {
     number: u64,
     /// the last entry that it covers
     position: u64,
+    /// the recorded name of its database
+    origin: Option<String>,
+    /// the deletions among the entries that it is the first to cover
+    deletions: Vec<Deletion>,
 }
 
 /// Writes segments and records their hashes.
@@ -70,7 +75,8 @@ impl Log {
     }
 
     fn successor(&self, position: u64) -> Successor {
-        Successor { files: self.files().clone(), number: self.root().number + 1, position }
+        let (origin, deletions) = (self.origin().map(str::to_owned), self.deletions().cloned().collect());
+        Successor { files: self.files().clone(), number: self.root().number + 1, position, origin, deletions }
     }
 }
 
@@ -81,15 +87,8 @@ impl Standalone {
     /// `DB_NAME`; `DATA_LOSS` if the root file is corrupt; backend errors.
     pub fn stored_index(&self, name: &str) -> Result<Option<StoredIndex>> {
         let files = LogFiles::new(self.0.clone(), name)?;
-        let number = files.list()?.root();
-        if number == 0 {
-            return Ok(None);
-        }
-        let RootFile { position, index, .. } = match files.read_root(number) {
-            Err(_) if files.list()?.root() > number => return self.stored_index(name),
-            root => root?,
-        };
-        let successor = Successor { files, number: number + 1, position };
+        let RootFile { number, position, index, origin } = files.newest_root()?;
+        let successor = Successor { files, number: number + 1, position, origin, deletions: Vec::new() };
         Ok(index.map(|Index { incarnation, root, .. }| StoredIndex { incarnation, root, successor }))
     }
 }
@@ -118,7 +117,7 @@ impl StoredIndex {
             sink.flush()?;
             describe(&*source.port(), self.incarnation, rebuilt).map(Some)
         })?;
-        Log::read(files.clone(), None).map(|_| is_replaced)
+        Log::read_intact(files.clone(), None)?.1.map_or(Ok(is_replaced), Err)
     }
 }
 
@@ -137,7 +136,10 @@ impl IndexJob {
         self.successor.publish(grace, |sink| {
             let Some(Head { db, lineage }) = &self.head else { return Ok(None) };
             let job = Build { incarnation: db.incarnation(), raft_index: Uuid::new_v4().as_u64_pair().1 };
-            let root = build(db, job, *lineage, sink)?;
+            let root = match db.base() {
+                Some(base) if base.t() == db.basis() && !db.has_excised() => base.hash,
+                _ => build(db, job, *lineage, sink)?,
+            };
             describe(&*self.successor.files.store.port, db.incarnation(), root).map(Some)
         })
     }
@@ -152,15 +154,15 @@ impl Successor {
     ) -> Result<bool> {
         let (files, backend) = (&self.files, self.files.backend());
         let mut sink = RecordingSink { into: backend.sink(), written: Vec::new() };
-        let index = match write(&mut sink) {
-            Ok(index) => index,
+        files.store.check_listings()?;
+        let root = match write(&mut sink).and_then(|index| self.prepare(index)) {
+            Ok(root) => root,
             Err(error) => {
                 collect::remove_segments(backend, &sink.written)?;
                 // If another job was first, the segments that this one reads may have been collected.
                 return if files.list()?.root() >= self.number { Ok(false) } else { Err(error) };
             }
         };
-        let root = RootFile { number: self.number, position: self.position, index };
         let bytes = root.encode();
         let is_ours = match backend.create_or_get(&files.root(self.number), &bytes) {
             // A full disk must not fill up further. After any other error, the request may still take effect.
@@ -175,12 +177,35 @@ impl Successor {
             return Ok(false);
         }
         if is_ours {
+            files.record_root(&root)?;
             collect::remove_replaced(files, &root, &listing)?;
-            collect::remove_expired(files, grace)?;
+            match collect::reachable(files, root.index.as_ref()) {
+                // A later job has replaced this root, and continues from here.
+                Err(error) if is_gone(&error) => {}
+                in_use => collect::remove_expired(files, grace, &in_use?)?,
+            }
         } else {
             collect::remove_segments(backend, &sink.written)?;
         }
         Ok(is_ours)
+    }
+
+    /// Records the deletions, whose entries will be collected, and returns the root file for `index`.
+    fn prepare(&self, index: Option<Index>) -> Result<RootFile> {
+        let files = &self.files;
+        for Deletion { incarnation, origin, .. } in &self.deletions {
+            if files.twins(*incarnation, origin.as_deref())?.is_empty() {
+                files.record(*incarnation, catalog::Event::Deleted)?;
+            }
+        }
+        let origin = match &index {
+            Some(index) if files.twins(index.incarnation, self.origin.as_deref())?.is_empty() => {
+                Some(files.name().to_owned())
+            }
+            Some(_) => self.origin.clone(),
+            None => None,
+        };
+        Ok(RootFile { number: self.number, position: self.position, index, origin })
     }
 }
 
@@ -196,7 +221,7 @@ impl SegmentSink for RecordingSink<'_> {
 }
 
 /// Finds the segments below `root` that opening it reads: all but the leaves.
-fn describe(port: &dyn SegmentPort, incarnation: Incarnation, root: Hash) -> Result<Index> {
+pub(super) fn describe(port: &dyn SegmentPort, incarnation: Incarnation, root: Hash) -> Result<Index> {
     let (mut walk, mut preload) = (Walk::new([root]), Vec::new());
     loop {
         let some = walk.step(AT_A_TIME);

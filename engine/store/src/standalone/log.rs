@@ -5,11 +5,14 @@
 //! it.** The newest root is never deleted, so such a position has never been collected, and its file is the first that
 //! was ever created there. The same holds for a root file that is still the newest after it was read.
 //!
-//! [`refresh`] applies that rule to reads, and this file to writes. [`state`] applies entries to a database value, and
-//! [`priority`] keeps writers from starving.
+//! [`refresh`] applies that rule to reads, and this file to writes. [`state`] applies entries to a database value,
+//! [`priority`] keeps writers from starving, and [`gaps`] keeps them from taking the position of a lost entry.
+//! [`restore`] creates a database from a backup.
 
+mod gaps;
 mod priority;
 mod refresh;
+mod restore;
 mod state;
 
 use std::sync::Arc;
@@ -19,15 +22,18 @@ use annals_db::{Incarnation, Options, TxBody};
 use annals_edn::{Code, Error};
 use bytes::Bytes;
 use priority::Priority;
+pub(super) use state::Deletion;
 pub use state::Head;
 use state::State;
 use uuid::Uuid;
 
 use super::Standalone;
+use super::catalog::Event;
 use super::format::{Batch, Entry, RootFile};
 use super::index::IndexJob;
 use super::log_files::{Listing, LogFiles};
 use crate::Result;
+use crate::backend::remote::is_remote;
 
 /// How often an operation starts again because other processes have advanced the log.
 const MAX_ATTEMPTS: usize = 256;
@@ -47,6 +53,8 @@ pub struct Log {
     /// their total size
     unindexed_bytes: u64,
     priority: Priority,
+    /// the position of the last entry in the latest listing
+    last_listed: u64,
 }
 
 /// The outcome of [`Log::append`].
@@ -62,7 +70,9 @@ pub enum Appended {
 }
 
 impl Log {
-    pub(super) fn read(files: LogFiles, hint: Option<Listing>) -> Result<Log> {
+    /// Reads a log up to the first file that is missing, corrupt or replaced, and also returns the error for that file.
+    /// Such a log must not be written.
+    pub(super) fn read_intact(files: LogFiles, hint: Option<Listing>) -> Result<(Log, Option<Error>)> {
         let (confirmed, tip) = (State::default(), State::default());
         let mut log = Log {
             files,
@@ -72,9 +82,13 @@ impl Log {
             unindexed: Vec::new(),
             unindexed_bytes: 0,
             priority: Priority::default(),
+            last_listed: 0,
         };
-        log.load(hint)?;
-        Ok(log)
+        let damage = match log.load(hint) {
+            Err(error) if is_damage(&error) => Some(log.with_recovery_hint(error)),
+            loaded => loaded.map(|()| None)?,
+        };
+        Ok((log, damage))
     }
 
     /// The committed state, or `None` if the name has no database. It advances only during calls.
@@ -123,23 +137,34 @@ impl Log {
     /// Creates a database, and the store if it does not exist. Returns false if the name has one.
     ///
     /// # Errors
-    /// `CONFIG` if the location is in use or cannot fence writers; `UNKNOWN_OUTCOME`; errors from [`Log::refresh`].
+    /// `CONFIG` if the location is in use or cannot fence writers; `DB_NAME` if another name differs only in case;
+    /// `UNKNOWN_OUTCOME`; errors from [`Log::refresh`].
     pub fn create(&mut self, options: Options) -> Result<bool> {
-        Standalone(self.files.store.clone()).make()?;
+        self.prepare_creation()?;
+        if self.tip.position == 0 {
+            Standalone(self.files.store.clone()).expect_no_unrecorded_loss()?;
+        }
         let incarnation = Incarnation(Uuid::now_v7().as_u128());
+        let entry = Entry::Create(incarnation, options, Some(self.files.name().to_owned()));
         for _ in 0..MAX_ATTEMPTS {
             self.refresh()?;
             if self.head().is_some() {
                 return self.sync().map(|()| false);
             }
-            match self.write(&Entry::Create(incarnation, options))? {
+            match self.write(&entry)? {
                 Appended::Lost => {}
                 Appended::Unknown if self.incarnation() != Some(incarnation) => {
                     let message =
                         format!("database '{}' may have been created and deleted", self.files.name());
                     return Err(Error::new(Code::UnknownOutcome, message).hint("create it again"));
                 }
-                Appended::Committed | Appended::Unknown => return Ok(true),
+                Appended::Committed | Appended::Unknown => {
+                    // Every index job also writes this record.
+                    if let Err(error) = self.files.record(incarnation, Event::Created) {
+                        tracing::warn!(database = self.files.name(), %error, "cannot record a new database");
+                    }
+                    return Ok(true);
+                }
             }
         }
         Err(self.contended())
@@ -191,18 +216,41 @@ impl Log {
         self.confirmed.position
     }
 
+    /// The recorded name of the head's database.
+    pub(super) fn origin(&self) -> Option<&str> {
+        self.confirmed.origin.as_deref()
+    }
+
+    /// The confirmed deletions after the root.
+    pub(super) fn deletions(&self) -> impl Iterator<Item = &Deletion> {
+        self.confirmed.deletions.iter()
+    }
+
     /// The last `count` encoded transactions, which must all follow the root.
     pub(super) fn last_bodies(&self, count: usize) -> Vec<Bytes> {
         self.unindexed[self.unindexed.len() - count..].iter().map(|(_, body)| body.clone()).collect()
     }
 
+    /// Creates the store if necessary, and checks that this name can have a new database.
+    fn prepare_creation(&mut self) -> Result<()> {
+        Standalone(self.files.store.clone()).make()?;
+        if self.tip.position == 0 {
+            self.files.check_distinct_name()?;
+        }
+        self.expect_no_lost_log()
+    }
+
     /// Creates the entry after the tip. Returns [`Appended::Unknown`] whenever a root covers its position.
     fn write(&mut self, entry: &Entry) -> Result<Appended> {
+        self.files.store.check_listings()?;
+        if self.catch_up_with_listed()? {
+            return Ok(Appended::Lost);
+        }
         let position = self.tip.position + 1;
         let (file, bytes) = (self.files.entry(position), entry.encode(position));
         let held = self.files.backend().create_or_get(&file, &bytes)?;
         let listing = self.files.list()?;
-        self.priority.is_listed = listing.has_priority;
+        self.note(&listing);
         if let Some(error) = self.rollback(&listing)? {
             // It would be an entry after a gap in the log that has replaced this one.
             return self
@@ -210,6 +258,9 @@ impl Log {
                 .backend()
                 .remove(Vec::from_iter((held == bytes).then_some(file)))
                 .and(Err(error));
+        }
+        if held == bytes {
+            self.withdraw_from_gap(entry, &bytes, &listing)?;
         }
         let applied = if listing.root() == self.root.number {
             self.confirm(vec![held])?
@@ -256,7 +307,7 @@ impl Log {
         self.files.backend().sync(&self.files.entries_folder())
     }
 
-    fn incarnation(&self) -> Option<Incarnation> {
+    pub(super) fn incarnation(&self) -> Option<Incarnation> {
         self.head().map(|head| head.db.incarnation())
     }
 
@@ -269,4 +320,9 @@ impl Log {
         let message = format!("other processes keep changing the log of database '{}'", self.files.name());
         Error::new(Code::Overloaded, message).hint("try again, or use fewer writers")
     }
+}
+
+/// Whether files of a log are missing, corrupt or replaced, as opposed to their backend being unavailable.
+fn is_damage(error: &Error) -> bool {
+    matches!(error.code(), Code::DataLoss | Code::Diverged) && !is_remote(error)
 }

@@ -15,12 +15,12 @@ use crate::{Result, cache};
 
 pub(super) const LOGS: &str = "logs";
 /// Sorts before [`ROOTS`], so a listing that misses a collected entry includes the root that covers it.
-const ENTRIES: &str = "entries";
-const ROOTS: &str = "roots";
-const PRIORITY: &str = "priority";
-const RETIRED: &str = "retired";
+pub(super) const ENTRIES: &str = "entries";
+pub(super) const ROOTS: &str = "roots";
+pub(super) const PRIORITY: &str = "priority";
+pub(super) const RETIRED: &str = "retired";
 /// Numbers in file names are padded to this width, so that listings are in numeric order.
-const DIGITS: usize = 20;
+pub(super) const DIGITS: usize = 20;
 const MAX_NAME_BYTES: usize = 128;
 
 /// The files of the log of one database name.
@@ -49,6 +49,11 @@ impl LogFiles {
                 .with("database", shown));
         }
         Ok(LogFiles { store, name: name.to_owned() })
+    }
+
+    /// The files of another name in the same store.
+    pub(super) fn of(&self, name: &str) -> Result<LogFiles> {
+        LogFiles::new(self.store.clone(), name)
     }
 
     pub(super) fn name(&self) -> &str {
@@ -98,7 +103,7 @@ impl LogFiles {
     /// Lists the entries and then the roots.
     pub(super) fn list_all(&self) -> Result<Listing> {
         if !self.store.policy.is_remote {
-            let entries = Some(self.numbers(&self.entries_folder())?);
+            let entries = Some(self.entry_positions()?);
             return Ok(Listing { entries, roots: self.numbers(&self.roots_folder())?, has_priority: false });
         }
         let mut listing = Listing { entries: Some(BTreeSet::new()), ..Listing::default() };
@@ -106,6 +111,10 @@ impl LogFiles {
             listing.add(&file);
         }
         Ok(listing)
+    }
+
+    pub(super) fn entry_positions(&self) -> Result<BTreeSet<u64>> {
+        self.numbers(&self.entries_folder())
     }
 
     fn numbers(&self, folder: &str) -> Result<BTreeSet<u64>> {
@@ -125,6 +134,19 @@ impl LogFiles {
         let bytes = self.backend().get(std::slice::from_ref(&file))?.pop().flatten();
         let bytes = bytes.ok_or_else(|| self.lost(&file, "missing"))?;
         RootFile::decode(number, &bytes).ok_or_else(|| self.lost(&file, "corrupt"))
+    }
+
+    /// Reads and confirms the newest root, or returns the state before the first entry if there is none.
+    pub(super) fn newest_root(&self) -> Result<RootFile> {
+        let mut number = self.list()?.root();
+        while number > 0 {
+            let (root, newest) = (self.read_root(number), self.list()?.root());
+            if newest == number {
+                return root;
+            }
+            number = newest;
+        }
+        Ok(RootFile::default())
     }
 
     /// Opens an index in one round trip.
@@ -150,8 +172,9 @@ impl LogFiles {
         Error::new(Code::DataLoss, format!("{}: {file} is {how}", self.store.location))
             .with("database", &self.name)
             .hint(format!(
-                "put the file back, and exclude the store from lifecycle rules; to give the database up, stop all \
-                 processes and delete {LOGS}/{}",
+                "put it back, and exclude the store from lifecycle rules, or restore a backup under another name; to \
+                 give the database up, stop all processes, delete {LOGS}/{}, and run 'annals --store STORE gc \
+                 --delete-unowned'",
                 self.name
             ))
     }
@@ -185,6 +208,11 @@ impl Listing {
     /// The number of the newest root, or 0 if there is none.
     pub(super) fn root(&self) -> u64 {
         self.roots.last().copied().unwrap_or(0)
+    }
+
+    /// Whether the entries were listed, and there are neither entries nor roots.
+    pub(super) fn is_empty(&self) -> bool {
+        self.root() == 0 && self.last() == Some(0)
     }
 
     /// The position of the last entry, or 0 if there is none; `None` if the entries were not listed.

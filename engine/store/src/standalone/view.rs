@@ -3,19 +3,20 @@
 //!
 //! The view is a snapshot of the logs, as the files `databases`, `roots` and `tails` in memory. It is taken again
 //! whenever all roots are listed. A backup needs a root and must not receive excised data, so a database without an
-//! index, or with a pending excision, is indexed in memory.
+//! index, or with a pending excision, is indexed in memory. A log that has lost an entry appears as a restore point
+//! with the transactions before that entry, and a newer one that is unreadable.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_db::build::{SegmentSink, build};
 use annals_db::layout::{Position, ROOTS};
-use annals_db::segment::{Build, Hash};
+use annals_db::segment::{Base, Build, Hash};
 use annals_db::{Incarnation, Lineage, T};
 use annals_edn::{Code, Error};
 use bytes::Bytes;
 
-use super::{FORMAT_FILE, Log, Standalone};
+use super::{FORMAT_FILE, Head, Log, Standalone};
 use crate::Result;
 use crate::backend::memory::Memory;
 use crate::backend::{self, Backend, Found};
@@ -47,7 +48,7 @@ impl View {
         }
         let mut snapshot = Snapshot::default();
         for name in self.store.names()? {
-            match self.store.log(&name).and_then(|log| snapshot.add(&name, &log)) {
+            match self.store.read_log(&name).and_then(|(log, damage)| snapshot.add(&name, &log, damage)) {
                 Err(error) if !backend::remote::is_remote(&error) => snapshot.add_unreadable(&name, error)?,
                 added => added?,
             }
@@ -72,11 +73,22 @@ impl View {
 }
 
 impl Snapshot {
-    fn add(&self, name: &str, log: &Log) -> Result<()> {
-        let Some(head) = log.head() else { return Ok(()) };
-        let (db, incarnation) = (&head.db, head.db.incarnation());
+    fn add(&mut self, name: &str, log: &Log, damage: Option<Error>) -> Result<()> {
+        let Some(head) = log.head() else { return damage.map_or(Ok(()), Err) };
+        let incarnation = head.db.incarnation();
+        if let Some(other) = self.files.text(&backend::name(incarnation))? {
+            let message = format!("the logs of '{other}' and '{name}' are copies of one database");
+            return Err(Error::new(Code::DataLoss, message).hint("move one of them out of the store"));
+        }
+        self.add_head(log, head, damage.is_some())?;
         inventory::put_name(&self.files, incarnation, name)?;
-        let Some(base) = db.base().filter(|base| base.t() > T(0) && !db.has_excised()) else {
+        damage.map_or(Ok(()), |error| self.add_unreadable_root(incarnation, log.position() + 1, error))
+    }
+
+    fn add_head(&self, log: &Log, head: &Head, is_damaged: bool) -> Result<()> {
+        let (db, incarnation) = (&head.db, head.db.incarnation());
+        let is_usable = |base: &&Base| base.t() > T(0) && !db.has_excised() && !is_damaged;
+        let Some(base) = db.base().filter(is_usable) else {
             // The same state yields the same segments, so a repeated copy finds nothing new.
             let job = Build { incarnation, raft_index: db.basis().0 };
             let root = build(db, job, head.lineage, &mut &self.files)?;
@@ -94,8 +106,16 @@ impl Snapshot {
     /// Adds a database whose only root is unreadable, so that the other databases remain usable.
     fn add_unreadable(&mut self, name: &str, error: Error) -> Result<()> {
         let id = Hash::of(name.as_bytes()).0.into_iter().fold(0, |id, byte| id << 8 | u128::from(byte));
-        let file = backend::root(Incarnation(id), 1);
         inventory::put_name(&self.files, Incarnation(id), name)?;
+        self.add_unreadable_root(Incarnation(id), 1, error)
+    }
+
+    fn add_unreadable_root(&mut self, incarnation: Incarnation, number: u64, mut error: Error) -> Result<()> {
+        // Readers skip a restore point only if it is lost.
+        if error.code() == Code::Diverged {
+            error = Error::new(Code::DataLoss, error.message()).hint(error.hint_text().unwrap_or_default());
+        }
+        let file = backend::root(incarnation, number);
         self.files.put_text(&file, "")?;
         self.unreadable.insert(file, error);
         Ok(())

@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicBool;
 use std::time::SystemTime;
 
+use annals_edn::{Code, Error};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::Error::{AlreadyExists, Precondition};
@@ -67,6 +68,21 @@ impl SharedBackend for Bucket {
         let objects = self.list_first("", PAGE)?;
         Ok(objects.iter().find(|object| object.size > 0).map(|object| object.location.to_string()))
     }
+
+    fn check_listings(&self) -> Result<()> {
+        check_ordered(&self.remote.name)
+    }
+}
+
+/// Rejects an S3 directory bucket and its access points, which AWS marks with suffixes that no other bucket may have.
+fn check_ordered(url: &str) -> Result<()> {
+    let bucket = url.strip_prefix("s3").and_then(|rest| rest.split('/').nth(2)).unwrap_or_default();
+    if !bucket.ends_with("--x-s3") && !bucket.ends_with("--xa-s3") {
+        return Ok(());
+    }
+    let message =
+        format!("{url} is in an S3 directory bucket, whose unordered listings cannot fence writers");
+    Err(Error::new(Code::Config, message).hint("keep a standalone store in a general purpose bucket"))
 }
 
 /// A rejected write may be a retry of one that succeeded, or S3's 409, which only means that another request for the
@@ -90,4 +106,15 @@ fn if_found(response: Response<Bytes>) -> Response<Option<Bytes>> {
 
 fn relative_name(object: &ObjectMeta, folder: &str) -> Option<String> {
     object.location.as_ref().strip_prefix(folder)?.strip_prefix('/').map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn directory_buckets_are_rejected() {
+        let urls = ["s3://a--use1-az4--x-s3/b", "s3a://a--use1-az4--xa-s3", "s3://a/b--x-s3", "gs://a--x-s3"];
+        assert_eq!(urls.map(|url| check_ordered(url).is_ok()), [false, false, true, true]);
+    }
 }

@@ -14,9 +14,9 @@ use bytes::Bytes;
 use tempfile::TempPath;
 use uuid::Uuid;
 
-use super::{Files, Owner, make_folder, sync_folders, trouble};
+use super::{Files, Owner, make_folder, mounts, sync_folders, trouble};
 use crate::backend::Backend;
-use crate::backend::shared::SharedBackend;
+use crate::backend::shared::{SharedBackend, WARNINGS};
 use crate::{Result, owned};
 
 impl Files {
@@ -102,7 +102,8 @@ impl SharedBackend for Files {
         for entry in entries {
             let entry = entry.map_err(|error| trouble(&path, &error))?;
             // This follows a symbolic link, and fails if its target is missing.
-            if fs::metadata(entry.path()).map_err(|error| trouble(&entry.path(), &error))?.is_dir() {
+            let target = fs::metadata(entry.path()).map_err(|error| trouble(&entry.path(), &error))?;
+            if target.is_dir() && !is_alias(&entry) {
                 names.insert(entry.file_name().to_string_lossy().into_owned());
             }
         }
@@ -127,4 +128,35 @@ impl SharedBackend for Files {
         let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
         Ok(names.find(|name| !name.starts_with('.') && name != "lost+found"))
     }
+
+    fn top_level(&self) -> Result<Vec<String>> {
+        let entries = fs::read_dir(&self.dir).map_err(|error| trouble(&self.dir, &error))?;
+        let name = |entry: fs::DirEntry| {
+            format!("{}{}", entry.file_name().to_string_lossy(), if entry.path().is_dir() { "/" } else { "" })
+        };
+        Ok(entries.flatten().map(name).collect())
+    }
+
+    fn check_listings(&self) -> Result<()> {
+        let table = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+        let nearest = self.dir.ancestors().find_map(|folder| folder.canonicalize().ok());
+        if let Some(kind) = nearest.and_then(|path| mounts::network_type(&table, &path)) {
+            tracing::warn!(
+                target: WARNINGS,
+                "{} is on a network file system ({kind}); transactions can be lost if several hosts write to it",
+                self.dir.display()
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Whether an entry is a link to another in the same directory. Like another spelling on a file system that ignores
+/// case, it is not a name of its own.
+fn is_alias(entry: &fs::DirEntry) -> bool {
+    let path = entry.path();
+    let parents =
+        || Some((path.canonicalize().ok()?.parent()?.to_owned(), path.parent()?.canonicalize().ok()?));
+    entry.file_type().is_ok_and(|kind| kind.is_symlink())
+        && parents().is_some_and(|(target, own)| target == own)
 }

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use super::state::State;
 use super::{Log, MAX_ATTEMPTS};
 use crate::Result;
-use crate::standalone::both;
 use crate::standalone::format::{Entry, RootFile};
-use crate::standalone::log_files::Listing;
+use crate::standalone::log_files::{LOGS, Listing};
+use crate::standalone::{both, catalog};
 
 /// The number of entries that a writer requests from a bucket at once after it has lost.
 const READ_AHEAD: u64 = 8;
@@ -32,7 +32,7 @@ impl Log {
     /// `DATA_LOSS` or `DIVERGED` if files are missing, corrupt or replaced; backend errors.
     pub fn refresh(&mut self) -> Result<()> {
         let listing = self.files.list()?;
-        self.priority.is_listed = listing.has_priority;
+        self.note(&listing);
         self.rollback(&listing)?.map_or(Ok(()), Err)?;
         if listing.root() == self.root.number && listing.last().is_some_and(|last| last <= self.tip.position)
         {
@@ -48,11 +48,32 @@ impl Log {
         let roots = self.files.roots_folder();
         let was_indexed = !self.files.store.policy.is_remote && self.files.backend().contains(&roots)?;
         let listing = hint.map_or_else(|| self.files.list_all(), Ok)?;
-        self.priority.is_listed = listing.has_priority;
-        if listing.root() == 0 && listing.last() == Some(0) {
-            return if was_indexed { Err(self.files.lost(&roots, "empty")) } else { Ok(()) };
+        self.note(&listing);
+        if !listing.is_empty() {
+            return self.catch_up(listing, is_current).map(drop);
         }
-        self.catch_up(listing, is_current).map(drop)
+        if was_indexed {
+            return Err(self.files.lost(&roots, "empty"));
+        }
+        self.expect_no_lost_log()
+    }
+
+    /// Fails if the log has no files although the catalog has a database of this name.
+    pub(super) fn expect_no_lost_log(&mut self) -> Result<()> {
+        if self.tip.position > 0 || catalog::undeleted(&self.files.records()?).next().is_none() {
+            return Ok(());
+        }
+        // The database may have been created since the last listing.
+        let listing = self.files.list_all()?;
+        if listing.is_empty() {
+            return Err(self.files.lost(&format!("the content of {LOGS}/{}", self.files.name()), "missing"));
+        }
+        self.catch_up(listing, true).map(drop)
+    }
+
+    /// Remembers what the next write needs to know of a listing.
+    pub(super) fn note(&mut self, listing: &Listing) {
+        (self.priority.is_listed, self.last_listed) = (listing.has_priority, listing.last().unwrap_or(0));
     }
 
     /// Reads and confirms the files in `listing`, and those of a later listing unless it `is_current`. Returns the
@@ -166,10 +187,10 @@ impl Log {
     /// Moves to a confirmed root. If it covers more than the confirmed entries, the tip may contain strays and is dropped.
     fn install(&mut self, root: RootFile, base: Option<Base>) -> Result<()> {
         if root.position > self.confirmed.position {
-            self.tip = State::of_root(root.position, base);
+            self.tip = State::of_root(&root, base);
             self.unindexed.clear();
         } else {
-            self.tip.adopt(base)?;
+            self.tip.adopt(&root, base)?;
             self.unindexed.retain(|(position, _)| *position > root.position);
         }
         self.unindexed_bytes = self.unindexed.iter().map(|(_, body)| body.len() as u64).sum();
@@ -182,7 +203,10 @@ impl Log {
         let position = self.tip.position + 1;
         let entry = Entry::decode(position, bytes);
         let entry = entry.ok_or_else(|| self.files.lost(&self.files.entry(position), "corrupt"))?;
-        let has_effect = self.tip.apply(&entry).map_err(|error| error.with("database", self.files.name()))?;
+        let files = &self.files;
+        let open = |index: &_| files.open(index);
+        let has_effect =
+            self.tip.apply(&entry, open).map_err(|error| error.with("database", files.name()))?;
         if let (true, Entry::Transact(batch)) = (has_effect, entry) {
             self.unindexed_bytes += batch.bodies.iter().map(|body| body.len() as u64).sum::<u64>();
             self.unindexed.extend(batch.bodies.into_iter().map(|body| (position, body)));

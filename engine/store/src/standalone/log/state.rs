@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use annals_db::layout::Position;
 use annals_db::segment::Base;
-use annals_db::{Db, Lineage, TxBody};
+use annals_db::{Db, Incarnation, Lineage, TxBody};
 use annals_edn::{Code, Error};
 
 use crate::Result;
-use crate::standalone::format::{Batch, Entry};
+use crate::standalone::format::{Batch, Entry, Index, RootFile};
 
 /// A database value and its lineage.
 #[derive(Clone)]
@@ -26,32 +26,58 @@ pub(super) struct State {
     pub(super) position: u64,
     /// `None` if the name has no database
     pub(super) head: Option<Head>,
+    /// the recorded name of that database
+    pub(super) origin: Option<String>,
+    /// the deletions that no root covers
+    pub(super) deletions: Vec<Deletion>,
+}
+
+/// An entry that has deleted a database.
+#[derive(Clone)]
+pub(in crate::standalone) struct Deletion {
+    position: u64,
+    pub(in crate::standalone) incarnation: Incarnation,
+    /// the recorded name of the database
+    pub(in crate::standalone) origin: Option<String>,
 }
 
 impl State {
-    /// The state that a root at `position` records.
-    pub(super) fn of_root(position: u64, base: Option<Base>) -> State {
-        let head = base.map(|base| Head { lineage: Lineage(base.root.lineage), db: Db::open(base) });
-        State { position, head }
+    /// The state that a root records.
+    pub(super) fn of_root(root: &RootFile, base: Option<Base>) -> State {
+        let (head, origin) = (base.map(Head::of), root.origin.clone());
+        State { position: root.position, head, origin, deletions: Vec::new() }
     }
 
     /// Moves to a root that covers no more than this state, unless it belongs to an earlier database of this name.
-    pub(super) fn adopt(&mut self, base: Option<Base>) -> Result<()> {
+    pub(super) fn adopt(&mut self, root: &RootFile, base: Option<Base>) -> Result<()> {
         if let (Some(head), Some(base)) = (&mut self.head, base)
             && head.db.incarnation() == base.incarnation()
         {
             head.db = head.db.adopt(base)?;
+            self.origin.clone_from(&root.origin);
         }
+        self.deletions.retain(|deletion| deletion.position > root.position);
         Ok(())
     }
 
-    /// Applies the next entry, and returns false if it is void. An error leaves the state unchanged.
-    pub(super) fn apply(&mut self, entry: &Entry) -> Result<bool> {
+    /// Applies the next entry, and returns false if it is void. An error leaves the state unchanged. `open` is needed
+    /// only for a restore.
+    pub(super) fn apply(&mut self, entry: &Entry, open: impl FnOnce(&Index) -> Result<Base>) -> Result<bool> {
         self.head = match (entry, &self.head) {
-            (Entry::Create(incarnation, options), None) => {
+            (Entry::Create(incarnation, options, origin), None) => {
+                self.origin.clone_from(origin);
                 Some(Head { db: Db::empty(*incarnation, *options), lineage: Lineage::default() })
             }
-            (Entry::Delete(incarnation), Some(head)) if head.db.incarnation() == *incarnation => None,
+            (Entry::Restore(index, origin), None) => {
+                let base = open(index)?;
+                self.origin.clone_from(origin);
+                Some(Head::of(base))
+            }
+            (&Entry::Delete(incarnation), Some(head)) if head.db.incarnation() == incarnation => {
+                let (position, origin) = (self.position + 1, self.origin.take());
+                self.deletions.push(Deletion { position, incarnation, origin });
+                None
+            }
             (Entry::Transact(batch), Some(head)) if head.precedes(batch) => Some(head.after(batch)?),
             (Entry::Transact(batch), _) if batch.is_tentative => {
                 self.position += 1;
@@ -69,6 +95,10 @@ impl State {
 }
 
 impl Head {
+    fn of(base: Base) -> Head {
+        Head { lineage: Lineage(base.root.lineage), db: Db::open(base) }
+    }
+
     fn precedes(&self, batch: &Batch) -> bool {
         batch.incarnation == self.db.incarnation()
             && batch.start == Position { t: self.db.basis(), lineage: self.lineage }

@@ -185,7 +185,8 @@ impl State {
         for (expected, (position, bytes)) in (1..).zip(&self.first_entries) {
             assert_eq!(expected, *position);
             match Entry::decode(*position, bytes).unwrap() {
-                Entry::Create(incarnation, _) => {
+                Entry::Restore(..) => unreachable!(),
+                Entry::Create(incarnation, ..) => {
                     assert!(head.replace((incarnation, Lineage::default())).is_none())
                 }
                 Entry::Delete(incarnation) => assert_eq!(head.take().unwrap().0, incarnation),
