@@ -5,9 +5,11 @@
 //!
 //! Layout: `source` is one store, and `names` assigns the names of several. `open_log` queues the requests for one
 //! standalone database, and its `worker` serves them, evaluating each `group` of transactions. `writes` and `stream`
-//! are the operations of the API. `open_copy` follows a database in any other kind of store.
+//! are the operations of the API. `open_copy` follows a database in any other kind of store, and `intact` opens the
+//! readable part of a log that has lost an entry.
 
 mod group;
+mod intact;
 mod names;
 mod open_copy;
 mod open_log;
@@ -24,6 +26,7 @@ use annals_db::segment::Base;
 use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
 use annals_wire::db::not_found;
+use annals_wire::v1;
 
 use crate::Result;
 use crate::databases::{Database, Databases, Roots};
@@ -58,6 +61,8 @@ struct Shared {
     /// Held while a database is opened, so that a name has only one log.
     opening: Mutex<()>,
     engine: Arc<Engine>,
+    /// The databases that are read only up to a point, so that a later loss in their logs does not matter.
+    read_limits: Mutex<HashMap<String, v1::TimePoint>>,
 }
 
 /// A name that has been opened.
@@ -67,6 +72,8 @@ enum Entry {
     Log(Arc<OpenLog>),
     /// It is in a store of another kind.
     Copy(Arc<OpenCopy>),
+    /// It is the readable part of a standalone database, with the reason why the rest is not.
+    Intact(Error),
 }
 
 impl Stores {
@@ -86,8 +93,8 @@ impl Stores {
             Err(_) => Databases::new(Arc::new(NoFeed)),
         });
         catalog.told();
-        let (opened, opening, engine) = Default::default();
-        Ok(Stores(Arc::new(Shared { sources, mode, catalog, opened, opening, engine })))
+        let (opened, opening, engine, read_limits) = Default::default();
+        Ok(Stores(Arc::new(Shared { sources, mode, catalog, opened, opening, engine, read_limits })))
     }
 
     pub(crate) fn catalog(&self) -> &Arc<Databases> {
@@ -105,6 +112,7 @@ impl Stores {
             let asked = Instant::now();
             match self.entry(name).await? {
                 Entry::Log(log) => log.refresh(freshness, asked).await,
+                Entry::Intact(_) => Ok(()),
                 Entry::Copy(_) if matches!(self.0.mode, Mode::ReadOnly) => Ok(()),
                 Entry::Copy(copy) => copy.refresh(freshness, asked).await,
             }
@@ -196,16 +204,19 @@ impl Shared {
     fn open(&self, name: &str, alias: &Alias, to_create: bool) -> Result<Option<Entry>> {
         let (source, started) = (&self.sources[alias.source], Instant::now());
         let entry = match &*if to_create { source.contents()? } else { source.existing()? } {
-            Contents::Standalone(store) => {
-                let log = match store.log(&alias.name) {
-                    Err(error) if error.code() == Code::DbName => return Ok(None),
-                    log => log?,
-                };
-                if log.head().is_none() && !to_create {
-                    return Ok(None);
-                }
-                Entry::Log(OpenLog::new(name, log, store.is_remote(), started, &self.catalog, &self.engine))
-            }
+            Contents::Standalone(store) => match store.log(&alias.name) {
+                Ok(log) if log.head().is_none() && !to_create => return Ok(None),
+                Ok(log) => Entry::Log(OpenLog::new(
+                    name,
+                    log,
+                    store.is_remote(),
+                    started,
+                    &self.catalog,
+                    &self.engine,
+                )),
+                Err(error) if error.code() == Code::DbName && !to_create => return Ok(None),
+                Err(error) => self.open_intact(name, store, &alias.name, error)?,
+            },
             Contents::Copy(copy) => match copy.open(&alias.name) {
                 Ok(Some(value)) => {
                     let store = (alias.source, copy.store.clone());

@@ -150,6 +150,13 @@ impl Group {
         Ok(receipt)
     }
 
+    /// How far the instant of the last accepted transaction is ahead of this host's clock. Instants never decrease, so
+    /// one commit with a clock that is ahead determines those that follow.
+    pub(super) fn lead(&self) -> Duration {
+        let ahead_ms = self.bodies.last().map_or(0, |body| body.instant.saturating_sub(now_ms()));
+        Duration::from_millis(u64::try_from(ahead_ms).unwrap_or(0))
+    }
+
     /// Removes the transactions of a committed group from `queue`, and responds to their callers.
     pub(super) fn acknowledge(self, engine: &Engine, queue: &mut VecDeque<Pending>) {
         for (pending, outcome) in queue.drain(..self.outcomes.len()).zip(self.outcomes) {

@@ -92,7 +92,7 @@ impl Source {
             self.location
         );
         Error::new(Code::Unsupported, message)
-            .hint("write to the original database, or restore this one into a cluster with 'annals restore'")
+            .hint("write to the original database, or restore this one into a cluster or a standalone store with 'annals restore'")
     }
 }
 

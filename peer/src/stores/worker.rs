@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error, Kind};
-use annals_store::standalone::{Appended, Log};
+use annals_store::standalone::{Appended, Log, WARNINGS};
 use annals_transactions::errors::unknown_outcome;
 use annals_transactions::{awaits_index, catching_panics};
 use annals_transport::Backoff;
@@ -33,6 +33,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const INDEX_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// With more unindexed datoms than this, transactions wait for an index job.
 const MAX_NOVELTY_DATOMS: u64 = 4 << 20;
+/// A writer warns if the instants of its transactions are further ahead of its clock than this.
+const MAX_CLOCK_LEAD: Duration = Duration::from_secs(300);
 
 /// Where the result of a command is sent.
 pub(super) type Reply<A> = oneshot::Sender<Result<A>>;
@@ -84,6 +86,7 @@ pub(super) struct Worker {
     losing_since: Instant,
     backoff: Backoff,
     indexing: Indexing,
+    has_warned_of_clock: bool,
 }
 
 struct Indexing {
@@ -115,6 +118,7 @@ impl Worker {
             losing_since: Instant::now(),
             backoff: BACKOFF,
             indexing,
+            has_warned_of_clock: false,
         }
     }
 
@@ -199,11 +203,24 @@ impl Worker {
                 if self.log.is_index_due() || self.needs_index() {
                     self.index_automatically();
                 }
+                self.check_clock(group.lead());
                 group.acknowledge(&self.links.engine, &mut self.queue);
             }
             // The next evaluation finds by their ids the transactions that were applied.
             Ok(Appended::Lost | Appended::Unknown) => self.lost(started),
             Err(error) => group.fail(&write_failed(error), &mut self.queue),
+        }
+    }
+
+    fn check_clock(&mut self, lead: Duration) {
+        if lead > MAX_CLOCK_LEAD && !std::mem::replace(&mut self.has_warned_of_clock, true) {
+            tracing::warn!(
+                target: WARNINGS,
+                "the last transaction of '{}' is dated {:.1} hours ahead of this host's clock, and new transactions get \
+                 that instant until the clock reaches it; check the clocks of all writers",
+                self.name,
+                lead.as_secs_f64() / 3_600.0
+            );
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_store::Collected;
+use annals_store::standalone::Standalone;
 use annals_transactions::catalog::{check_name, incarnation_of, options_of};
 use annals_transactions::errors::{exists, unknown_outcome};
 use annals_transactions::{Author, request_of, tx_id_of};
@@ -131,17 +132,36 @@ impl Stores {
         retention: Option<Duration>,
         dry_run: bool,
     ) -> Result<Vec<v1::CollectedGarbage>> {
+        self.collect_each(move |store| store.collect(retention, dry_run)).await
+    }
+
+    /// Like [`Stores::collect_garbage`], but also deletes the segments of databases whose logs are missing.
+    ///
+    /// # Errors
+    /// As [`Stores::collect_garbage`].
+    pub async fn collect_unowned(
+        &self,
+        retention: Option<Duration>,
+        dry_run: bool,
+    ) -> Result<Vec<v1::CollectedGarbage>> {
+        self.collect_each(move |store| store.collect_unowned(retention, dry_run)).await
+    }
+
+    async fn collect_each(
+        &self,
+        collect: impl Fn(&Standalone) -> Result<Collected> + Send + 'static,
+    ) -> Result<Vec<v1::CollectedGarbage>> {
         self.check_mode()?;
-        let collect = move |stores: &Stores| {
+        let collect_all = move |stores: &Stores| {
             let mut results = Vec::new();
             for source in &stores.0.sources {
                 if let Contents::Standalone(store) = &*source.existing()? {
-                    results.push(collected(source.location.to_string(), store.collect(retention, dry_run)?));
+                    results.push(collected(source.location.to_string(), collect(store)?));
                 }
             }
             if results.is_empty() { Err(stores.0.sources[0].not_standalone()) } else { Ok(results) }
         };
-        let results = self.blocking(collect).await?;
+        let results = self.blocking(collect_all).await?;
         // The published values must move to the new roots.
         self.refresh_opened(Instant::now()).await?;
         Ok(results)
@@ -168,6 +188,7 @@ impl Stores {
         match entry {
             Entry::Log(log) => Ok(log),
             Entry::Copy(copy) => Err(self.0.sources[copy.source].not_standalone()),
+            Entry::Intact(error) => Err(error),
         }
     }
 
