@@ -2,7 +2,8 @@
 //!
 //! A backup is a directory or bucket in the layout of a store, so anything that reads a store can read it. It is copied
 //! the way a member catches up: segments that it already has are not fetched again, and an interrupted copy resumes. A
-//! restore uploads the segments that the cluster is missing, and then publishes a root.
+//! restore uploads the segments that the cluster is missing, and then publishes a root. A restore into a standalone
+//! store copies all of them.
 //!
 //! Nothing here prints. Results are returned, and progress is passed to the callback of a [`progress::Reporter`].
 
@@ -17,6 +18,7 @@ pub mod publish;
 pub mod reindex;
 pub mod restore;
 pub mod source;
+pub mod standalone;
 pub mod verify;
 
 use std::time::Duration;

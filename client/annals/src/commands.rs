@@ -120,11 +120,11 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         #[cfg(feature = "dev")]
         Command::Doctor(settings) => doctor::run(&settings).await,
         #[cfg(feature = "dev")]
-        Command::Backup(command) => backup::run(profile, command).await,
+        Command::Backup(command) => backup::run(profile, &arguments.store, command).await,
         #[cfg(feature = "dev")]
-        Command::Restore(command) => backup::restore(profile, command).await,
+        Command::Restore(command) => backup::restore(profile, &arguments.store, command).await,
         #[cfg(feature = "dev")]
-        Command::Fork(command) => backup::fork(profile, command).await,
+        Command::Fork(command) => backup::fork(profile, &arguments.store, command).await,
         #[cfg(feature = "dev")]
         Command::Verify(command) => verify::run(profile, command).await,
         #[cfg(feature = "dev")]
@@ -138,8 +138,8 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         #[cfg(feature = "dev")]
         Command::Store { command } => clone::store(profile, command).await,
         #[cfg(feature = "dev")]
-        Command::Gc { dry_run, retain: Some(retain) } => {
-            gc::of_stores(&arguments.store, retain, dry_run).await
+        Command::Gc { dry_run, retain } if retain.is_some() => {
+            gc::of_stores(&arguments.store, retain, false, dry_run).await
         }
         Command::Gc { dry_run, .. } => gc::run(&connect(profile)?, dry_run).await,
         Command::Cert { command } => cert::run(command),
@@ -196,9 +196,15 @@ fn serves(command: &Command) -> bool {
     }
 }
 
-/// The default log level is info for servers and error for other commands.
+/// The default log level is info for servers. Other commands log errors, and the warnings about a standalone store.
 fn start_logging(arguments: &Arguments, serves: bool) -> Result<(), Failure> {
-    let level = arguments.log_level.as_deref().unwrap_or(if serves { "info" } else { "error" });
+    let default = if serves { "info" } else { "error" }.to_owned();
+    #[cfg(feature = "dev")]
+    let default = match serves || arguments.store.is_empty() {
+        true => default,
+        false => format!("{default},{}=warn", annals_store::standalone::WARNINGS),
+    };
+    let level = arguments.log_level.as_deref().unwrap_or(&default);
     let format = match arguments.log_format {
         LogFormat::Text => annals_transport::telemetry::LogFormat::Text,
         LogFormat::Json => annals_transport::telemetry::LogFormat::Json,

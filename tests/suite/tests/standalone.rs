@@ -6,6 +6,8 @@
 
 #[path = "standalone/commands.rs"]
 mod commands;
+#[path = "standalone/recovery.rs"]
+mod recovery;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

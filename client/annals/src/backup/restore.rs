@@ -5,6 +5,7 @@ use annals_db::build::build;
 use annals_db::segment::{Base, Build, Hash};
 use annals_db::{Db, Lineage, T};
 use annals_store::{Kept, Store};
+use tempfile::TempDir;
 
 use super::progress::Reporter;
 use super::{INDEX_TIMEOUT, blocking, location};
@@ -24,6 +25,16 @@ pub struct Restored {
     pub bytes: u64,
 }
 
+/// The index that a restore starts from.
+pub(super) struct Staged {
+    /// Has the segments that were rebuilt, and fetches the others from the backup.
+    pub scratch: Store,
+    pub root: Hash,
+    pub t: T,
+    /// Holds `scratch`.
+    pub directory: TempDir,
+}
+
 /// Restores `database` from `store` under `name`, up to transaction `t` or else to its end.
 pub async fn run(
     client: &Client,
@@ -33,20 +44,26 @@ pub async fn run(
     t: Option<T>,
     reporter: &Reporter,
 ) -> Result<Restored, Error> {
-    let directory = tempfile::tempdir().map_err(|error| Error::new(Code::Storage, error.to_string()))?;
-    // Rebuilt segments are written to a temporary store, and refer to segments of the backup.
-    let scratch = Store::own(directory.path(), location::store_segments(&store))?;
-    let target = scratch.clone();
-    let root = blocking(move || {
-        let t = t.map_or_else(|| verified_end(&store, &database), Ok)?;
-        root_at(&store, &target, &database, t)
-    });
-    let root = root.await?;
+    let Staged { scratch, root, directory: _directory, .. } = stage(store, database, t).await?;
     let transfer = reporter.start_transfer();
     upload(client, &scratch, root, transfer.counter()).await?;
     let bytes = transfer.finish();
     let info = client.restore_database(name, root.0.to_vec().into(), INDEX_TIMEOUT).await?;
     Ok(Restored { t: info.t, bytes })
+}
+
+/// Finds or builds the index of `database` up to transaction `t`, or else to its end.
+pub(super) async fn stage(store: Store, database: Kept, t: Option<T>) -> Result<Staged, Error> {
+    blocking(move || {
+        let directory = tempfile::tempdir().map_err(|error| {
+            Error::new(Code::Storage, format!("cannot create a temporary directory: {error}"))
+                .hint("set TMPDIR to a writable directory")
+        })?;
+        let scratch = Store::own(directory.path(), location::store_segments(&store))?;
+        let t = t.map_or_else(|| verified_end(&store, &database), Ok)?;
+        Ok(Staged { root: root_at(&store, &scratch, &database, t)?, scratch, t, directory })
+    })
+    .await
 }
 
 /// Creates the database `name` from the current state of `database`, sharing its segments. Returns the t of the fork.
@@ -73,7 +90,8 @@ pub(super) fn verified_end(store: &Store, database: &Kept) -> Result<T, Error> {
     let end = newest_root(database).and_then(|_| store.verify_tail(database.incarnation))?;
     if end == T(0) {
         let message = format!("database '{}' has no transactions", database.name);
-        return Err(Error::new(Code::InvalidArgument, message).hint("there is nothing to copy yet"));
+        let error = Error::new(Code::InvalidArgument, message).with("database", &database.name);
+        return Err(error.hint("there is nothing to copy yet"));
     }
     Ok(end)
 }

@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use annals_client::Error;
+use annals_client::{Code, Error};
 use annals_db::{Incarnation, T};
 use annals_store::{Kept, Listed, Location, RemoteSegments, Store};
 
 use super::copy::{self, Cluster, Copied, SourceDatabase, incarnation, is_empty_or_deleted};
 use super::history::{Existing, last_t};
 use super::progress::{Event, Reporter};
-use super::{blocking, location};
+use super::{blocking, location, restore};
 
 /// The maximum number of passes of a store move. Under a constant write load, every pass finds new transactions.
 const MAX_MOVE_PASSES: usize = 4;
@@ -36,7 +36,10 @@ impl Source {
         location::create_if_missing(to, reporter)?;
         self.repair_ends(to, reporter).await?;
         let new = self.copy_new(to, &mut HashMap::new(), Mode::Checkpoint, reporter).await?;
-        self.expect_complete().await?;
+        self.expect_complete().await.map_err(|error| match error.code() {
+            Code::DataLoss => partial_copy(&error, to),
+            _ => error,
+        })?;
         Ok(new)
     }
 
@@ -204,6 +207,37 @@ impl Source {
             }
         }
     }
+}
+
+/// Adds a restore point of each of `databases` in `store` to the backup in `to`, which is created if necessary. One that
+/// cannot be copied does not affect the others.
+pub async fn back_up(
+    store: &Store,
+    databases: Vec<Kept>,
+    to: &Location,
+    reporter: &Reporter,
+) -> Result<Vec<Result<Copied, Error>>, Error> {
+    location::create_if_missing(to, reporter)?;
+    Source::Store(store.clone()).repair_ends(to, reporter).await?;
+    let mut results = Vec::new();
+    for database in databases {
+        let source = store.clone();
+        let found = blocking(move || {
+            let t = restore::verified_end(&source, &database)?;
+            Ok(SourceDatabase { name: database.name, incarnation: database.incarnation, t })
+        });
+        results.push(
+            async { copy::from_store(store, &found.await?, to, Existing::Check, reporter).await }.await,
+        );
+    }
+    Ok(results)
+}
+
+/// The error for a copy whose source has lost files.
+fn partial_copy(cause: &Error, to: &Location) -> Error {
+    let message = format!("{}; {to} now has everything that precedes the loss", cause.message());
+    let error = Error::new(cause.code(), message);
+    cause.hint_text().into_iter().fold(error, Error::hint)
 }
 
 /// The databases whose tail is incomplete or corrupt, each with the cause.

@@ -6,7 +6,7 @@ use annals_store::{Location, Store};
 
 use super::progress::Reporter;
 use super::source::{Source, broken_tails};
-use super::{blocking, location};
+use super::{blocking, location, standalone};
 
 /// The result of one pass over a store.
 #[derive(Default)]
@@ -17,19 +17,28 @@ pub struct Verification {
     pub bytes: u64,
     /// One message per missing or corrupt file.
     pub problems: Vec<String>,
+    /// Irregularities that do not affect the data.
+    pub warnings: Vec<String>,
+    /// Whether the location is a standalone store.
+    pub is_standalone: bool,
     roots: Vec<Hash>,
     corrupt: Vec<Hash>,
 }
 
 /// Checks the names, tails, roots and segments of `backup`.
 pub async fn check(backup: &Location, reporter: &Reporter) -> Result<Verification, Error> {
-    let (store, reporter) = (location::open(backup)?, reporter.clone());
+    let (store, backup, reporter) = (location::open(backup)?, backup.clone(), reporter.clone());
     blocking(move || {
         let mut result = Verification::default();
         let names = store.verify_names()?;
         let tails = broken_tails(&store)?.into_iter().map(|(_, error)| error);
         result.problems.extend(names.into_iter().chain(tails).map(|error| error.message().to_owned()));
         result.read_roots(&store)?;
+        if let Some(store) = standalone::open(&backup)? {
+            let found = store.inspect()?;
+            result.problems.extend(found.problems.iter().map(with_hint));
+            (result.warnings, result.is_standalone) = (found.warnings, true);
+        }
         let transfer = reporter.start_transfer();
         let on_problem = |hash: &Hash, error: &Error| {
             result.problems.push(format!("{hash}: {}", error.message()));
@@ -70,14 +79,23 @@ pub async fn repair_files(
     source.repair_ends(backup, reporter).await
 }
 
+/// Replaces the lost segments and log entries of the standalone store in `location` with the contents of `backup`.
+pub async fn repair_standalone(location: &Location, backup: Store) -> Result<(), Error> {
+    let location = location.clone();
+    blocking(move || standalone::open(&location)?.map_or(Ok(()), |store| store.repair(&backup))).await
+}
+
+fn with_hint(error: &Error) -> String {
+    let hint = error.hint_text().map_or_else(String::new, |hint| format!("\n  hint: {hint}"));
+    format!("{}{hint}", error.message())
+}
+
 impl Verification {
     fn read_roots(&mut self, store: &Store) -> Result<(), Error> {
         for listed in store.databases()? {
             for number in listed.numbers {
                 match store.root(listed.incarnation, number) {
-                    Err(error) if error.code() == Code::DataLoss => {
-                        self.problems.push(error.message().to_owned())
-                    }
+                    Err(error) if error.code() == Code::DataLoss => self.problems.push(with_hint(&error)),
                     root => self.roots.extend(root?),
                 }
             }

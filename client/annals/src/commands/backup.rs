@@ -16,8 +16,8 @@ use crate::args::{BackupArguments, BackupCommand, ForkArguments, RestoreArgument
 use crate::backup::copy::{Cluster, Copied, is_empty_or_deleted};
 use crate::backup::progress::{Event, Reporter};
 use crate::backup::restore::{self, Restored};
-use crate::backup::source::Source;
-use crate::backup::{history, location, prune};
+use crate::backup::source::{self, Source};
+use crate::backup::{history, location, prune, standalone};
 use crate::commands::Outcome;
 use crate::failure::Failure;
 use crate::output::progress::Progress;
@@ -26,7 +26,7 @@ use crate::output::{line, note};
 /// The source argument that means the cluster of the profile.
 pub const CLUSTER: &str = "cluster";
 
-pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome {
+pub async fn run(profile: Option<&Path>, stores: &[String], arguments: BackupArguments) -> Outcome {
     match arguments.command {
         Some(BackupCommand::List { location }) => return list(&open_backup(&location)?),
         Some(BackupCommand::Prune { location, keep, dry_run }) => {
@@ -36,7 +36,10 @@ pub async fn run(profile: Option<&Path>, arguments: BackupArguments) -> Outcome 
     }
     // clap requires either --all, or a database and a location.
     let to = location::destination(&arguments.all.or(arguments.location).unwrap_or_default())?;
-    let (cluster, reporter) = (open_cluster(profile)?, reporter());
+    let (cluster, reporter) = match open_selected_source(profile, stores)? {
+        Source::Cluster(cluster) => (cluster, reporter()),
+        Source::Store(store) => return back_up_store(&store, arguments.database, &to).await,
+    };
     let Some(database) = arguments.database else { return back_up_all(&cluster, &to, &reporter).await };
     cluster.expect_database(&database).await?;
     cluster.expect_access(&database, &to).await?;
@@ -60,6 +63,26 @@ async fn back_up_all(cluster: &Cluster, to: &Location, reporter: &Reporter) -> O
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Backs up one database of a store, or all that have transactions.
+async fn back_up_store(store: &Store, database: Option<String>, to: &Location) -> Outcome {
+    let databases = match &database {
+        Some(name) => vec![restore::find(store, name)?],
+        None => store.list()?,
+    };
+    let mut failure = None;
+    for result in source::back_up(store, databases, to, &reporter()).await? {
+        match result {
+            Ok(copied) => print_copied(&copied, to)?,
+            Err(error) if database.is_none() && is_empty_or_deleted(&error) => {
+                note(format_args!("skipping: {}", error.message()))
+            }
+            Err(error) if failure.is_some() => note(error.message()),
+            Err(error) => failure = Some(error),
+        }
+    }
+    failure.map_or(Ok(ExitCode::SUCCESS), |error| Err(error.into()))
 }
 
 async fn prune(backup: &str, keep: usize, dry_run: bool) -> Outcome {
@@ -107,18 +130,28 @@ fn list(store: &Store) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-pub async fn restore(profile: Option<&Path>, arguments: RestoreArguments) -> Outcome {
-    let (client, store) = (connect(profile)?, open_backup(&arguments.location)?);
+pub async fn restore(profile: Option<&Path>, stores: &[String], arguments: RestoreArguments) -> Outcome {
+    let (to, store) = (selected_store(profile, stores)?, open_backup(&arguments.location)?);
     let database = restore::find(&store, &arguments.database)?;
-    let name = arguments.name.unwrap_or_else(|| database.name.clone());
-    let Restored { t, bytes } =
-        restore::run(&client, store, database, &name, arguments.t.map(T), &reporter()).await?;
+    let (name, t) = (arguments.name.unwrap_or_else(|| database.name.clone()), arguments.t.map(T));
+    let Restored { t, bytes } = match to.map(location::destination).transpose()? {
+        Some(to) => standalone::restore(&to, store, database, &name, t, &reporter()).await?,
+        None => restore::run(&connect(profile)?, store, database, &name, t, &reporter()).await?,
+    };
     line(format_args!("{name} is there, as at t {t}; {} were sent", HumanBytes(bytes)))?;
     Ok(ExitCode::SUCCESS)
 }
 
-pub async fn fork(profile: Option<&Path>, ForkArguments { database, name }: ForkArguments) -> Outcome {
-    let t = restore::fork(&connect(profile)?, &database, &name).await?;
+pub async fn fork(profile: Option<&Path>, stores: &[String], arguments: ForkArguments) -> Outcome {
+    let ForkArguments { database, name } = arguments;
+    let t = match selected_store(profile, stores)? {
+        Some(argument) => {
+            let (to, store) = (location::destination(argument)?, location::open_store(argument)?);
+            let found = restore::find(&store, &database)?;
+            standalone::restore(&to, store, found, &name, None, &reporter()).await?.t
+        }
+        None => restore::fork(&connect(profile)?, &database, &name).await?,
+    };
     line(format_args!("{name} begins as {database} at t {t}"))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -133,9 +166,17 @@ pub fn open_source(profile: Option<&Path>, from: &str) -> Result<Source, Error> 
 
 /// Opens the store of `--store`, or else the cluster.
 pub fn open_selected_source(profile: Option<&Path>, stores: &[String]) -> Result<Source, Error> {
+    match selected_store(profile, stores)? {
+        Some(store) => location::open_store(store).map(Source::Store),
+        None => open_cluster(profile).map(Source::Cluster),
+    }
+}
+
+/// The argument of `--store`, for a command that works on either one store or the cluster.
+fn selected_store<'a>(profile: Option<&Path>, stores: &'a [String]) -> Result<Option<&'a str>, Error> {
     match (profile, stores) {
-        (_, []) => open_cluster(profile).map(Source::Cluster),
-        (None, [store]) => location::open_store(store).map(Source::Store),
+        (_, []) => Ok(None),
+        (None, [store]) => Ok(Some(store)),
         _ => Err(Error::new(Code::Config, "this command takes a single source")
             .hint("specify either --profile or one --store")),
     }

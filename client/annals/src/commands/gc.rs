@@ -19,19 +19,29 @@ pub async fn run(client: &Client, dry_run: bool) -> Outcome {
     print(client.collect_garbage(dry_run, COLLECTION_TIMEOUT).await?, dry_run)
 }
 
-/// Collects the garbage of standalone stores, with a retention other than their default.
+/// Collects the garbage of standalone stores, with options that a cluster does not have.
 #[cfg(feature = "dev")]
-pub async fn of_stores(locations: &[String], retention: Duration, dry_run: bool) -> Outcome {
+pub async fn of_stores(
+    locations: &[String],
+    retention: Option<Duration>,
+    delete_unowned: bool,
+    dry_run: bool,
+) -> Outcome {
     use annals_edn::{Code, Error};
 
     let url = |location: &String| annals_store::Location::from_argument(location).map(|it| it.url());
     let urls = locations.iter().map(url).collect::<Result<Vec<_>, _>>()?;
     let peer = (!urls.is_empty()).then(|| annals_peer::Peer::standalone(&urls)).transpose()?;
-    let stores = peer.as_ref().and_then(annals_peer::Peer::stores).ok_or_else(|| {
-        Error::new(Code::InvalidArgument, "--retain requires --store")
-            .hint("in a cluster, set index.retain_seconds on the transactors")
+    let stores = peer.as_ref().and_then(annals_peer::Peer::stores).ok_or_else(|| match retention {
+        Some(_) => Error::new(Code::InvalidArgument, "--retain requires --store")
+            .hint("in a cluster, set index.retain_seconds on the transactors"),
+        None => Error::new(Code::InvalidArgument, "--delete-unowned requires --store"),
     })?;
-    print(stores.collect_garbage(Some(retention), dry_run).await?, dry_run)
+    let results = match delete_unowned {
+        true => stores.collect_unowned(retention, dry_run).await?,
+        false => stores.collect_garbage(retention, dry_run).await?,
+    };
+    print(results, dry_run)
 }
 
 fn print(results: Vec<v1::CollectedGarbage>, dry_run: bool) -> Outcome {

@@ -3,12 +3,14 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use annals_client::Kind;
+use annals_client::{Error, Kind};
 use annals_store::Location;
 use indicatif::HumanBytes;
 
 use super::backup::{CLUSTER, open_source, reporter};
 use crate::args::VerifyArguments;
+use crate::backup::source::Source;
+use crate::backup::verify::Verification;
 use crate::backup::{location, verify};
 use crate::commands::Outcome;
 use crate::output::{line, note};
@@ -18,13 +20,9 @@ pub async fn run(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome 
     let (backup, reporter) = (parse(&arguments.location)?, reporter());
     let mut result = verify::check(&backup, &reporter).await?;
     let found = result.problems.len();
-    result.problems.iter().for_each(note);
+    result.problems.iter().chain(&result.warnings).for_each(note);
     if arguments.repair && found > 0 {
-        verify::repair_names(&backup).await?;
-        match open_source(profile, arguments.from.as_deref().unwrap_or(CLUSTER)) {
-            Ok(source) => verify::repair_files(&backup, result, &source, &reporter).await?,
-            Err(error) => note(format_args!("cannot fetch missing files: {}", error.message())),
-        }
+        repair(profile, &backup, arguments.from.as_deref().unwrap_or(CLUSTER), result).await?;
         result = verify::check(&backup, &reporter).await?;
         result.problems.iter().for_each(|problem| note(format_args!("not repaired: {problem}")));
     }
@@ -34,4 +32,24 @@ pub async fn run(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome 
     let repaired = if found > left { format!(", {} of them mended", found - left) } else { String::new() };
     line(if found == 0 { intact } else { format!("{intact}; {found} were missing or damaged{repaired}") })?;
     Ok(if left == 0 { ExitCode::SUCCESS } else { ExitCode::from(Kind::Fault.exit_code()) })
+}
+
+async fn repair(
+    profile: Option<&Path>,
+    store: &Location,
+    from: &str,
+    found: Verification,
+) -> Result<(), Error> {
+    if !found.is_standalone {
+        verify::repair_names(store).await?;
+    } else if from == CLUSTER {
+        note("a standalone store is repaired from a backup; specify it with --from");
+        return Ok(());
+    }
+    match open_source(profile, from) {
+        Ok(Source::Store(backup)) if found.is_standalone => verify::repair_standalone(store, backup).await?,
+        Ok(source) => verify::repair_files(store, found, &source, &reporter()).await?,
+        Err(error) => note(format_args!("cannot fetch missing files: {}", error.message())),
+    }
+    Ok(())
 }
