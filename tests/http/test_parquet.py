@@ -29,7 +29,7 @@ VALUES = {
     "instant": ('#inst "1969-12-31T23:59:59.999Z"', "TIMESTAMP WITH TIME ZONE", -1),
     "uuid": (f'#uuid "{ID}"', "UUID", ID),
     "bytes": ('#bytes "AP8B"', "BLOB", b"\x00\xff\x01"),
-    "bigdec": ("-0.050M", "DECIMAL(38,3)", Decimal("-0.050")),
+    "bigdec": ("-0.050M", "DECIMAL(38,9)", Decimal("-0.050")),
     "bigint": (f"{10**38 - 1}N", "DECIMAL(38,0)", Decimal(10**38 - 1)),
 }
 
@@ -72,7 +72,7 @@ def test_a_query_has_the_rows_of_its_json(server, query):
     text = "[:find ?title ?price (count ?t) :where [?r :release/title ?title] [?r :release/price ?price]"
     text += " [?r :release/tracks ?t]]"
     file = query(text)
-    assert types(file) == {"title": "VARCHAR", "price": "DECIMAL(38,2)", "count_t": "BIGINT"}
+    assert types(file) == {"title": "VARCHAR", "price": "DECIMAL(38,9)", "count_t": "BIGINT"}
     rows = json.loads(server.annals("query", "sample", text, "--format", "json"))
     assert sql("FROM FILE", file) == [(title, Decimal(price), count) for title, price, count in rows] != []
     assert sql("SELECT DISTINCT compression FROM parquet_metadata(FILE)", file) == [("SNAPPY",)]
@@ -87,7 +87,7 @@ def test_an_export_has_every_type(server, every_type, tmp_path):
     expected = {"db_id": "BIGINT", "db_ident": "VARCHAR", "db_doc": "VARCHAR"}
     expected |= {"v_refs": "BIGINT[]", "unused_many": "BIGINT[]", "v_pair": "BIGINT[]"}
     expected |= {f"{kind}_{name}": sql_type for name, (_, sql_type, _) in VALUES.items() for kind in ("v", "unused")}
-    assert types(file) == expected | {"unused_bigdec": "DECIMAL(38,0)"}
+    assert types(file) == expected
     columns = ", ".join("epoch_ms(v_instant)" if name == "instant" else f"v_{name}" for name in VALUES)
     first, second = sql(f"SELECT {columns}, v_pair FROM read_parquet(FILE) ORDER BY db_ident", file)
     assert first == (*(value for _, _, value in VALUES.values()), [1, None])
@@ -126,7 +126,7 @@ def test_an_export_of_one_namespace_goes_to_standard_output(server, tmp_path):
     [
         ("1 2.5 ##Inf", "DOUBLE", [1.0, 2.5, math.inf]),
         (f"{2**53 + 1} 2.5", "VARCHAR", [str(2**53 + 1), "2.5"]),
-        ("1 -2.125M 3E+2M 4N", "DECIMAL(38,3)", [1, Decimal("-2.125"), 300, 4]),
+        ("1 -2.125M 3E+2M 4N", "DECIMAL(38,9)", [1, Decimal("-2.125"), 300, 4]),
         (f"{10**38}N 1", "VARCHAR", [str(10**38), "1"]),
         (f"{2**63 - 1} 0.{'1' * 20}M", "VARCHAR", [str(2**63 - 1), "0." + "1" * 20]),
         (f"-0.{'9' * 38}M 0", "DECIMAL(38,38)", [Decimal("-0." + "9" * 38), 0]),
@@ -145,13 +145,35 @@ def test_mixed_values_get_a_type_that_holds_them_exactly(query, values, column_t
     assert [value for (value,) in sql("SELECT v FROM FILE ORDER BY i", file)] == expected
 
 
+def test_amounts_have_one_type_or_a_warning(server, tmp_path):
+    def write(name, value):
+        done = server.run("query", "sample", "[:find ?m :in $ ?m]", f"--arg={value}", "--format", "parquet")
+        (tmp_path / name).write_bytes(done.stdout)
+        return done.stderr.decode()
+
+    assert [write(f"{at}.parquet", value) for at, value in enumerate(["20M", "19.49M", "0.500000000000M"])] == [""] * 3
+    assert sql("SELECT sum(m) FROM FILE", tmp_path / "*.parquet") == [(Decimal("39.99"),)]
+    assert "?m do not fit DECIMAL(38, 9), so it is DECIMAL(38, 10)" in write("fine", "0.0000000001M")
+    assert "so it is STRING" in write("large", f"{10**38}N")
+
+
+def test_uuids_can_be_strings(server, every_type, tmp_path):
+    file = tmp_path / "all.parquet"
+    server.annals("export", every_type, file, "--uuids-as-strings")
+    assert types(file)["unused_uuid"] == "VARCHAR"
+    assert sql("SELECT max(v_uuid) FROM FILE", file) == [(str(ID),)]
+    text = "[:find ?ids :where [_ :v/uuid ?id] [(vector ?id) ?ids]]"
+    file.write_bytes(server.run("query", every_type, text, "--format", "parquet", "--uuids-as-strings").stdout)
+    assert sql("FROM FILE", file) == [([str(ID)],)]
+
+
 def test_the_last_row_changes_the_type_of_all_row_groups(query):
     rows = 2**17 + 1
     last = (
         f"(or-join [?i ?v] (and [(< ?i {rows - 1})] [(identity ?i) ?v]) (and [(= ?i {rows - 1})] [(ground 0.5M) ?v]))"
     )
     file = query(f"[:find ?i ?v :where [(range {rows}) [?i ...]] {last} :order-by [?i]]")
-    assert types(file)["v"] == "DECIMAL(38,1)"
+    assert types(file)["v"] == "DECIMAL(38,9)"
     assert sql("SELECT count(DISTINCT row_group_id) FROM parquet_metadata(FILE)", file) == [(2,)]
     assert sql("SELECT count(*) FROM FILE WHERE i = v", file) == [(rows - 1,)]
     assert sql(f"FROM FILE OFFSET {rows - 1}", file) == [(rows - 1, Decimal("0.5"))]

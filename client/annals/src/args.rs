@@ -396,6 +396,9 @@ pub struct QueryArguments {
     /// The output format [default: table on a terminal, otherwise edn]
     #[arg(long, value_enum)]
     pub format: Option<QueryFormat>,
+    /// In Parquet, write uuids as strings, because Spark cannot read the UUID type
+    #[arg(long)]
+    pub uuids_as_strings: bool,
     /// Print the row count, the elapsed time, and each plan step's clause and row counts to standard error
     #[arg(long)]
     pub stats: bool,

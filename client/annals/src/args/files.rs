@@ -208,6 +208,9 @@ pub struct ExportArguments {
     /// The format [default: detected from the file name, otherwise edn]
     #[arg(long, value_enum)]
     pub format: Option<super::ExportFormat>,
+    /// In Parquet, write uuids as strings, because Spark cannot read the UUID type
+    #[arg(long)]
+    pub uuids_as_strings: bool,
     /// Export only the attributes of this namespace, and the entities that have them; may be repeated
     #[arg(long, value_name = "NAMESPACE")]
     pub only: Vec<String>,

@@ -51,7 +51,7 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     let bar = (!is_output).then(|| Progress::start(None, "{spinner} {pos} entities{pace}", String::new()));
     let warnings = match format {
         Some(format) => export.records(format, &all, out, bar.as_ref()).await?,
-        None => export.parquet(out, bar.as_ref()).await.map(|()| Vec::new())?,
+        None => export.parquet(out, bar.as_ref()).await?,
     };
     if let Some(draft) = draft {
         draft.finish()?;
@@ -127,7 +127,11 @@ impl Export<'_> {
         Ok(omissions.warnings(attributes, format))
     }
 
-    async fn parquet(&mut self, out: impl Write + Send, bar: Option<&Progress>) -> Result<(), Failure> {
+    async fn parquet(
+        &mut self,
+        out: impl Write + Send,
+        bar: Option<&Progress>,
+    ) -> Result<Vec<String>, Failure> {
         let snapshot = Snapshot {
             database: &self.arguments.database,
             attributes: &self.attributes,
@@ -136,7 +140,10 @@ impl Export<'_> {
             t: self.t,
         };
         let count = &mut self.count;
-        Ok(snapshot.table(self.client, || advance(count, bar)).await?.write(out)?)
+        Ok(snapshot
+            .table(self.client, || advance(count, bar))
+            .await?
+            .write(out, self.arguments.uuids_as_strings)?)
     }
 }
 

@@ -33,7 +33,7 @@ pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
         client.query(&request.database, &request.query, &args, &read).await.map_err(in_query)?;
     let is_empty = match format {
         Some(format) => print(&mut results, format, in_query).await?,
-        None => write_parquet(&mut results, in_query).await?,
+        None => write_parquet(&mut results, arguments.uuids_as_strings, in_query).await?,
     };
     if let Some(hint) = inputs::symbols(&request.args).filter(|_| is_empty) {
         output::note(hint);
@@ -74,7 +74,11 @@ async fn print(
 }
 
 /// Writes the rows to standard output once all have arrived. Returns whether there were none.
-async fn write_parquet(results: &mut Results, in_query: impl Fn(Error) -> Failure) -> Result<bool, Failure> {
+async fn write_parquet(
+    results: &mut Results,
+    uuids_as_strings: bool,
+    in_query: impl Fn(Error) -> Failure,
+) -> Result<bool, Failure> {
     let header = results.header();
     let columns = output::column_names(header).into_iter().zip(&header.columns);
     let columns =
@@ -84,7 +88,7 @@ async fn write_parquet(results: &mut Results, in_query: impl Fn(Error) -> Failur
         is_empty = false;
         table.push(row.into_iter().enumerate())?;
     }
-    table.write(std::io::stdout())?;
+    table.write(std::io::stdout(), uuids_as_strings)?.into_iter().for_each(output::note);
     Ok(is_empty)
 }
 

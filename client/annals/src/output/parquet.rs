@@ -82,7 +82,7 @@ impl Table {
     pub fn push(&mut self, row: impl IntoIterator<Item = (usize, Edn)>) -> Result<(), Error> {
         for (at, value) in row.into_iter().filter(|(_, value)| !value.is_nil()) {
             let cell = Cell::of(&value);
-            self.observed[at].add(&cell);
+            self.observed[at].add(&cell, &value);
             self.spool.write_all(&(at as u32).to_le_bytes()).map_err(spool_error)?;
             cell.write(&mut self.spool).map_err(spool_error)?;
         }
@@ -90,9 +90,14 @@ impl Table {
         self.spool.write_all(&END_OF_ROW.to_le_bytes()).map_err(spool_error)
     }
 
-    /// Writes the file. The footer, without which no reader accepts it, comes last.
-    pub fn write(self, out: impl Write + Send) -> io::Result<()> {
-        self.convert(out).map_err(|error| match error {
+    /// Writes the file, and returns warnings about unusual column types. The footer, without which no reader accepts
+    /// the file, comes last.
+    pub fn write(self, out: impl Write + Send, uuids_as_strings: bool) -> io::Result<Vec<String>> {
+        let columns = self.observed.iter().zip(&self.columns);
+        let warnings = columns.clone().filter_map(|(seen, column)| seen.warning(column)).collect();
+        let column_types: Vec<ColumnType> =
+            columns.map(|(seen, column)| seen.column_type(column, uuids_as_strings)).collect();
+        self.convert(out, &column_types).map(|()| warnings).map_err(|error| match error {
             // The caller recognizes a closed pipe by its kind.
             ParquetError::External(cause) => {
                 cause.downcast::<io::Error>().map_or_else(io::Error::other, |cause| *cause)
@@ -101,11 +106,9 @@ impl Table {
         })
     }
 
-    fn convert(mut self, out: impl Write + Send) -> Result<(), ParquetError> {
-        let column_types: Vec<ColumnType> =
-            self.observed.iter().zip(&self.columns).map(|(seen, column)| seen.column_type(column)).collect();
+    fn convert(mut self, out: impl Write + Send, column_types: &[ColumnType]) -> Result<(), ParquetError> {
         let originals: Vec<&str> = self.columns.iter().map(|column| column.name.as_str()).collect();
-        let schema = types::schema(&names::for_sql(&originals), &column_types)?;
+        let schema = types::schema(&names::for_sql(&originals), column_types)?;
         let mut file = SerializedFileWriter::new(out, schema, Arc::new(properties(&originals, self.t)))?;
         self.spool.rewind()?;
         let mut spool = BufReader::new(self.spool.get_ref());

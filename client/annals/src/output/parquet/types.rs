@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use annals_edn::{Edn, Node};
 use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::errors::Result;
 use parquet::schema::types::{Type, TypePtr};
@@ -11,6 +12,8 @@ use super::cell::Cell;
 
 /// The digits of every DECIMAL column: the most that DuckDB, Polars and Spark read exactly.
 const PRECISION: usize = 38;
+/// The scale of every bigdec column whose values allow it. Readers round or reject files whose scales differ.
+const USUAL_SCALE: usize = 9;
 /// A double holds every integer up to this magnitude.
 const EXACT_IN_DOUBLE: u64 = 1 << 53;
 
@@ -50,12 +53,17 @@ pub struct Observed {
     magnitude: u64,
     /// The most digits that a decimal has before its point.
     whole_digits: usize,
-    /// The most digits that a decimal has after its point.
+    /// The most digits that a decimal has after its point, without trailing zeros.
     scale: usize,
+    /// Some decimal is a bigdec, not a bigint.
+    has_bigdecs: bool,
 }
 
 impl Observed {
-    pub fn add(&mut self, cell: &Cell) {
+    /// Adds the `cell` of `value`.
+    pub fn add(&mut self, cell: &Cell, value: &Edn) {
+        let items = value.as_seq().or(value.as_set()).unwrap_or(std::slice::from_ref(value));
+        self.has_bigdecs |= items.iter().any(|item| matches!(item.node, Node::BigDec(_)));
         if let Cell::List(items) = cell {
             self.has_lists = true;
             items.iter().for_each(|item| self.add_leaf(item));
@@ -80,7 +88,7 @@ impl Observed {
             Cell::Decimal(text) => {
                 let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
                 self.whole_digits = self.whole_digits.max(whole.trim_start_matches(['-', '0']).len());
-                self.scale = self.scale.max(fraction.len());
+                self.scale = self.scale.max(fraction.trim_end_matches('0').len());
                 Leaf::Decimal { scale: 0 }
             }
             Cell::Text(_) => Leaf::Text,
@@ -92,8 +100,11 @@ impl Observed {
         }
     }
 
-    pub fn column_type(&self, column: &Column) -> ColumnType {
-        let leaf = self.leaf().unwrap_or_else(|| declared(&column.value_type));
+    pub fn column_type(&self, column: &Column, uuids_as_strings: bool) -> ColumnType {
+        let leaf = match self.leaf().unwrap_or_else(|| declared(&column.value_type)) {
+            Leaf::Uuid if uuids_as_strings => Leaf::Text,
+            leaf => leaf,
+        };
         match (self.has_lists, self.has_single_values) {
             (true, true) => ColumnType { leaf: Leaf::Json, is_list: false },
             (false, false) => {
@@ -101,6 +112,27 @@ impl Observed {
             }
             (is_list, _) => ColumnType { leaf, is_list },
         }
+    }
+
+    /// A warning if the column has decimals that do not fit their usual type.
+    pub fn warning(&self, column: &Column) -> Option<String> {
+        let has_decimals = self.leaves.contains(&Leaf::Decimal { scale: 0 });
+        let (usual, name) = (self.usual_scale(), &column.name);
+        let written = match self.column_type(column, false).leaf {
+            Leaf::Decimal { scale } if has_decimals && scale != usual => {
+                format!("DECIMAL({PRECISION}, {scale})")
+            }
+            Leaf::Text if has_decimals => "STRING".to_owned(),
+            _ => return None,
+        };
+        Some(format!(
+            "warning: the values of {name} do not fit DECIMAL({PRECISION}, {usual}), so it is {written}; a tool that \
+             reads this file together with others may round or reject them"
+        ))
+    }
+
+    fn usual_scale(&self) -> usize {
+        if self.has_bigdecs { USUAL_SCALE } else { 0 }
     }
 
     fn leaf(&self) -> Option<Leaf> {
@@ -118,8 +150,12 @@ impl Observed {
 
     fn decimal(&self) -> Leaf {
         let long_digits = self.magnitude.checked_ilog10().map_or(0, |log| log as usize + 1);
-        let fits = self.whole_digits.max(long_digits) + self.scale <= PRECISION;
-        if fits { Leaf::Decimal { scale: self.scale } } else { Leaf::Text }
+        let fits =
+            |scale: &usize| *scale >= self.scale && self.whole_digits.max(long_digits) + scale <= PRECISION;
+        [self.usual_scale(), self.scale]
+            .into_iter()
+            .find(fits)
+            .map_or(Leaf::Text, |scale| Leaf::Decimal { scale })
     }
 }
 
@@ -131,7 +167,8 @@ fn declared(value_type: &str) -> Leaf {
         "float" => Leaf::Float,
         "double" => Leaf::Double,
         "uuid" => Leaf::Uuid,
-        "bigint" | "bigdec" => Leaf::Decimal { scale: 0 },
+        "bigint" => Leaf::Decimal { scale: 0 },
+        "bigdec" => Leaf::Decimal { scale: USUAL_SCALE },
         "bytes" => Leaf::Bytes,
         _ => Leaf::Text,
     }
