@@ -2,7 +2,8 @@
 //!
 //! An empty string looks like a missing value, surrounding blanks are trimmed, and a spreadsheet evaluates a string
 //! that begins like a formula. Such a string is written as a JSON string, with its quotes: `"=1+1"`. A spreadsheet
-//! displays it without evaluating it, and an import restores the original. All other strings are written unchanged.
+//! displays it without evaluating it, and an import restores the original if the column names show that Annals wrote
+//! the table. All other strings are written unchanged.
 
 use std::borrow::Cow;
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use crate::source::{Datum, Record};
 use crate::spelling::{
-    DayOrder, Decimal, boolean, instant, is_below_millis, is_kept_by_double, is_kept_by_float, number, uuid,
+    DayOrder, Decimal, array, boolean, instant, is_below_millis, is_kept_by_double, is_kept_by_float, number,
+    uuid,
 };
 
 /// The number of slots that a tuple may have.
@@ -144,7 +145,7 @@ impl Lists {
         self.lengths_differ |= self.longest > 0 && self.longest != items.len();
         self.longest = self.longest.max(items.len());
         let is_slot = |item: &Datum| match item {
-            Datum::Text(text) => text.len() <= MAX_SLOT_BYTES,
+            Datum::Cell(text) | Datum::Text(text) => text.len() <= MAX_SLOT_BYTES,
             other => !matches!(other, Datum::Many(_) | Datum::Record(_)),
         };
         if TUPLE_SLOTS.contains(&items.len()) && items.iter().flatten().all(is_slot) {
@@ -208,6 +209,10 @@ pub struct Column {
     pub(crate) codes: usize,
     /// strings that are a long in canonical form
     pub(crate) plain_longs: usize,
+    /// cells that are `t` or `f`, as PostgreSQL writes booleans
+    pub(crate) letters: usize,
+    /// cells that are arrays as PostgreSQL writes them
+    pub(crate) arrays: usize,
     /// some number is written with a comma
     pub(crate) has_comma: bool,
     /// the last record that had a value
@@ -218,6 +223,11 @@ impl Column {
     /// True if any value is written as a string or a cell.
     pub(crate) fn has_strings(&self) -> bool {
         self.truth.fits + self.truth.misfits > 0
+    }
+
+    /// True if the values are nested objects, in JSON or in cells.
+    pub(crate) fn has_objects(&self) -> bool {
+        self.records > 0 || self.first_plain.as_ref().is_some_and(|seen| seen.text.contains('{'))
     }
 
     /// True if the values are numbers only where points separate thousands, and none shows a decimal comma.
@@ -236,7 +246,7 @@ impl Column {
             self.first_plain = plain_text(datum).map(|text| Seen { at, text });
         }
         match datum {
-            Datum::Cell(text) => self.text(at, text),
+            Datum::Cell(text) => self.cell(at, text.trim()),
             Datum::Text(text) => {
                 self.texts += 1;
                 self.first_text.get_or_insert_with(|| Seen { at, text: text.clone() });
@@ -261,6 +271,12 @@ impl Column {
 
     fn typed_number(&mut self, number: &str) {
         self.sizes.iter_mut().for_each(|size| size.count(number));
+    }
+
+    fn cell(&mut self, at: usize, text: &str) {
+        self.letters += usize::from(matches!(text, "t" | "f"));
+        self.arrays += usize::from(array::elements(text).is_some());
+        self.text(at, text);
     }
 
     fn text(&mut self, at: usize, text: &str) {

@@ -83,6 +83,12 @@ pub fn folded(words: &str) -> String {
     words.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
+/// True if `name`, as a flag specifies it, may mean `column`.
+pub fn is_called(column: &str, name: &str) -> bool {
+    let (header, name) = (Header::read(column), name.strip_prefix(':').unwrap_or(name));
+    column == name || header.name == name || folded(header.name) == folded(name)
+}
+
 /// The characters of a name that carry meaning but that [`folded`] drops, such as `$`, `%` and `+`.
 pub fn symbols(words: &str) -> String {
     let is_symbol = |c: &char| !c.is_alphanumeric() && !c.is_whitespace() && !"_-.,:/()[]'\"?".contains(*c);

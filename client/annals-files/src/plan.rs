@@ -6,8 +6,10 @@
 
 mod attributes;
 mod columns;
+mod composite;
 mod entities;
 mod keys;
+mod links;
 mod plain;
 mod types;
 
@@ -17,22 +19,26 @@ use std::sync::Arc;
 use annals_edn::{Code, Edn, Error, Keyword};
 
 use crate::evidence::Columns;
-use crate::names::{folded, slug};
+use crate::names::{Header, folded, is_called, slug};
 use crate::schema::{Attribute, Schema, Spelling, Type, Unique};
 use crate::source::{Datum, Record, Source};
 use crate::spelling::{DayOrder, Decimal};
+use composite::Composite;
+pub use links::{LINK_HINT, Link};
 
 /// The key that identifies a record's entity: an id, or a name that is local to the file.
 pub const ID: &str = "db/id";
 /// The tag of a name that is local to the file.
 pub const NAME_TAG: &str = "annals/name";
+/// The key of a record that states a former name of its `db/ident`.
+pub const ALIAS: &str = "annals/alias";
 
 /// Options that the user specifies.
 #[derive(Clone, Debug, Default)]
 pub struct Choices {
     /// the namespace of new attributes; by default that of the existing ones, or else the file name
     pub namespace: Option<String>,
-    /// the column that identifies an entity
+    /// the column that identifies an entity, or several separated by commas
     pub key: Option<String>,
     /// the decimal mark; by default inferred from the columns
     pub decimal: Option<Decimal>,
@@ -61,11 +67,13 @@ struct Field {
     attribute: Attribute,
     spelling: Spelling,
     inner: Fields,
+    /// For a foreign key, the unique attribute whose values the column has.
+    target: Option<Attribute>,
 }
 
 impl Field {
     fn of(attribute: Attribute) -> Field {
-        Field { attribute, spelling: Spelling::default(), inner: Fields::new() }
+        Field { attribute, spelling: Spelling::default(), inner: Fields::new(), target: None }
     }
 }
 
@@ -94,6 +102,10 @@ pub struct Plan {
     pub mixed_dates: bool,
     fields: Fields,
     schema: Schema,
+    /// the key, if it has several columns
+    composite: Option<Composite>,
+    /// the values, as text, of the file's identities that its links refer to
+    own_keys: HashSet<(Keyword, String)>,
 }
 
 impl Plan {
@@ -102,6 +114,20 @@ impl Plan {
     /// # Errors
     /// `INVALID_ARGUMENT` for ambiguous input, with the flag that resolves it, and for an invalid key.
     pub fn make(source: &Source, name: &str, schema: &Schema, choices: &Choices) -> Result<Plan, Error> {
+        Plan::with_links(source, name, schema, choices, &[])
+    }
+
+    /// As [`Plan::make`], for a file with foreign keys. A link whose column is not in the file is ignored.
+    ///
+    /// # Errors
+    /// Also `INVALID_ARGUMENT` for a link whose target is not a unique attribute.
+    pub fn with_links(
+        source: &Source,
+        name: &str,
+        schema: &Schema,
+        choices: &Choices,
+        links: &[Link],
+    ) -> Result<Plan, Error> {
         let mut plan = Plan {
             records: 0,
             declared: Vec::new(),
@@ -114,17 +140,54 @@ impl Plan {
             mixed_dates: false,
             fields: Fields::new(),
             schema: schema.clone(),
+            composite: None,
+            own_keys: HashSet::new(),
         };
         let mut in_file = HashSet::new();
         let found = plan.survey(source, &mut in_file)?;
         plan.namespace = plan.choose_namespace(name, &found, choices);
+        plan.resolve_former_idents(&found, &in_file);
         let mut builder =
-            columns::PlanBuilder::new(source, choices, &in_file, std::mem::take(&mut plan.schema));
+            columns::PlanBuilder::new(source, choices, links, &in_file, std::mem::take(&mut plan.schema));
         plan.fields = builder.build(&found, &plan.namespace)?;
+        plan.composite = builder.composite(&plan.fields)?;
         plan.compare_spellings(&found, choices);
         plan.declared.extend(builder.declared);
         (plan.schema, plan.columns) = (builder.schema, builder.described);
+        plan.find_own_keys(source);
         Ok(plan)
+    }
+
+    /// The composite that identifies the entities, if the key has several columns.
+    #[must_use]
+    pub fn composite_key(&self) -> Option<&Keyword> {
+        self.composite.as_ref().map(|composite| &composite.ident)
+    }
+
+    /// True if columns identify the entities.
+    #[must_use]
+    pub fn has_key(&self) -> bool {
+        let mut attributes = self.columns.iter().filter_map(|column| column.attribute.as_ref());
+        self.composite.is_some() || attributes.any(|attribute| attribute.unique == Some(Unique::Identity))
+    }
+
+    /// True if the plan has a column that a flag may mean by `name`.
+    #[must_use]
+    pub fn has_column(&self, name: &str) -> bool {
+        self.columns.iter().any(|column| is_called(&column.column, name))
+    }
+
+    /// Lets the former ident of an attribute mean that attribute, as it does in a transaction. A file that also has the
+    /// current ident means two attributes.
+    fn resolve_former_idents(&mut self, columns: &Columns, in_file: &HashSet<Keyword>) {
+        let resolved = self.schema.resolve_former_idents(|former, current| {
+            let names_current = |header: Header<'_>| match header.is_attribute() {
+                true => header.name == current.as_str(),
+                false => former.name() != current.name() && folded(header.name) == folded(current.name()),
+            };
+            in_file.contains(current) || columns.iter().any(|(name, _)| names_current(Header::read(name)))
+        });
+        self.declared.retain(|form| Attribute::of(form).is_none_or(|own| !resolved.contains(&own.ident)));
     }
 
     /// Collects the columns of all records. Records that describe attributes are declared instead; malformed ones are
@@ -135,7 +198,7 @@ impl Plan {
             let Ok(Some(record)) = records.read(at) else { continue };
             if is_declaration(&record) {
                 in_file.insert(self.declare(&record)?);
-            } else {
+            } else if !is_alias(&record) {
                 self.records += 1;
                 columns.take(at, &record);
             }
@@ -192,6 +255,7 @@ impl Plan {
     pub fn fingerprint(&self) -> String {
         let mut text = String::new();
         fingerprint(&self.fields, &mut text);
+        text.extend(self.composite_key().map(Keyword::as_str));
         text
     }
 }
@@ -202,10 +266,12 @@ fn fingerprint(fields: &Fields, text: &mut String) {
     sorted.sort_by_key(|(name, _)| Arc::clone(name));
     for (name, field) in sorted {
         let Attribute { ident, value_type, many, .. } = &field.attribute;
-        let spelling = Some(field.spelling).filter(|_| value_type.is_spelled()).unwrap_or_default();
+        let is_spelled = value_type.is_spelled() || field.target.is_some();
+        let spelling = Some(field.spelling).filter(|_| is_spelled).unwrap_or_default();
         let marks =
             [spelling.decimal == Decimal::Comma, spelling.dates == DayOrder::MonthFirst, *many].map(u8::from);
         text.push_str(&format!("{name:?} {ident} {value_type} {marks:?} ("));
+        text.extend(field.target.as_ref().map(|target| target.ident.as_str()));
         fingerprint(&field.inner, text);
         text.push(')');
     }
@@ -214,6 +280,11 @@ fn fingerprint(fields: &Fields, text: &mut String) {
 /// True for a record that describes an attribute.
 fn is_declaration(record: &Record) -> bool {
     record.iter().any(|(name, _)| matches!(&**name, "db/valueType" | ":db/valueType"))
+}
+
+/// True for a record that states a former name.
+fn is_alias(record: &Record) -> bool {
+    record.iter().any(|(name, _)| &**name == ALIAS)
 }
 
 #[cfg(test)]

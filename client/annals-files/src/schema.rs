@@ -1,6 +1,6 @@
 //! Attributes and their types as import and export need them, and the conversion of file values to those types.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::str::FromStr;
 
@@ -8,10 +8,9 @@ use annals_edn::{Edn, Keyword, is_name};
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, ToPrimitive};
 
-use crate::cell;
 use crate::plan::{ID, NAME_TAG};
 use crate::source::{Datum, json_value};
-use crate::spelling::{DayOrder, Decimal, instant, number, uuid, yes_or_no};
+use crate::spelling::{DayOrder, Decimal, expected_instant, number, uuid, yes_or_no};
 
 /// Maximum digits of a number in a file. Parsing takes quadratic time, and a bigint has at most 2,467 digits.
 const MAX_DIGITS: usize = 3_000;
@@ -89,11 +88,10 @@ impl Type {
     #[must_use]
     pub fn read(&self, datum: &Datum, spelling: Spelling) -> Option<Edn> {
         let text = match datum {
-            Datum::Cell(text) => &cell::read(text),
-            Datum::Text(text) => text,
+            Datum::Cell(text) if !matches!(self, Type::Any | Type::String) => text.trim(),
+            Datum::Cell(text) | Datum::Text(text) => text.as_str(),
             _ => return self.read_typed(datum, spelling),
         };
-        let text = text.as_str();
         match self {
             Type::Any | Type::String => Some(Edn::string(text)),
             Type::Keyword => {
@@ -101,7 +99,7 @@ impl Type {
             }
             Type::Symbol => Some(text).filter(|text| is_symbol(text)).map(Edn::symbol),
             Type::Boolean => yes_or_no(text).map(Edn::bool),
-            Type::Instant => instant(text, spelling.dates).map(Edn::instant),
+            Type::Instant => expected_instant(text, spelling.dates).map(Edn::instant),
             Type::Uuid => uuid(text).map(Edn::uuid),
             Type::Uri => Some(Edn::tagged("uri", Edn::string(text))),
             Type::Bytes => Some(Edn::tagged("bytes", Edn::string(text))),
@@ -339,6 +337,10 @@ pub struct Schema {
     attributes: HashMap<String, Attribute>,
     /// The column that an attribute was declared for, where its documentation records that.
     columns: HashMap<Keyword, String>,
+    /// The members of each composite.
+    members: BTreeMap<Keyword, Vec<Keyword>>,
+    /// The current ident for each former ident that still resolves.
+    renamed: BTreeMap<Keyword, Keyword>,
 }
 
 impl Schema {
@@ -350,9 +352,57 @@ impl Schema {
             let column =
                 form.get("db/doc").and_then(Edn::as_str).and_then(|doc| doc.strip_prefix(COLUMN_DOC));
             schema.columns.extend(column.map(|column| (attribute.ident.clone(), column.to_owned())));
+            if let Some(members) = form.get("db/tupleAttrs").and_then(Edn::as_seq) {
+                let members = members.iter().filter_map(Edn::as_keyword).cloned().collect();
+                schema.members.insert(attribute.ident.clone(), members);
+            }
             schema.insert(attribute);
         }
         schema
+    }
+
+    /// Records that the ident `former` still resolves to the attribute `current`.
+    pub fn add_former_ident(&mut self, former: Keyword, current: Keyword) {
+        self.renamed.insert(former, current);
+    }
+
+    /// The attribute that a current or former ident resolves to.
+    #[must_use]
+    pub fn resolve(&self, ident: &Keyword) -> Option<&Attribute> {
+        self.get(self.renamed.get(ident).unwrap_or(ident).as_str())
+    }
+
+    /// The current and former idents of the attributes that are `wanted`.
+    pub fn idents(&self, wanted: impl Fn(&Attribute) -> bool) -> HashSet<Keyword> {
+        let idents = self.iter().map(|attribute| &attribute.ident).chain(self.renamed.keys());
+        idents.filter(|ident| self.resolve(ident).is_some_and(&wanted)).cloned().collect()
+    }
+
+    /// Adds each renamed attribute under its former ident, unless `is_distinct(former, current)`. Returns those idents.
+    pub(crate) fn resolve_former_idents(
+        &mut self,
+        is_distinct: impl Fn(&Keyword, &Keyword) -> bool,
+    ) -> Vec<Keyword> {
+        self.renamed.retain(|former, current| !is_distinct(former, current));
+        for (former, current) in self.renamed.clone() {
+            let Some(attribute) = self.get(current.as_str()).cloned() else { continue };
+            self.insert(Attribute { ident: former.clone(), ..attribute });
+            let column = self.columns.get(&current).cloned();
+            self.columns.extend(column.map(|column| (former, column)));
+        }
+        self.renamed.keys().cloned().collect()
+    }
+
+    /// The composite identity that consists of the attributes `idents`, and those idents in the order of its slots.
+    pub(crate) fn composite_identity(&self, idents: &[Keyword]) -> Option<(Keyword, Vec<Keyword>)> {
+        let find = |member: &Keyword| {
+            idents.iter().find(|ident| self.renamed.get(*ident).unwrap_or(ident) == member).cloned()
+        };
+        self.members.iter().find_map(|(composite, members)| {
+            let is_identity = self.get(composite.as_str())?.unique == Some(Unique::Identity);
+            let slots: Vec<Keyword> = members.iter().map(find).collect::<Option<_>>()?;
+            (is_identity && slots.len() == idents.len()).then(|| (composite.clone(), slots))
+        })
     }
 
     /// The name of the column that an attribute was declared for, if it is recorded.

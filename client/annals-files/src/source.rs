@@ -12,6 +12,7 @@ mod lines;
 mod pieces;
 mod remainder;
 mod table;
+mod unsupported;
 
 use std::ops::Range;
 use std::path::Path;
@@ -139,6 +140,9 @@ impl Source {
             ));
         }
         let format = reading.format.unwrap_or_else(|| format_of(name, &text));
+        if reading.format.is_none() && format == Format::Csv {
+            unsupported::check(&extension(name), &text)?;
+        }
         check_options(format, reading)?;
         let mut notes = Vec::new();
         let (table, pieces) = match format {
@@ -169,6 +173,17 @@ impl Source {
             sheet: Some(sheet),
             notes,
         })
+    }
+
+    /// Reads the cells of a table's `column` as PostgreSQL arrays. Returns false if there is no such column.
+    pub fn read_as_arrays(&mut self, column: &str) -> bool {
+        self.table.as_mut().is_some_and(|table| table.read_as_arrays(column))
+    }
+
+    /// True for a table that begins as an export does.
+    #[must_use]
+    pub fn is_export(&self) -> bool {
+        self.table.as_ref().is_some_and(|table| table.is_export)
     }
 
     /// Checks that the file has something to import. A blank file and the export of a database without entities pass.

@@ -3,12 +3,13 @@
 //! A value alone does not show whether `1.234` is more than a thousand, or whether `01/02/2026` is in January. The
 //! caller specifies the spelling; [`crate::evidence`] determines which spellings fit a whole column.
 
+pub(crate) mod array;
 mod date;
 pub(crate) mod literals;
 mod number;
 
-pub(crate) use date::is_below_millis;
 pub use date::{DayOrder, instant};
+pub(crate) use date::{expected_instant, is_below_millis};
 pub use number::{Decimal, number};
 pub(crate) use number::{is_kept_by_double, is_kept_by_float};
 
@@ -34,12 +35,12 @@ const TRUTH: [(&str, &str); 18] = [
     ("참", "거짓"),
 ];
 
-const YES: [&str; 17] = [
-    "yes", "y", "1", "ja", "oui", "sí", "si", "sì", "sim", "tak", "ano", "igen", "evet", "kyllä", "да", "da",
-    "ναι",
+const YES: [&str; 18] = [
+    "yes", "y", "t", "1", "ja", "oui", "sí", "si", "sì", "sim", "tak", "ano", "igen", "evet", "kyllä", "да",
+    "da", "ναι",
 ];
-const NO: [&str; 17] = [
-    "no", "n", "0", "nein", "nee", "non", "não", "nej", "nei", "nie", "ne", "nem", "hayır", "ei", "нет",
+const NO: [&str; 18] = [
+    "no", "n", "f", "0", "nein", "nee", "non", "não", "nej", "nei", "nie", "ne", "nem", "hayır", "ei", "нет",
     "nu", "όχι",
 ];
 
@@ -56,7 +57,8 @@ pub fn boolean(text: &str) -> Option<bool> {
     Some(pair.0 == text)
 }
 
-/// Parses the additional spellings that are accepted where a boolean is expected, such as yes and no.
+/// Parses the additional spellings that are accepted where a boolean is expected, such as yes and no, or
+/// PostgreSQL's `t` and `f`.
 #[must_use]
 pub fn yes_or_no(text: &str) -> Option<bool> {
     boolean(text).or_else(|| {

@@ -5,12 +5,21 @@ use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
 const CONVERT_UTF_32: &str = "convert it with 'iconv -f UTF-32 -t UTF-8'";
+/// What to do with a SQL dump.
+pub(crate) const FROM_SQL_DUMP: &str = "load it into its database, and save each table as CSV, for example with \
+                                        psql -c '\\copy users to users.csv csv header'";
 
 /// The signatures of unsupported files, with what they are and what to do.
-const UNSUPPORTED: [(&[u8], &str, &str); 6] = [
+const UNSUPPORTED: [(&[u8], &str, &str); 8] = [
     (b"PK\x03\x04", "a ZIP archive", "unpack it"),
     (b"\x1f\x8b", "compressed with gzip", "unpack it with 'gunzip'"),
     (b"PAR1", "a Parquet file", "convert it to CSV or NDJSON"),
+    (
+        b"SQLite format 3\0",
+        "a SQLite database",
+        "save each table as CSV: sqlite3 -header -csv FILE 'SELECT * FROM users' > users.csv",
+    ),
+    (b"PGDMP", "a PostgreSQL dump", FROM_SQL_DUMP),
     (b"%PDF-", "a PDF document", "import the file that it was printed from"),
     (b"\xff\xfe\0\0", "encoded in UTF-32", CONVERT_UTF_32),
     (b"\0\0\xfe\xff", "encoded in UTF-32", CONVERT_UTF_32),
@@ -275,6 +284,7 @@ mod tests {
     fn what_is_no_text_is_told_with_a_way_out() {
         let refusal = |bytes: &[u8], label| decode(bytes.to_vec(), label).err().unwrap();
         assert!(refusal(b"PK\x03\x04....", None).hint_text().unwrap().contains("unpack"));
+        assert!(refusal(b"SQLite format 3\0\x10\0", None).message().contains("a SQLite database"));
         let astray = [b"gr\xc3\xb6\xc3\x9fe\nM\xc3\xbcller\n".as_slice(), b"Ren\xe9e\n"].concat();
         assert!(refusal(&astray, None).message().contains("line 3"));
         assert!(refusal(b"a", Some("klingon")).message().contains("klingon"));

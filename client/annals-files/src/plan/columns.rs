@@ -6,20 +6,25 @@ use std::sync::Arc;
 use annals_edn::{Code, Edn, Error};
 
 use super::attributes::{self, Assigned};
-use super::types::{Typing, Usual};
-use super::{Attribute, Choices, Described, Field, Fields, ID, Keyword, Schema, Source, Type, Unique, keys};
+use super::composite::Composite;
+use super::types::{Found, Typing, Usual};
+use super::{
+    ALIAS, Attribute, Choices, Described, Field, Fields, ID, Keyword, Link, Schema, Source, Type, Unique,
+    keys,
+};
 use crate::evidence::{Column, Columns};
-use crate::names::{Header, folded};
+use crate::names::{Header, is_called};
 
 /// A plan under construction.
 pub struct PlanBuilder<'a> {
     source: &'a Source,
     choices: &'a Choices,
+    links: &'a [Link],
     /// The attributes that records of the file declare.
     in_file: &'a HashSet<Keyword>,
     usual: Usual,
-    /// The column that `--key` names.
-    key: Option<String>,
+    /// The columns that `--key` names.
+    keys: Vec<String>,
     /// The names of the columns from the top level down to the current one.
     path: Vec<String>,
     pub described: Vec<Described>,
@@ -31,6 +36,7 @@ impl<'a> PlanBuilder<'a> {
     pub fn new(
         source: &'a Source,
         choices: &'a Choices,
+        links: &'a [Link],
         in_file: &'a HashSet<Keyword>,
         schema: Schema,
     ) -> PlanBuilder<'a> {
@@ -38,9 +44,10 @@ impl<'a> PlanBuilder<'a> {
         PlanBuilder {
             source,
             choices,
+            links,
             in_file,
             usual: Usual::default(),
-            key: None,
+            keys: Vec::new(),
             path,
             described,
             declared,
@@ -51,11 +58,32 @@ impl<'a> PlanBuilder<'a> {
     /// The fields of the file's columns, whose attributes are in `namespace` unless they name another.
     pub fn build(&mut self, columns: &Columns, namespace: &str) -> Result<Fields, Error> {
         let mut columns = columns.clone();
-        self.source.columns().filter(|name| !name.is_empty()).for_each(|name| columns.add(name));
+        self.source
+            .columns()
+            .filter(|name| !name.is_empty() && *name != ALIAS)
+            .for_each(|name| columns.add(name));
         if let Some(key) = self.choices.key.as_ref().filter(|_| !columns.is_empty()) {
-            self.key = Some(key_column(&columns, key)?);
+            self.keys = key_columns(&columns, key)?;
         }
         self.fields(&columns, namespace)
+    }
+
+    /// The composite of the key columns among `fields`, if there are several.
+    pub fn composite(&mut self, fields: &Fields) -> Result<Option<Composite>, Error> {
+        if self.keys.len() < 2 {
+            return Ok(None);
+        }
+        let member = |key: &String| {
+            let field =
+                fields.get(key.as_str()).and_then(Option::as_ref).filter(|field| !field.attribute.many);
+            field.map(|field| field.attribute.ident.clone()).ok_or_else(|| {
+                Error::new(Code::InvalidArgument, format!("the column {key:?} cannot be part of a key"))
+                    .hint("each column of a key must have a single value")
+            })
+        };
+        let members = self.keys.iter().map(member).collect::<Result<_, _>>()?;
+        let is_new = self.described.iter().any(|column| column.is_new && self.keys.contains(&column.column));
+        Composite::of(members, is_new, &mut self.schema, &mut self.declared).map(Some)
     }
 
     fn fields(&mut self, columns: &Columns, namespace: &str) -> Result<Fields, Error> {
@@ -74,12 +102,18 @@ impl<'a> PlanBuilder<'a> {
             let spelled = columns.iter().filter(|(name, _)| is_spelled(name)).map(|(_, column)| column);
             self.usual = Usual::of(self.source, &spelled.collect::<Vec<_>>());
         }
-        for (name, column) in columns.iter() {
+        // A link may refer to another column of the same file, so links come last.
+        let mut ordered: Vec<_> = columns.iter().map(|(name, column)| (name, column, None)).collect();
+        for (name, _, link) in &mut ordered {
+            *link = assigned.get(&***name).and_then(|assigned| self.link(columns, name, &assigned.ident));
+        }
+        ordered.sort_by_key(|(_, _, link)| link.is_some());
+        for (name, column, link) in ordered {
             let field = match assigned.get(&**name) {
                 Some(assigned) if assigned.ident.as_str() == ID => Some(Field::of(Attribute::id())),
                 Some(assigned) => {
                     self.path.push(name.to_string());
-                    let field = self.field(name, column, assigned, self.chosen(columns, name))?;
+                    let field = self.field(name, column, assigned, self.chosen(columns, name), link)?;
                     self.path.pop();
                     field
                 }
@@ -96,6 +130,7 @@ impl<'a> PlanBuilder<'a> {
         column: &Column,
         assigned: &Assigned,
         chosen: Option<Type>,
+        link: Option<&Link>,
     ) -> Result<Option<Field>, Error> {
         let (header, known) = (Header::read(name), self.schema.get(assigned.ident.as_str()).cloned());
         if known.as_ref().is_some_and(|known| known.composite) {
@@ -104,27 +139,30 @@ impl<'a> PlanBuilder<'a> {
         if column.values == 0 && header.value_type.is_none() && !(known.is_some() && column.many) {
             return Ok(self.skip(name, None, "skipped: the column has no values"));
         }
-        let is_key = self.path.len() == 1 && self.key.as_deref() == Some(name);
+        let is_key = self.path.len() == 1 && self.keys.iter().any(|key| key == name);
+        let is_identity = is_key && self.keys.len() == 1;
         let typing = self.typing(name, column, &header, &assigned.ident);
         let is_exported = typing.is_exported;
         let stated = chosen.or_else(|| header.value_type.clone());
-        let wanted = known.as_ref().map(|known| &known.value_type).or(stated.as_ref());
-        if stated.is_none() && wanted.is_none_or(|wanted| *wanted == Type::Ref) {
-            typing.check_references(known.is_some())?;
-        }
-        let found = match wanted.filter(|wanted| **wanted != Type::Any) {
-            Some(wanted) => typing.read_as(wanted)?,
-            None => typing.infer(is_key)?,
+        let target = link.map(|link| link.resolve(&self.schema, known.as_ref())).transpose()?;
+        let found = match &target {
+            Some(Attribute { ident, value_type, .. }) => Found {
+                value_type: Type::Ref,
+                spelling: typing.read_as(value_type)?.spelling,
+                note: Some(format!("refers to {ident}")),
+            },
+            None => read(&typing, known.as_ref(), stated.as_ref(), is_key)?,
         };
         let attribute = known.clone().unwrap_or_else(|| Attribute {
             ident: assigned.ident.clone(),
             value_type: found.value_type.clone(),
             many: header.many || (column.many && !matches!(found.value_type, Type::Tuple(_))),
-            unique: if is_key { Some(Unique::Identity) } else { header.unique },
-            component: header.component || (header.value_type.is_none() && found.value_type == Type::Ref),
+            unique: if is_identity { Some(Unique::Identity) } else { header.unique },
+            component: header.component
+                || (header.value_type.is_none() && found.value_type == Type::Ref && column.has_objects()),
             composite: false,
         });
-        if is_key && attribute.unique != Some(Unique::Identity) {
+        if is_identity && attribute.unique != Some(Unique::Identity) {
             return Err(not_an_identity(&attribute.ident));
         }
         let is_set = attribute.many && !matches!(attribute.value_type, Type::Tuple(_));
@@ -141,8 +179,9 @@ impl<'a> PlanBuilder<'a> {
             self.described.push(Described { column, attribute, is_new: known.is_none(), note });
         }
         let inner = self.fields(&column.inner, &inner_namespace(&attribute.ident))?;
-        let field = Field { attribute, spelling: found.spelling, inner };
-        if may_merge_keys(&field.attribute, column)
+        let field = Field { attribute, spelling: found.spelling, inner, target };
+        if (is_key || field.attribute.unique == Some(Unique::Identity))
+            && may_merge_keys(&field.attribute, column)
             && stated.as_ref() != Some(&field.attribute.value_type)
             && !is_exported
         {
@@ -175,6 +214,14 @@ impl<'a> PlanBuilder<'a> {
         types().find(|(flag, _)| flag == name).or_else(alike).map(|(_, chosen)| chosen.clone())
     }
 
+    /// The link of the column `name`, unless the column is itself the target: one command may import both tables.
+    fn link(&self, columns: &Columns, name: &str, ident: &Keyword) -> Option<&'a Link> {
+        let is_meant = |link: &Link| {
+            link.column == name || (!columns.has(&link.column) && is_called(name, &link.column))
+        };
+        self.links.iter().find(|link| is_meant(link) && link.target != *ident)
+    }
+
     fn skip(&mut self, column: &str, attribute: Option<Attribute>, reason: &str) -> Option<Field> {
         let (column, note) = (column.to_owned(), Some(reason.to_owned()));
         self.described.push(Described { column, attribute, is_new: false, note });
@@ -182,7 +229,40 @@ impl<'a> PlanBuilder<'a> {
     }
 }
 
-/// The one column that `--key` names.
+/// How a column is read: as its attribute requires, as the user states, or as its values show.
+fn read(
+    typing: &Typing<'_>,
+    known: Option<&Attribute>,
+    stated: Option<&Type>,
+    is_key: bool,
+) -> Result<Found, Error> {
+    let wanted = known.map(|known| &known.value_type).or(stated);
+    if stated.is_none() && wanted.is_none_or(|wanted| *wanted == Type::Ref) {
+        typing.check_references(known.is_some())?;
+    }
+    match wanted.filter(|wanted| **wanted != Type::Any) {
+        Some(wanted) => typing.read_as(wanted),
+        None => typing.infer(is_key),
+    }
+}
+
+/// The columns that `--key` names, separated by commas unless one column has that name.
+fn key_columns(columns: &Columns, key: &str) -> Result<Vec<String>, Error> {
+    if columns.iter().all(|(_, column)| column.values == 0) {
+        // A table without rows has nothing to identify.
+        return Ok(Vec::new());
+    }
+    let is_one = columns.iter().any(|(name, _)| name.contains(',') && is_called(name, key));
+    let parts: Vec<&str> = if is_one { vec![key] } else { key.split(',').map(str::trim).collect() };
+    let mut keys = Vec::new();
+    for part in parts {
+        let column = key_column(columns, part)?;
+        keys.extend((!keys.contains(&column)).then_some(column));
+    }
+    Ok(keys)
+}
+
+/// The one column that `key` names.
 fn key_column(columns: &Columns, key: &str) -> Result<String, Error> {
     let names = || columns.iter().filter(|(_, column)| column.values > 0).map(|(name, _)| &**name);
     let mut matching: Vec<&str> = names().filter(|name| is_called(name, key)).collect();
@@ -191,8 +271,6 @@ fn key_column(columns: &Columns, key: &str) -> Result<String, Error> {
     }
     let message = match matching.as_slice() {
         [only] => return Ok((*only).to_owned()),
-        // A table without rows has nothing to identify.
-        [] if names().next().is_none() => return Ok(key.to_owned()),
         [] => format!("the column {key:?} does not exist or is empty"),
         _ => format!("--key {key:?} matches several columns"),
     };
@@ -208,10 +286,9 @@ fn not_an_identity(ident: &Keyword) -> Error {
     )
 }
 
-/// True for a key in which one value may have two spellings.
+/// True if one value of a key may have two spellings.
 fn may_merge_keys(attribute: &Attribute, column: &Column) -> bool {
-    attribute.unique == Some(Unique::Identity)
-        && (column.has_strings() || column.doubles > 0)
+    (column.has_strings() || column.doubles > 0)
         && match attribute.value_type {
             Type::Long | Type::Bigint | Type::Bigdec => column.plain_longs < column.values,
             Type::Double | Type::Float | Type::Instant | Type::Boolean | Type::Uuid => true,
@@ -222,9 +299,4 @@ fn may_merge_keys(attribute: &Attribute, column: &Column) -> bool {
 /// The keys of an object under `:person/address` are attributes such as `:person.address/city`.
 fn inner_namespace(ident: &Keyword) -> String {
     ident.as_str().replace('/', ".")
-}
-
-fn is_called(column: &str, name: &str) -> bool {
-    let (header, name) = (Header::read(column), name.strip_prefix(':').unwrap_or(name));
-    column == name || header.name == name || folded(header.name) == folded(name)
 }

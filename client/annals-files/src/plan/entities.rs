@@ -2,18 +2,27 @@
 
 use std::borrow::Cow;
 
-use super::{Attribute, Datum, Edn, Error, Field, Fields, ID, NAME_TAG, Plan, Record, Type, is_declaration};
-use crate::cell;
+use super::links::LINK_HINT;
+use super::{
+    Attribute, Datum, Edn, Error, Field, Fields, ID, NAME_TAG, Plan, Record, Type, is_alias, is_declaration,
+};
 use crate::source::json_value;
 use annals_edn::{Code, is_name};
 
 impl Plan {
-    /// The entity map of a record; `None` for one that describes an attribute.
+    /// The entity map of a record; `None` for one that describes an attribute or an alias.
     ///
     /// # Errors
     /// `WRONG_TYPE_FOR_ATTRIBUTE` for a value that its attribute does not accept.
     pub fn entity(&self, record: &Record) -> Result<Option<Edn>, Error> {
-        if is_declaration(record) { Ok(None) } else { self.map(&self.fields, record).map(Some) }
+        if is_declaration(record) || is_alias(record) {
+            return Ok(None);
+        }
+        let entity = self.map(&self.fields, record)?;
+        Ok(Some(match &self.composite {
+            Some(composite) => composite.identify(entity),
+            None => entity,
+        }))
     }
 
     pub(super) fn map(&self, fields: &Fields, record: &Record) -> Result<Edn, Error> {
@@ -54,7 +63,7 @@ impl Plan {
     fn several(&self, field: &Field, datum: &Datum) -> Result<Vec<Edn>, Error> {
         let is_tuple = matches!(field.attribute.value_type, Type::Tuple(_));
         let listed = match datum {
-            Datum::Cell(text) if text.starts_with('[') => json_value(text),
+            Datum::Cell(text) if text.trim_start().starts_with('[') => json_value(text),
             _ => None,
         };
         match listed.as_ref().unwrap_or(datum) {
@@ -68,11 +77,18 @@ impl Plan {
         }
     }
 
-    fn single(&self, field: &Field, datum: &Datum) -> Result<Edn, Error> {
-        let Attribute { ident, value_type, .. } = &field.attribute;
-        let value = match value_type {
-            Type::Ref => self.reference(field, datum)?,
-            simple => simple.read(datum, field.spelling),
+    pub(super) fn single(&self, field: &Field, datum: &Datum) -> Result<Edn, Error> {
+        // A foreign key is a value of the attribute that it refers to.
+        let Attribute { ident, value_type, unique, .. } = field.target.as_ref().unwrap_or(&field.attribute);
+        let value = match (value_type, datum) {
+            (Type::Ref, _) => self.reference(field, datum)?,
+            // Padding does not make a different key.
+            (Type::String, Datum::Cell(text)) if unique.is_some() => Some(Edn::string(text.trim())),
+            (simple, _) => simple.read(datum, field.spelling),
+        };
+        let value = match field.target {
+            Some(_) => value.map(|key| self.by_key(ident, key)),
+            None => value,
         };
         value.ok_or_else(|| {
             let (shown, is_cell) = shown(datum);
@@ -83,7 +99,9 @@ impl Plan {
                 _ => format!("{ident} takes {} {value_type}, not {shown}", article(value_type)),
             };
             let error = Error::new(Code::WrongTypeForAttribute, message).with("attribute", ident);
-            if is_cell {
+            if *value_type == Type::Ref {
+                error.hint(LINK_HINT)
+            } else if is_cell {
                 error.hint(format!("correct it, or skip such cells with --null {shown}"))
             } else {
                 error
@@ -96,11 +114,10 @@ impl Plan {
         let text = match datum {
             Datum::Long(id) => return Ok(Some(Edn::long(*id))),
             Datum::Record(record) => return self.referred(field, record).map(Some),
-            Datum::Cell(text) => &cell::read(text),
-            Datum::Text(text) => text,
+            Datum::Cell(text) => text.trim(),
+            Datum::Text(text) => text.as_str(),
             _ => return Ok(None),
         };
-        let text = text.as_str();
         if let Some(Datum::Record(record)) =
             Some(text).filter(|text| text.starts_with('{')).and_then(json_value)
         {
@@ -131,7 +148,7 @@ fn article(value_type: &Type) -> &'static str {
 /// A value for a message, and whether it is a cell of a table.
 fn shown(datum: &Datum) -> (String, bool) {
     match datum {
-        Datum::Cell(text) => (format!("{text:?}"), true),
+        Datum::Cell(text) => (format!("{:?}", text.trim()), true),
         Datum::Text(text) => (format!("{text:?}"), false),
         Datum::Long(value) => (value.to_string(), false),
         Datum::Double(value) => (value.to_string(), false),

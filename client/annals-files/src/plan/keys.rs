@@ -26,10 +26,11 @@ pub fn check(source: &Source, path: &[String], field: &Field, is_new: bool) -> R
                 return Err(equal_numbers(column, value_type, [source.line(first_at), source.line(at)]));
             }
             let (Datum::Cell(text) | Datum::Text(text)) = datum else { continue };
+            let text = text.trim();
             let Some(value) = value_type.read(datum, field.spelling) else { continue };
             let (first_at, first) =
-                seen.entry(stored(&value, value_type)).or_insert_with(|| (at, text.clone()));
-            if first != text {
+                seen.entry(stored(&value, value_type)).or_insert_with(|| (at, text.to_owned()));
+            if *first != text {
                 let (one, other) = (source.line(*first_at), source.line(at));
                 let message = format!(
                     "the keys {first:?} in line {one} and {text:?} in line {other}, column {column:?}, are the same \

@@ -3,7 +3,6 @@
 use serde_json::{Map, Value};
 
 use super::{Choices, Columns, Field, Fields, Plan, Type};
-use crate::cell;
 use crate::evidence::{Either, Verdict};
 use crate::source::{Source, json_value};
 use crate::spelling::{DayOrder, Decimal, instant, literals, number};
@@ -37,7 +36,7 @@ impl Plan {
         let Some(Some(field)) = self.fields.get(column) else { return cell.to_owned() };
         let mut value = match serde_json::from_str(cell) {
             Ok(several @ Value::Array(_)) => several,
-            _ => Value::String(cell::read(cell)),
+            _ => Value::String(cell.trim().to_owned()),
         };
         match (self.change(field, &mut value), value) {
             (false, _) => cell.to_owned(),

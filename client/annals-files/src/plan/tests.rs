@@ -230,6 +230,41 @@ fn texts_of_users_stay_texts() {
 }
 
 #[test]
+fn only_tables_that_annals_wrote_lose_their_guards() {
+    let cell = r#""""@ann: hi""""#;
+    let (kept, restored) = (r#""\"@ann: hi\"""#, r#" "@ann: hi""#);
+    let cases = [
+        ("n,text\n", kept),
+        ("\u{feff}n,text\r\n", kept),
+        ("a/n,a/text\n", kept),
+        ("a/n:long,text\n", kept),
+        ("a/n:long,a/text:string\n", restored),
+        ("\u{feff}a/n,a/text\r\n", restored),
+        ("?n,?text\r\n", restored),
+    ];
+    for (header, expected) in cases {
+        let found = entities("a.csv", &format!("{header}1,{cell}\n"));
+        assert!(found[0].contains(expected), "{header:?}: {found:?}");
+    }
+}
+
+#[test]
+fn quoted_blanks_belong_to_strings_but_not_to_keys_or_numbers() {
+    let choices = Choices { key: Some("k".into()), ..Choices::default() };
+    let text = b"k,n,quoted,bare\n\" a \",\" 1 \", \"  b\n\" , c \n";
+    let (_, found) = planned("a.csv", text, &schema(&[]), &choices).unwrap();
+    assert_eq!(found, [r#"{:a/k "a" :a/n 1 :a/quoted "  b\n" :a/bare "c"}"#]);
+}
+
+#[test]
+fn a_short_date_is_not_guessed() {
+    let (message, _) = refusal("day\n9/3/18\n1/2/19\n", &Choices::default());
+    assert!(message.contains("2018-03-09 or 2018-09-03"), "{message}");
+    assert!(entities("a.csv", "day\n9/3/18\n1/31/19\n")[0].contains("2018-09-03"));
+    assert!(entities("a.csv", "day\n9/3/18\n31/1/19\n")[0].contains("2018-03-09"));
+}
+
+#[test]
 fn a_key_must_be_a_column() {
     let choices = Choices { key: Some("code".into()), ..Choices::default() };
     let (message, hint) = refusal("a,b\nx,y\n", &choices);

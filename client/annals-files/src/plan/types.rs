@@ -99,7 +99,23 @@ impl Typing<'_> {
         if column.lists.are_tuples(column.values, is_numeric) {
             found.value_type = Type::Tuple(vec![found.value_type]);
         }
+        found.note = found.note.or_else(|| self.alternative(&found.value_type));
         Ok(found)
+    }
+
+    /// The flag for a column that may have had another type in a SQL database.
+    fn alternative(&self, inferred: &Type) -> Option<String> {
+        let column = self.column;
+        match inferred {
+            Type::Double => Some(format!("approximate; {} is exact", self.flag("bigdec"))),
+            Type::String if column.letters == column.values => {
+                Some(format!("{} reads t and f as booleans", self.flag("boolean")))
+            }
+            Type::String if column.arrays == column.values => {
+                Some(format!("{} reads {{a,b}} as several values", flag("--array", self.name)))
+            }
+            _ => None,
+        }
     }
 
     fn infer_element(&self) -> Result<Found, Error> {
@@ -254,10 +270,13 @@ impl Typing<'_> {
 
 /// The flag that sets the type of a column, quoted for a shell.
 pub fn type_flag(column: &str, value_type: &str) -> String {
-    let value = format!("{column}={value_type}");
+    flag("--type", &format!("{column}={value_type}"))
+}
+
+fn flag(name: &str, value: &str) -> String {
     match value.chars().all(|c| c.is_alphanumeric() || "=/_-".contains(c)) {
-        true => format!("--type {value}"),
-        false => format!("--type '{}'", value.replace(char::is_control, " ").replace('\'', "'\\''")),
+        true => format!("{name} {value}"),
+        false => format!("{name} '{}'", value.replace(char::is_control, " ").replace('\'', "'\\''")),
     }
 }
 

@@ -29,6 +29,15 @@ pub struct Cell<'a> {
     pub text: Cow<'a, str>,
     /// Whether it was enclosed in quotes.
     pub is_quoted: bool,
+    /// The content with its blanks, if the quotes enclose any at either end.
+    padded: Option<String>,
+}
+
+impl Cell<'_> {
+    /// Everything that the quotes enclose, or else the text.
+    pub fn content(&self) -> &str {
+        self.padded.as_deref().unwrap_or(&self.text)
+    }
 }
 
 /// A quoted cell that does not end properly, as byte offsets.
@@ -91,6 +100,7 @@ impl Dialect {
     pub fn join(self, cells: impl Iterator<Item = String>) -> String {
         let separator = char::from(self.separator);
         let write = |cell: String| match self.quotes {
+            Quotes::Double if cell.trim() != cell => format!("\"{}\"", cell.replace('"', "\"\"")),
             Quotes::Double => quoted(&cell, separator).into_owned(),
             Quotes::None => cell,
         };
@@ -104,16 +114,21 @@ impl Dialect {
         if self.quotes == Quotes::None || bytes.get(open) != Some(&b'"') {
             let length = bytes[open..].iter().position(|byte| self.ends_cell(*byte));
             let end = length.map_or(bytes.len(), |length| open + length);
-            return Ok((Cell { text: Cow::Borrowed(text[open..end].trim()), is_quoted: false }, end));
+            return Ok((
+                Cell { text: Cow::Borrowed(text[open..end].trim()), is_quoted: false, padded: None },
+                end,
+            ));
         }
         let close = closing_quote(text, open).ok_or(BadQuote { open, close: None })?;
         let end = self.skip_blanks(bytes, close + 1);
         if bytes.get(end).is_some_and(|byte| !self.ends_cell(*byte)) {
             return Err(BadQuote { open, close: Some(close) });
         }
-        let content = text[open + 1..close].trim();
+        let enclosed = &text[open + 1..close];
+        let content = enclosed.trim();
+        let padded = (content.len() < enclosed.len()).then(|| enclosed.replace("\"\"", "\""));
         let text = if content.contains('"') { content.replace("\"\"", "\"").into() } else { content.into() };
-        Ok((Cell { text, is_quoted: true }, end))
+        Ok((Cell { text, is_quoted: true, padded }, end))
     }
 
     fn skip_blanks(self, bytes: &[u8], start: usize) -> usize {

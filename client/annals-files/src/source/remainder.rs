@@ -30,7 +30,7 @@ impl Source {
         if let Some(table) = &self.table {
             return table.rewrite(piece, |column, cell| {
                 if Header::read(column).name == ID {
-                    ids.get(cell).map_or_else(|| cell.to_owned(), u64::to_string)
+                    ids.get(cell.trim()).map_or_else(|| cell.to_owned(), u64::to_string)
                 } else if links_only && names(cell, JSON).is_empty() {
                     String::new()
                 } else {
@@ -50,7 +50,7 @@ impl Source {
     /// Rewrites each cell of a table row with `change`, which receives the column name and the cell. Null cells are
     /// unchanged. `None` if the source is not a table.
     pub(crate) fn rewrite(&self, row: &str, change: impl Fn(&str, &str) -> String) -> Option<String> {
-        let is_null = |cell: &str| self.nulls.iter().any(|null| null == cell);
+        let is_null = |cell: &str| self.nulls.iter().any(|null| null == cell.trim());
         let table = self.table.as_ref()?;
         Some(table.rewrite(row, |column, cell| match is_null(cell) {
             true => cell.to_owned(),

@@ -13,8 +13,9 @@ use super::cells::{BadQuote, Cell, Dialect, MAX_COLUMNS};
 use super::layout::{self, Row};
 use super::lines::Lines;
 use super::{Datum, Quotes, Reading, Record, excerpt, malformed};
-use crate::names::Header;
-use crate::workbook;
+use crate::names::{Header, is_called};
+use crate::spelling::array;
+use crate::{cell, workbook};
 
 /// The number of skipped lines that are listed individually.
 const LISTED: usize = 10;
@@ -29,8 +30,23 @@ pub struct Table {
     pub above: usize,
     /// The column names; empty for an unnamed column.
     names: Vec<Arc<str>>,
+    /// How the cells of each column are encoded.
+    encodings: Vec<CellEncoding>,
     /// It was converted from a sheet, so its cells have types.
     is_sheet: bool,
+    /// It begins with the byte order mark and the header of an export.
+    pub is_export: bool,
+}
+
+/// How the cells of a column encode their values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CellEncoding {
+    /// Every character belongs to the value.
+    Plain,
+    /// Annals wrote them, and protected some strings with quotes: see [`cell`].
+    Guarded,
+    /// They are PostgreSQL arrays.
+    Array,
 }
 
 impl Table {
@@ -86,8 +102,10 @@ impl Table {
                 None => dialect.join(names.iter().map(|name| name.to_string())),
             },
             above: lines.at(first).saturating_sub(1),
+            encodings: encodings(&names, exported.is_some()),
             names,
             is_sheet: lines.rows.is_some(),
+            is_export: exported.is_some(),
         };
         let mut rows = table.rows(lines, first)?;
         if reading.quotes.is_none() && !table.is_sheet && exported.is_none() {
@@ -95,6 +113,13 @@ impl Table {
         }
         rows.drain(..rows.len().min(usize::from(header.is_some())));
         Ok((table, rows))
+    }
+
+    /// Reads the cells of `column` as arrays. Returns false if there is no such column.
+    pub fn read_as_arrays(&mut self, column: &str) -> bool {
+        let exact = self.names().position(|name| name == column);
+        let found = exact.or_else(|| self.names().position(|name| is_called(name, column)));
+        found.map(|at| self.encodings[at] = CellEncoding::Array).is_some()
     }
 
     /// The column names.
@@ -114,13 +139,13 @@ impl Table {
             return row.to_owned();
         }
         let name = |column: usize| self.names.get(column).map_or("", |name| &**name);
-        self.dialect.join(cells.iter().enumerate().map(|(column, cell)| change(name(column), &cell.text)))
+        self.dialect.join(cells.iter().enumerate().map(|(column, cell)| change(name(column), cell.content())))
     }
 
     /// The values of a row by column name. `cells` is a reusable buffer.
     ///
     /// # Errors
-    /// For a value beyond the last column.
+    /// For a value beyond the last column, and for a malformed array.
     pub fn record<'a>(
         &self,
         row: &'a str,
@@ -140,13 +165,23 @@ impl Table {
                     false => "put quotes around a value that contains the separator",
                 }));
             };
-            let datum = match self.is_sheet {
-                true => workbook::datum(&cell.text, cell.is_quoted),
-                false => Datum::Cell(cell.text.to_string()),
-            };
-            record.push((Arc::clone(name), datum));
+            record.extend(self.datum(column, cell)?.map(|datum| (Arc::clone(name), datum)));
         }
         Ok(record)
+    }
+
+    /// The value of a cell that is not empty; `None` for an empty array.
+    fn datum(&self, column: usize, cell: &Cell<'_>) -> Result<Option<Datum>, Error> {
+        let text = &*cell.text;
+        match self.encodings[column] {
+            CellEncoding::Array => return array_of(&self.names[column], text),
+            CellEncoding::Guarded if text.starts_with('"') => return Ok(Some(Datum::Text(cell::read(text)))),
+            CellEncoding::Guarded | CellEncoding::Plain => {}
+        }
+        Ok(Some(match self.is_sheet {
+            true => workbook::datum(text, cell.is_quoted),
+            false => Datum::Cell(cell.content().to_owned()),
+        }))
     }
 
     /// The position of each non-empty row from `start` on.
@@ -205,6 +240,30 @@ impl Table {
             widths.filter(|width| *width > 1 && [self.names.len(), usual, cells.len()].contains(width));
         !is_prose && fitting.count() * 2 > lines().count()
     }
+}
+
+/// Finds the columns that Annals wrote by their names, which survive a spreadsheet: an attribute with its type, the
+/// other attributes of such a table, and the variables of a query result.
+fn encodings(names: &[Arc<str>], is_export: bool) -> Vec<CellEncoding> {
+    let headers: Vec<Header<'_>> = names.iter().map(|name| Header::read(name)).collect();
+    let has_types = headers.iter().any(|header| header.is_attribute() && header.value_type.is_some());
+    let is_result = names.iter().any(|name| name.starts_with('?'))
+        && names.iter().all(|name| name.starts_with(['?', '(']));
+    let encoding = |header: &Header<'_>| {
+        let is_guarded = is_result || (header.is_attribute() && (is_export || has_types));
+        if is_guarded { CellEncoding::Guarded } else { CellEncoding::Plain }
+    };
+    headers.iter().map(encoding).collect()
+}
+
+fn array_of(column: &str, text: &str) -> Result<Option<Datum>, Error> {
+    let elements = array::elements(text).ok_or_else(|| {
+        malformed(format!("{} in column {column:?} is not a one-dimensional array", excerpt(text)))
+            .with("attribute", column)
+            .hint("write it as {a,b}, or omit --array to import the column as strings")
+    })?;
+    let items: Vec<_> = elements.into_iter().map(|element| element.map(Datum::Cell)).collect();
+    Ok((!items.is_empty()).then_some(Datum::Many(items)))
 }
 
 /// The most frequent number of cells in the rows that begin after `first`.

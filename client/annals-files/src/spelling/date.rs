@@ -27,16 +27,25 @@ const MONTHS: [&str; 12] = [
     "december",
 ];
 
-/// The shortest date: `1/2/2026`.
-const LEAST: usize = 8;
+/// The shortest date: `1/2/26`.
+const LEAST: usize = 6;
 /// The longest date: `30 September 2026 12:00:00.000000 PM +00:00`, plus some spaces.
 const MOST: usize = 48;
 
 /// Parses a complete date, with or without a time, to milliseconds since 1970: `2026-12-18`, `18.12.2026 14:05`,
 /// `12/18/2026 2:05 PM`, `18 Dec 2026`. The year has four digits, or two in the short dates of spreadsheets:
-/// `18.12.26`, `18/12/26`.
+/// `18.12.26`, `8/2/26`, `8-Feb-26`.
 #[must_use]
 pub fn instant(text: &str, order: DayOrder) -> Option<i64> {
+    read(text, order, false)
+}
+
+/// As [`instant`], where a date is expected, so that `8.2.26` is not a version number.
+pub fn expected_instant(text: &str, order: DayOrder) -> Option<i64> {
+    read(text, order, true)
+}
+
+fn read(text: &str, order: DayOrder, is_expected: bool) -> Option<i64> {
     if !(LEAST..=MOST).contains(&text.len()) || !text.bytes().any(|byte| byte.is_ascii_digit()) {
         return None;
     }
@@ -53,7 +62,7 @@ pub fn instant(text: &str, order: DayOrder) -> Option<i64> {
         }
         None => (text, "00:00"),
     };
-    let (year, month, day) = date_of(date, order)?;
+    let (year, month, day) = date_of(date, order, is_expected)?;
     parse(&format!("{year:04}-{month:02}-{day:02}T{}", time_of(time)?)).ok()
 }
 
@@ -71,10 +80,10 @@ fn exact(text: &str) -> Option<i64> {
     if has_day { parse(text).ok() } else { None }
 }
 
-fn date_of(text: &str, order: DayOrder) -> Option<(u32, u32, u32)> {
+fn date_of(text: &str, order: DayOrder, is_expected: bool) -> Option<(u32, u32, u32)> {
     let mut parts = text.split(['-', '/', '.', ' ', ',']).filter(|part| !part.is_empty());
     let parts = [parts.next()?, parts.next()?, parts.next().filter(|_| parts.next().is_none())?];
-    let short = is_short(text);
+    let short = is_short(text.trim_end_matches([',', ' ']), parts, is_expected);
     let year = |text: &str| {
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
         let number = text.parse::<u32>().ok().filter(|_| digits)?;
@@ -105,11 +114,15 @@ fn date_of(text: &str, order: DayOrder) -> Option<(u32, u32, u32)> {
     }
 }
 
-/// True for three pairs of digits separated by dots or slashes. With hyphens they are codes, and with fewer digits
-/// versions.
-fn is_short(text: &str) -> bool {
-    let [_, _, first, _, _, second, _, _] = text.as_bytes() else { return false };
-    first == second && matches!(first, b'.' | b'/')
+/// True if the last of the `parts` of `text` is a two-digit year. Numbers separated by hyphens are codes, and those
+/// separated by dots are versions unless each has two digits or a date `is_expected`.
+fn is_short(text: &str, [first, second, third]: [&str; 3], is_expected: bool) -> bool {
+    if third.len() != 2 || (first.len() == 4 && month_named(first).is_none()) {
+        return false;
+    }
+    let has_month_name = month_named(first).or_else(|| month_named(second)).is_some();
+    let is_separated_by = |mark: char| text.split(mark).eq([first, second, third]);
+    has_month_name || is_separated_by('/') || (is_separated_by('.') && (is_expected || text.len() == 8))
 }
 
 fn month_named(text: &str) -> Option<u32> {
@@ -179,6 +192,28 @@ mod tests {
         assert_eq!(instant("12/18/26", DayOrder::MonthFirst), Some(DAY));
         assert_eq!(instant("12/18/2026", DayOrder::DayFirst), None);
         assert_eq!(instant("01.01.70", DayOrder::DayFirst), Some(0));
+    }
+
+    #[test]
+    fn short_dates_need_no_leading_zeros() {
+        let (day, month) = (DayOrder::DayFirst, DayOrder::MonthFirst);
+        let cases = [
+            ("1/31/18", month, "2018-01-31"),
+            ("31/1/18", day, "2018-01-31"),
+            ("9/3/18", month, "2018-09-03"),
+            ("9/3/18", day, "2018-03-09"),
+            ("9/3/99 2:05 PM", month, "1999-09-03T14:05"),
+            ("9/3/18, 14:05", day, "2018-03-09T14:05"),
+            ("3-Sep-18", month, "2018-09-03"),
+            ("June 3, 18", day, "2018-06-03"),
+            ("2018/9/13", day, "2018-09-13"),
+            ("2018-Sep-13", day, "2018-09-13"),
+        ];
+        for (text, order, expected) in cases {
+            assert_eq!(instant(text, order), Some(parse(expected).unwrap()), "{text}");
+        }
+        assert_eq!((instant("1/31/18", day), instant("1/2/3", day)), (None, None));
+        assert_eq!(expected_instant("9.3.18", month), Some(parse("2018-03-09").unwrap()));
     }
 
     #[test]

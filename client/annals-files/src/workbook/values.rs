@@ -119,8 +119,8 @@ impl Notation {
 /// The value of a cell that [`Notation::write`] wrote.
 pub fn datum(text: &str, is_quoted: bool) -> Datum {
     match is_quoted {
-        // An export that was saved as a workbook has JSON arrays and JSON strings in its text cells.
-        true if text.starts_with(['[', '"']) => Datum::Cell(text.to_owned()),
+        // An export that was saved as a workbook has JSON arrays in its text cells.
+        true if text.starts_with('[') => Datum::Cell(text.to_owned()),
         true => Datum::Text(text.to_owned()),
         false => {
             let number = text.parse().map(Datum::Long);
