@@ -3,13 +3,14 @@
 //!
 //! A reference identifies its target independently of entity ids: by ident, by a unique identity, or else by a name that
 //! is local to the file. The database is streamed at one basis, entity by entity; only the set of referenced entities is
-//! held in memory.
+//! held in memory. Former names that still resolve are written as aliases ([`idents`]).
 //!
 //! A Parquet export is for analysis instead, and keeps the entity ids: see [`snapshot`].
 
 pub mod draft;
 pub mod entities;
 pub mod format;
+pub mod idents;
 pub mod omissions;
 pub mod references;
 pub mod schema;

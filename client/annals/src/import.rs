@@ -6,14 +6,20 @@
 //! then sent individually, after an empty transaction that takes the id of the batch. A resumed run sends the batch
 //! again and learns from the response which of the two happened.
 //!
+//! Before anything is written, the records are compared with the database ([`survey`]), so that they neither refer to
+//! missing entities nor change those of another table ([`namespace`]). Then the former names of an export are restored
+//! ([`aliases`]).
+//!
 //! A file is imported once, or repeatedly if that cannot create duplicates ([`runs`]).
 //!
 //! Records are parsed on a separate thread ([`prepare`]) and sent in one transaction stream ([`send`]). A file whose
 //! records refer to each other by local names is sent in [`stages`]. Rejected records are counted ([`rejections`]) and
 //! written to a file for correction ([`rejects_file`]).
 
+pub mod aliases;
 pub mod describe;
 pub mod file;
+pub mod namespace;
 pub mod plan;
 pub mod prepare;
 pub mod rejections;
@@ -21,3 +27,4 @@ pub mod rejects_file;
 pub mod runs;
 pub mod send;
 pub mod stages;
+pub mod survey;

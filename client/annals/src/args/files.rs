@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use annals_edn::{Keyword, is_name};
+use annals_files::plan::Link;
 use annals_files::spelling::{DayOrder, Decimal};
 use annals_files::{Choices, Format, Quotes, Reading, Type};
 use clap::{Args, ValueEnum};
@@ -63,10 +65,16 @@ pub struct ImportArguments {
     /// Declare new attributes without asking
     #[arg(long, short)]
     pub yes: bool,
-    /// The column that identifies an entity: a row with an existing value updates that entity
-    #[arg(long, value_name = "COLUMN")]
+    /// The column or columns that identify an entity: a row with an existing value updates that entity
+    #[arg(long, value_name = "COLUMN,…")]
     pub key: Option<String>,
-    /// The namespace of new attributes [default: that of matching attributes, or the file name]
+    /// A foreign key and the unique attribute that it refers to, such as artist_id=artist/id; may be repeated
+    #[arg(long = "ref", value_name = "COLUMN=ATTRIBUTE", value_parser = link)]
+    pub links: Vec<Link>,
+    /// A column of PostgreSQL arrays, such as {a,b}; may be repeated
+    #[arg(long = "array", value_name = "COLUMN")]
+    pub arrays: Vec<String>,
+    /// The namespace of the table's attributes [default: that of matching attributes, or the file name]
     #[arg(long, value_name = "NAME")]
     pub namespace: Option<String>,
     /// The type of a column, such as price=bigdec [default: inferred from all its values]
@@ -173,7 +181,9 @@ impl ImportArguments {
         let types = self.types.iter().map(|(column, value_type)| ("type", format!("{column}={value_type}")));
         let nulls = self.nulls.iter().map(|text| ("null", text.clone()));
         let columns = self.columns.iter().map(|name| ("columns", name.clone()));
-        let all = once.chain(types).chain(nulls).chain(columns);
+        let links = self.links.iter().map(|link| ("ref", link.to_string()));
+        let arrays = self.arrays.iter().map(|name| ("array", name.clone()));
+        let all = once.chain(types).chain(nulls).chain(columns).chain(links).chain(arrays);
         all.map(|(option, value)| format!("--{option} {value:?}\n")).collect()
     }
 }
@@ -188,6 +198,15 @@ fn column_type(text: &str) -> Result<(String, Type), String> {
     let value_type =
         Type::named(name).ok_or_else(|| format!("unknown type {name:?}; the types are {known}"))?;
     Ok((column.to_owned(), value_type))
+}
+
+fn link(text: &str) -> Result<Link, String> {
+    let (column, target) = text.rsplit_once('=').ok_or("expected COLUMN=ATTRIBUTE")?;
+    let target = target.strip_prefix(':').unwrap_or(target);
+    if !is_name(target) {
+        return Err(format!("{target:?} is not the name of an attribute, such as artist/id"));
+    }
+    Ok(Link::new(column, Keyword::new(target)))
 }
 
 fn separator(text: &str) -> Result<u8, String> {

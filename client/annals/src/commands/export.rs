@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use annals_client::{Client, Edn, Read, With};
 use annals_edn::{Error, Keyword};
-use annals_files::Attribute;
+use annals_files::{Attribute, Type};
 
 use crate::args::{ExportArguments, FileFormat};
 use crate::commands::Outcome;
 use crate::export::draft::Draft;
-use crate::export::entities::Entities;
-use crate::export::omissions::Omissions;
-use crate::export::references::{References, is_system};
+use crate::export::entities::{Entities, Entity};
+use crate::export::idents::{Idents, Resolved, Scope};
+use crate::export::omissions::{Omission, Omissions};
+use crate::export::references::{References, is_system, is_users};
 use crate::export::snapshot::Snapshot;
 use crate::export::write::Writer;
 use crate::export::{format, schema};
@@ -43,14 +44,15 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     let format = format::choose(arguments)?.importable();
     let t = client.sync(&arguments.database, None, CATCH_UP_TIMEOUT).await?;
     let read = Read { with: With::new().at(t), ..Read::default() };
-    let all = schema::declared(client, &arguments.database, &read).await?;
+    let idents = Idents::read(client, &arguments.database, Scope::All, &read).await?;
+    let all = schema::declared(client, &arguments.database, &idents, &read).await?;
     let attributes = all.iter().filter(|(attribute, _)| is_wanted(arguments, attribute)).cloned().collect();
     let mut export = Export { client, arguments, read, t, attributes, count: 0 };
     let (out, draft) = open(arguments, format.is_none())?;
     let is_output = arguments.file == Path::new("-");
     let bar = (!is_output).then(|| Progress::start(None, "{spinner} {pos} entities{pace}", String::new()));
     let warnings = match format {
-        Some(format) => export.records(format, &all, out, bar.as_ref()).await?,
+        Some(format) => export.records(format, &all, &idents, out, bar.as_ref()).await?,
         None => export.parquet(out, bar.as_ref()).await?,
     };
     if let Some(draft) = draft {
@@ -97,6 +99,7 @@ impl Export<'_> {
         &mut self,
         format: FileFormat,
         all: &[(Attribute, Edn)],
+        idents: &Idents,
         out: impl Write,
         bar: Option<&Progress>,
     ) -> Result<Vec<String>, Failure> {
@@ -106,27 +109,65 @@ impl Export<'_> {
         let references =
             References::read(client, database, all, |attribute| is_wanted(arguments, attribute), read)
                 .await?;
-        let mut writer = Writer::new(BufWriter::with_capacity(1 << 16, out), format, attributes, &references);
-        writer.schema()?;
         let mut omissions = Omissions::default();
+        let aliases = self.aliases(idents, format, &mut omissions);
+        let out = BufWriter::with_capacity(1 << 16, out);
+        let mut writer = Writer::new(out, format, attributes, &references, !aliases.is_empty());
+        writer.schema()?;
+        aliases.into_iter().try_for_each(|alias| writer.entity(Entity::alias(alias)))?;
         for with_ident in [true, false] {
             let mut entities =
                 Entities::read(client, database, attributes, &references, with_ident, &mut omissions, read)
                     .await?;
+            // Functions come first, because an attribute of another entity with an ident may have a predicate.
+            let mut deferred = Vec::new();
             while let Some(entity) = entities.next().await? {
                 let is_asked_for = |(ident, _): &(Keyword, Vec<Edn>)| !is_system(ident.as_str());
                 if !entity.values.is_empty()
                     && (arguments.only.is_empty() || entity.values.iter().any(is_asked_for))
                 {
-                    writer.entity(entity)?;
                     advance(&mut self.count, bar);
+                    match with_ident && !entity.is_function() {
+                        true => deferred.push(entity),
+                        false => writer.entity(entity)?,
+                    }
                 }
             }
+            deferred.into_iter().try_for_each(|entity| writer.entity(entity))?;
         }
         writer.end()?;
-        Ok(omissions.warnings(attributes, format))
+        let uncertain = idents.uncertain.iter().map(|composite| {
+            format!(
+                "warning: check the members of {composite}: their names were reused, and the database has no \
+                 history of them"
+            )
+        });
+        Ok(omissions.warnings(attributes, format).into_iter().chain(uncertain).collect())
     }
 
+    /// The former names of the attributes that the file declares, and of the other entities that it has.
+    fn aliases<'i>(
+        &self,
+        idents: &'i Idents,
+        format: FileFormat,
+        omissions: &mut Omissions,
+    ) -> Vec<&'i Resolved> {
+        let is_table = matches!(format, FileFormat::Csv | FileFormat::Tsv);
+        let is_exported = |alias: &&Resolved| {
+            let Some((attribute, _)) = self.attributes.iter().find(|(own, _)| own.ident == alias.current)
+            else {
+                return is_users(alias.entity) && self.arguments.only.is_empty();
+            };
+            let is_declared = attribute.value_type != Type::Any && !(is_table && attribute.composite);
+            if !is_declared {
+                omissions.add(Omission::Alias, &alias.current);
+            }
+            is_declared
+        };
+        idents.aliases.iter().filter(is_exported).collect()
+    }
+
+    /// Writes a Parquet file, and returns the warnings about its column types.
     async fn parquet(
         &mut self,
         out: impl Write + Send,

@@ -2,26 +2,28 @@
 
 use std::collections::{HashMap, HashSet};
 use std::io::IsTerminal;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use annals_client::{Client, Read};
-use annals_edn::{Code, Error, Keyword, Kind, Node};
-use annals_files::{Format, Plan, precision};
+use annals_client::{Client, DEFAULT_TIMEOUT, Edn, Read};
+use annals_edn::{Code, Error, Kind};
+use annals_files::{Choices, Format, Plan, Schema, precision};
 use indicatif::ProgressBar;
 
 use crate::args::ImportArguments;
 use crate::commands::{INDEX_WAIT, Outcome, is_standalone};
 use crate::export::schema;
-use crate::import::describe::{describe, question};
+use crate::import::describe::{describe, effects, question};
 use crate::import::file::{ImportFile, about};
 use crate::import::prepare::{self, Part};
 use crate::import::rejections::Rejections;
 use crate::import::rejects_file::command;
-use crate::import::runs;
 use crate::import::send::{Sender, Tally};
 use crate::import::stages::{Names, Stage};
+use crate::import::survey::Survey;
+use crate::import::{aliases, namespace, runs};
 use crate::interrupt::on_interrupt;
 use crate::output::progress::Progress;
 use crate::output::{line, note};
@@ -49,8 +51,9 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
             note(format_args!("interrupted; records that were already sent will be committed; {RESUME_HINT}"))
         });
     }
-    for path in &arguments.files {
+    for (at, path) in arguments.files.iter().enumerate() {
         let mut file = ImportFile::read(path, &reading)?;
+        file.read_as_arrays(&arguments.arrays);
         if file.source.encoding_guessed {
             let encoding = file.source.encoding;
             note(format_args!(
@@ -61,10 +64,7 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
         for text in file.source.notes() {
             note(format_args!("{}: {text}", path.display()));
         }
-        if file.source.format != Format::Edn {
-            let plan = plan(client, arguments, &file).await?;
-            file.follow(plan, &reading);
-        }
+        examine(client, arguments, &mut file, &arguments.files[at + 1..]).await?;
         total.bad += match arguments.dry_run {
             true => dry_run(&file)?,
             false => import(client, target, arguments, file, &mut total.tally).await.map_err(resumable)?,
@@ -82,27 +82,72 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
     Ok(ExitCode::from(if total.bad == 0 { 0 } else { Kind::Incorrect.exit_code() }))
 }
 
-/// Makes the plan of a file, shows it, asks for confirmation, and declares its new attributes.
-async fn plan(client: &Client, arguments: &ImportArguments, file: &ImportFile) -> Result<Plan, Error> {
-    let known = schema::known(client, &arguments.database, &Read::default()).await?;
-    let choices = runs::choices(client, arguments, file).await?;
-    let plan = Plan::make(&file.source, &file.name(), &known, &choices);
-    let plan = plan.and_then(|plan| precision::check(&file.source, &plan, &choices).map(|()| plan));
-    let plan = plan.map_err(|error| about(&file.path, &error))?;
-    let description = describe(file, &plan);
-    if arguments.dry_run {
-        line(description).map_err(|error| Error::new(Code::Storage, format!("standard output: {error}")))?;
-        return Ok(plan);
+/// Plans the import of a file, checks it against the database, and shows it. Except in a dry run, it then asks for
+/// confirmation and prepares the schema. The `later` files follow it.
+async fn examine(
+    client: &Client,
+    arguments: &ImportArguments,
+    file: &mut ImportFile,
+    later: &[PathBuf],
+) -> Result<(), Error> {
+    let (database, reading) = (&arguments.database, arguments.reading());
+    client.sync(database, None, DEFAULT_TIMEOUT).await?;
+    let known = schema::known(client, database, &Read::default()).await?;
+    let mut is_named = true;
+    if file.source.format != Format::Edn {
+        let choices = runs::choices(client, arguments, file).await?;
+        is_named = choices.namespace.is_some();
+        let plan = plan(arguments, file, &known, &choices).map_err(|error| about(&file.path, &error))?;
+        let description = describe(file, &plan);
+        match arguments.dry_run {
+            true => line(description)
+                .map_err(|error| Error::new(Code::Storage, format!("standard output: {error}")))?,
+            false => note(description),
+        }
+        file.follow(plan, &reading);
     }
-    note(description);
-    if let Some(what) = question(&plan).filter(|_| !arguments.yes) {
+    let (mut survey, aliases) = (Survey::of(client, database, file, &known).await?, aliases::read(file)?);
+    if !is_named {
+        namespace::check(client, arguments, file, &known, &survey).await?;
+    }
+    survey.check_references(file, later, &reading)?;
+    effects(file, &survey).for_each(note);
+    file.effects = survey.effects;
+    if arguments.dry_run {
+        return Ok(());
+    }
+    if let Some(what) = file.plan().and_then(question).filter(|_| !arguments.yes) {
         confirm(file, &what)?;
     }
-    if !plan.declared.is_empty() {
-        let declared = annals_edn::Edn::vector(plan.declared.clone());
-        client.transact(&arguments.database, &declared.to_string()).await?;
+    // An EDN file declares its attributes itself, but too late for their aliases.
+    let undeclared = if aliases.is_empty() { Vec::new() } else { survey.undeclared };
+    let declared = file.plan().map_or(undeclared, |plan| plan.declared.clone());
+    if !declared.is_empty() {
+        client.transact(database, &Edn::vector(declared).to_string()).await?;
     }
-    Ok(plan)
+    for alias in &aliases {
+        aliases::restore(client, database, alias).await?;
+    }
+    namespace::record(client, arguments, file).await
+}
+
+/// Maps the columns of a file to attributes.
+fn plan(
+    arguments: &ImportArguments,
+    file: &ImportFile,
+    known: &Schema,
+    choices: &Choices,
+) -> Result<Plan, Error> {
+    let plan = Plan::with_links(&file.source, &file.name(), known, choices, &arguments.links)?;
+    precision::check(&file.source, &plan, choices)?;
+    let links = arguments.links.iter().map(|link| &link.column).filter(|column| !plan.has_column(column));
+    let mut unknown = links.chain(arguments.arrays.iter().filter(|column| !file.arrays().contains(column)));
+    // Of several files, only some may have the column.
+    match unknown.next().filter(|_| arguments.files.len() == 1 && plan.records > 0) {
+        Some(column) => Err(Error::new(Code::InvalidArgument, format!("the table has no column {column:?}"))
+            .hint("correct --ref or --array; --dry-run without them lists the columns")),
+        None => Ok(plan),
+    }
 }
 
 /// Asks for confirmation. Fails without a terminal.
@@ -208,7 +253,9 @@ async fn send(
     tally: &mut Tally,
     bar: &ProgressBar,
 ) -> Result<HashMap<String, u64>, Error> {
-    let unique = unique_attributes(client, &arguments.database).await?;
+    // Which lines may be sent together depends on the unique attributes.
+    let known = schema::known(client, &arguments.database, &Read::default()).await?;
+    let unique = known.idents(|attribute| attribute.unique.is_some());
     // Entities that consist only of references to each other must be created in one transaction.
     let size = if matches!(stage, Stage::Bare(_)) { usize::MAX } else { arguments.batch as usize };
     let mut parts = prepare::start(file, unique, size, stage);
@@ -226,23 +273,16 @@ async fn send(
     Ok(sender.into_names())
 }
 
-/// The idents of the unique attributes: which lines may be sent together depends on them.
-async fn unique_attributes(client: &Client, database: &str) -> Result<HashSet<Keyword>, Error> {
-    let query = "[:find [?ident ...] :where [?a :db/unique _] [?a :db/ident ?ident]]";
-    let mut rows = client.query(database, query, &[], &Read::default()).await?;
-    let mut unique = HashSet::new();
-    while let Some(row) = rows.next().await? {
-        if let Some(Node::Keyword(ident)) = row.into_iter().next().map(|form| form.node) {
-            unique.insert(ident);
-        }
-    }
-    Ok(unique)
-}
-
 fn summary(total: &Total, elapsed: Duration) -> String {
     let Total { tally, bad } = total;
-    let mut text =
-        format!("{} lines, {} datoms in {:.1} s", tally.lines, tally.datoms, elapsed.as_secs_f64());
+    let Tally { created, updated, merged, datoms, .. } = tally;
+    let (lines, seconds) = (created + updated + merged, elapsed.as_secs_f64());
+    let mut text = format!(
+        "{lines} lines, {datoms} datoms in {seconds:.1} s; {created} entities created, {updated} updated"
+    );
+    if *merged > 0 {
+        text.push_str(&format!("; {merged} lines were merged into an earlier one with the same key"));
+    }
     if tally.skipped > 0 {
         text.push_str(&format!(
             "; {} lines were imported before, --again imports them once more",

@@ -4,9 +4,11 @@ use std::collections::HashMap;
 
 use annals_client::{Client, Edn, Read, Results};
 use annals_edn::{Error, Keyword};
+use annals_files::plan::ALIAS;
 use annals_files::{Attribute, Type};
 use annals_wire::v1::{DatomsMode, IndexKind};
 
+use super::idents::Resolved;
 use super::omissions::{Omission, Omissions};
 use super::references::{References, is_built_in, is_ref_slot, is_system, is_transaction, is_users, name_of};
 use super::schema::is_property;
@@ -17,6 +19,19 @@ pub struct Entity {
     pub name: Option<Edn>,
     /// In index order.
     pub values: Vec<(Keyword, Vec<Edn>)>,
+}
+
+impl Entity {
+    /// The record that states a former name of an entity.
+    pub fn alias(alias: &Resolved) -> Entity {
+        let value = |(key, name): (&str, &Keyword)| (Keyword::new(key), vec![Edn::keyword(name.as_str())]);
+        Entity { name: None, values: [("db/ident", &alias.current), (ALIAS, &alias.name)].map(value).into() }
+    }
+
+    /// True for a stored function.
+    pub fn is_function(&self) -> bool {
+        self.values.iter().any(|(attribute, _)| attribute.as_str() == "db/fn")
+    }
 }
 
 /// Reads the entities of a database.

@@ -32,6 +32,8 @@ pub enum Omission {
     System,
     /// They refer to an entity that has no record.
     Dangling,
+    /// They are former names of attributes whose declarations are not exported.
+    Alias,
 }
 
 /// The number of omitted facts by reason and attribute.
@@ -53,6 +55,7 @@ impl Omissions {
                 Omission::Schema => "facts about attributes and partitions",
                 Omission::System => "facts of built-in attributes",
                 Omission::Dangling => "references to entities that have no exported facts",
+                Omission::Alias => "former names of attributes whose declarations are not exported",
             };
             warnings.extend(warning(what, counts.iter().map(|(ident, count)| format!("{ident} ({count})"))));
         }

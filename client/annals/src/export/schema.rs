@@ -4,6 +4,8 @@ use annals_client::{Client, Edn, Read};
 use annals_edn::{Error, Node};
 use annals_files::{Attribute, Schema};
 
+use super::idents::{Idents, MEMBERS, Scope, rows};
+
 const ATTRIBUTES: &str = "[:find [(pull ?a [* {:db/valueType [:db/ident]} {:db/cardinality [:db/ident]}
                                              {:db/unique [:db/ident]}]) ...]
                            :where [_ :db.install/attribute ?a]]";
@@ -11,12 +13,15 @@ const ATTRIBUTES: &str = "[:find [(pull ?a [* {:db/valueType [:db/ident]} {:db/c
 /// The namespaces of the built-in attributes.
 const OURS: [&str; 2] = ["db", "annals"];
 
-/// All attributes, including the built-in ones.
+/// All attributes, including the built-in ones, and their former names.
 ///
 /// # Errors
 /// The query fails.
 pub async fn known(client: &Client, database: &str, read: &Read) -> Result<Schema, Error> {
-    Ok(Schema::of(&maps(client, database, read).await?))
+    let idents = Idents::read(client, database, Scope::Attributes, read).await?;
+    let mut schema = Schema::of(&maps(client, database, &idents, read).await?);
+    idents.aliases.into_iter().for_each(|alias| schema.add_former_ident(alias.name, alias.current));
+    Ok(schema)
 }
 
 /// The user-defined attributes, each with the transaction data that declares it. Composites come after their
@@ -24,8 +29,13 @@ pub async fn known(client: &Client, database: &str, read: &Read) -> Result<Schem
 ///
 /// # Errors
 /// The query fails.
-pub async fn declared(client: &Client, database: &str, read: &Read) -> Result<Vec<(Attribute, Edn)>, Error> {
-    let maps = maps(client, database, read).await?;
+pub async fn declared(
+    client: &Client,
+    database: &str,
+    idents: &Idents,
+    read: &Read,
+) -> Result<Vec<(Attribute, Edn)>, Error> {
+    let maps = maps(client, database, idents, read).await?;
     let mut declared: Vec<_> = maps
         .into_iter()
         .filter_map(|map| Some((Attribute::of(&map)?, declaration(map))))
@@ -54,11 +64,18 @@ fn declaration(map: Edn) -> Edn {
     Edn::map(entries.map(|(key, value)| (key, plain(value))).collect())
 }
 
-async fn maps(client: &Client, database: &str, read: &Read) -> Result<Vec<Edn>, Error> {
-    let mut rows = client.query(database, ATTRIBUTES, &[], read).await?;
-    let mut maps = Vec::new();
-    while let Some(row) = rows.next().await? {
-        maps.extend(row.into_iter().next());
+/// The pulled attributes. Composites list their members by their current idents.
+async fn maps(client: &Client, database: &str, idents: &Idents, read: &Read) -> Result<Vec<Edn>, Error> {
+    let mut maps: Vec<Edn> =
+        rows(client, database, ATTRIBUTES, &[], read).await?.into_iter().flatten().collect();
+    for map in &mut maps {
+        let id = map.get("db/id").and_then(Edn::as_long).unwrap_or_default();
+        let Node::Map(entries) = &mut map.node else { continue };
+        let is_members = |key: &Edn| key.as_keyword().is_some_and(|key| key.as_str() == MEMBERS);
+        let written = entries.iter_mut().find(|(key, _)| is_members(key));
+        if let Some(((_, written), members)) = written.zip(idents.members.get(&id)) {
+            written.clone_from(members);
+        }
     }
     Ok(maps)
 }

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use annals_client::Edn;
 use annals_edn::Node;
-use annals_files::plan::{ID, NAME_TAG};
+use annals_files::plan::{ALIAS, ID, NAME_TAG};
 use annals_files::{Attribute, Type, Unique, cell};
 use annals_formats::csv::cell_text;
 
@@ -31,9 +31,14 @@ impl<'a, W: Write> Writer<'a, W> {
         format: FileFormat,
         attributes: &'a [(Attribute, Edn)],
         references: &References,
+        has_aliases: bool,
     ) -> Writer<'a, W> {
         let name = references.has_names().then_some(ID);
-        let system = name.into_iter().chain(references.system.iter().copied()).collect();
+        let mut system: Vec<_> = name.into_iter().chain(references.system.iter().copied()).collect();
+        if has_aliases {
+            system.extend((!system.contains(&"db/ident")).then_some("db/ident"));
+            system.push(ALIAS);
+        }
         Writer { out, format, attributes, system, records: 0 }
     }
 

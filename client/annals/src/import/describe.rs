@@ -7,6 +7,7 @@ use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 
 use super::file::ImportFile;
+use super::survey::{Effect, Survey};
 
 /// The maximum number of other sheets that are listed.
 const SHEETS: usize = 5;
@@ -22,6 +23,9 @@ pub fn describe(file: &ImportFile, plan: &Plan) -> String {
     match file.source.sheet() {
         Some((name, others)) => text.push_str(&sheet(name, others)),
         None => text.push_str(&format!(", {}", file.source.encoding)),
+    }
+    if file.source.is_export() {
+        text.push_str("; it is read as an export");
     }
     if file.source.above() > 0 {
         text.push_str(&format!("; {} lines above the column names are skipped", file.source.above()));
@@ -43,15 +47,28 @@ pub fn describe(file: &ImportFile, plan: &Plan) -> String {
     for column in &plan.columns {
         table.add_row(row(column));
     }
-    let is_keyed = plan.columns.iter().any(|column| {
-        column.attribute.as_ref().is_some_and(|attribute| attribute.unique == Some(Unique::Identity))
-    });
-    let key = if is_keyed {
-        ""
-    } else {
-        "\neach record is a new entity; use --key COLUMN to identify entities by a column"
+    let key = match plan.composite_key() {
+        Some(ident) => format!("\nthe composite {ident} identifies the entities"),
+        None if plan.has_key() => String::new(),
+        None => "\neach record is a new entity; use --key COLUMN to identify entities by a column".to_owned(),
     };
     format!("{text}\n{table}{key}")
+}
+
+/// One line for the records that update existing entities, and one for those that repeat a key.
+pub fn effects(file: &ImportFile, survey: &Survey) -> impl Iterator<Item = String> {
+    let effects = [
+        (Effect::Updates, "update existing entities"),
+        (Effect::Merges, "have the key of an earlier record, and are merged into it"),
+    ];
+    effects.into_iter().filter_map(|(effect, what)| {
+        let (first, count) = survey.count(effect)?;
+        Some(format!(
+            "{}: {count} records {what} (first: line {})",
+            file.path.display(),
+            file.source.line(first)
+        ))
+    })
 }
 
 /// The action that needs confirmation, if the plan declares attributes or has inferred its namespace.

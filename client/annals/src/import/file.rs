@@ -6,15 +6,16 @@ use std::io::Read;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use annals_client::TxId;
+use annals_client::{Edn, TxId};
 use annals_edn::{Code, Error, Keyword};
-use annals_files::plan::{ID, NAME_TAG};
+use annals_files::plan::{ALIAS, ID, NAME_TAG};
 use annals_files::source::Records;
 use annals_files::{Plan, Quotes, Reading, Source};
 
 use super::plan::{self, Line};
 use super::rejects_file::original;
 use super::stages::{Stage, name_of};
+use super::survey::Effect;
 
 /// The maximum file size. A file is held in memory while it is imported.
 pub const MAX_FILE_BYTES: u64 = 4 << 30;
@@ -29,6 +30,10 @@ pub struct ImportFile {
     plan: Option<Plan>,
     /// The number of earlier runs of this import that finished.
     pub run: u64,
+    /// The columns that are read as arrays.
+    arrays: Vec<String>,
+    /// What each record does to the database, once that is known.
+    pub effects: Vec<Effect>,
     /// The digest of its bytes.
     content: [u8; 32],
     /// The digest of its bytes and of the options that interpret them.
@@ -42,7 +47,29 @@ impl ImportFile {
         let content = *blake3::hash(&bytes).as_bytes();
         let source = Source::read(path, bytes, reading).map_err(|error| about(path, &error))?;
         source.check_has_records().map_err(|error| about(path, &error))?;
-        Ok(ImportFile { path: path.to_path_buf(), source, plan: None, run: 0, content, digest: content })
+        let (path, arrays, effects) = (path.to_path_buf(), Vec::new(), Vec::new());
+        Ok(ImportFile { path, source, plan: None, run: 0, arrays, effects, content, digest: content })
+    }
+
+    /// Reads those of `columns` that the file has as arrays.
+    pub fn read_as_arrays(&mut self, columns: &[String]) {
+        self.arrays = columns.iter().filter(|column| self.source.read_as_arrays(column)).cloned().collect();
+    }
+
+    /// The columns that are read as arrays.
+    pub fn arrays(&self) -> &[String] {
+        &self.arrays
+    }
+
+    /// The entity map of record `at`, if it has one. `records` is a reader of this file's source.
+    ///
+    /// # Errors
+    /// The record cannot be parsed, or is not an entity map.
+    pub fn entity(&self, records: &mut Records<'_>, at: usize) -> Result<Option<Edn>, Error> {
+        match &self.plan {
+            None => Ok(plan::map_in(self.source.piece(at))?.filter(|form| form.get(ALIAS).is_none())),
+            Some(plan) => records.read(at)?.map_or(Ok(None), |record| plan.entity(&record)),
+        }
     }
 
     /// The file stem. For a rejects file, it is that of the original file.
@@ -75,6 +102,9 @@ impl ImportFile {
         }
         if reading.quotes == Some(Quotes::None) {
             hasher.update(b"\0no quotes");
+        }
+        for column in &self.arrays {
+            hasher.update(b"\0array\0").update(column.as_bytes());
         }
         self.digest = *hasher.finalize().as_bytes();
         self.plan = Some(plan);
@@ -128,12 +158,8 @@ impl ImportFile {
     /// The id of the transaction that records the first column mapping for these `options`. It does not depend on the
     /// current mapping.
     pub fn origin_id(&self, database: &str, options: &str) -> TxId {
-        let mut hasher = blake3::Hasher::new();
         let (start, name) = (b"annals import origin".as_slice(), self.name());
-        for part in [start, database.as_bytes(), &self.content, name.as_bytes(), options.as_bytes()] {
-            hasher.update(part).update(b"\0");
-        }
-        id_of(&hasher)
+        id_of_parts(&[start, database.as_bytes(), &self.content, name.as_bytes(), options.as_bytes()])
     }
 
     fn hasher(&self, database: &str, run: u64) -> blake3::Hasher {
@@ -175,14 +201,7 @@ impl Lines<'_> {
     /// The record cannot be parsed, or is not an entity map.
     pub fn read(&mut self, at: usize) -> Result<Option<Line>, Error> {
         let piece = self.file.source.piece(at);
-        let form = match &self.file.plan {
-            None => plan::map_in(piece)?,
-            Some(plan) => match self.records.read(at)? {
-                Some(record) => plan.entity(&record)?,
-                None => None,
-            },
-        };
-        let Some(form) = form else { return Ok(None) };
+        let Some(form) = self.file.entity(&mut self.records, at)? else { return Ok(None) };
         if self.file.plan.is_some() && form.as_map().is_some_and(<[_]>::is_empty) {
             self.empty.push(at);
             return Ok(None);
@@ -212,6 +231,20 @@ impl Lines<'_> {
 fn unmade(name: &str) -> Error {
     Error::new(Code::NotAnEntity, format!("the first record named {name:?} was not imported"))
         .hint("correct that record, then import both records")
+}
+
+/// True for standard input and pipes, which have no name of their own and can be read only once.
+pub fn is_stream(path: &Path) -> bool {
+    path == Path::new("-") || ["/dev/stdin", "/dev/fd", "/proc"].iter().any(|start| path.starts_with(start))
+}
+
+/// A transaction id that is derived from `parts`.
+pub fn id_of_parts(parts: &[&[u8]]) -> TxId {
+    let mut hasher = blake3::Hasher::new();
+    for part in parts {
+        hasher.update(part).update(b"\0");
+    }
+    id_of(&hasher)
 }
 
 fn id_of(hasher: &blake3::Hasher) -> TxId {

@@ -92,7 +92,8 @@ fn write(
         write!(out, "\u{feff}")?;
     }
     if let Some(header) = source.header() {
-        writeln!(out, "{header}")?;
+        // The line ending tells an export from other tables.
+        write!(out, "{header}{}", if source.is_export() { "\r\n" } else { "\n" })?;
     }
     let is_vector = source.format == Format::Edn && pieces.clone().any(|piece| piece.contains('\n'));
     if is_vector {
@@ -116,7 +117,10 @@ pub fn command(
 ) -> String {
     let mut options = target.to_vec();
     options.extend(arguments.key.clone().map(|key| ("--key", key)));
+    options.extend(file.arrays().iter().map(|column| ("--array", column.clone())));
     if let Some(plan) = file.plan() {
+        let links = arguments.links.iter().filter(|link| plan.has_column(&link.column));
+        options.extend(links.map(|link| ("--ref", link.to_string())));
         // Make explicit what was inferred from the other records or from the original file name.
         if plan.namespace != file.name() {
             options.push(("--namespace", plan.namespace.clone()));

@@ -126,9 +126,7 @@ async fn first_namespace(
 /// True if importing the file repeatedly creates no duplicates.
 async fn is_repeatable(client: &Client, database: &str, file: &ImportFile) -> Result<bool, Error> {
     let known = schema::known(client, database, &Read::default()).await?;
-    let identities = known.iter().filter(|attribute| attribute.unique == Some(Unique::Identity));
-    let identities = identities.map(|attribute| attribute.ident.clone()).collect();
-    Ok(file.is_repeatable(&identities))
+    Ok(file.is_repeatable(&known.idents(|attribute| attribute.unique == Some(Unique::Identity))))
 }
 
 /// Records that the run has finished.

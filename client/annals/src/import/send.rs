@@ -14,12 +14,14 @@ use annals_client::stream::MAX_IN_FLIGHT;
 use annals_client::{Client, Edn, Kind, Outcome, Read, Report, StreamOptions, TransactStream, TxId};
 use annals_edn::{Code, Error, Node, Span};
 use annals_files::Format;
+use annals_files::plan::LINK_HINT;
 use indicatif::ProgressBar;
 
 use super::file::ImportFile;
 use super::plan::{Batch, Line};
 use super::rejections::Rejections;
 use super::stages::Stage;
+use super::survey::Effect;
 
 /// How long to wait for the next outcome, retries included.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -27,8 +29,12 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// The counts of an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Lines committed by this run.
-    pub lines: usize,
+    /// Lines committed by this run that created an entity.
+    pub created: usize,
+    /// Those that identified an existing entity.
+    pub updated: usize,
+    /// Those that had the key of an earlier line.
+    pub merged: usize,
     /// Lines that an earlier run had committed.
     pub skipped: usize,
     /// Datoms committed by this run.
@@ -38,9 +44,19 @@ pub struct Tally {
 impl Tally {
     /// Adds the counts of another part.
     pub fn add(&mut self, other: Tally) {
-        self.lines += other.lines;
+        self.created += other.created;
+        self.updated += other.updated;
+        self.merged += other.merged;
         self.skipped += other.skipped;
         self.datoms += other.datoms;
+    }
+
+    fn count(&mut self, effect: Effect) {
+        match effect {
+            Effect::Creates => self.created += 1,
+            Effect::Updates => self.updated += 1,
+            Effect::Merges => self.merged += 1,
+        }
     }
 }
 
@@ -198,15 +214,16 @@ impl<'a> Sender<'a> {
     fn committed_now(&mut self, work: &Work, report: Report) {
         self.window = (self.window * 2).min(MAX_IN_FLIGHT);
         let lines = match work {
-            Work::Whole(batch) => batch.lines.iter().filter(|line| !line.is_rest).count(),
+            Work::Whole(batch) => &batch.lines[..],
             Work::Split(_) => return,
-            Work::Line(batch, place) => usize::from(!batch.lines[*place].is_rest),
+            Work::Line(batch, place) => std::slice::from_ref(&batch.lines[*place]),
         };
-        self.bar.inc(lines as u64);
+        let lines = lines.iter().filter(|line| !line.is_rest);
+        self.bar.inc(lines.clone().count() as u64);
         if report.replayed {
-            self.tally.skipped += lines;
+            self.tally.skipped += lines.count();
         } else {
-            self.tally.lines += lines;
+            lines.for_each(|line| self.tally.count(self.file.effects[line.at]));
             self.tally.datoms += report.datom_count;
         }
         if !matches!(self.stage, Stage::Whole) {
@@ -314,8 +331,12 @@ fn read_otherwise(file: &ImportFile, work: &Work) -> Error {
     .hint("attributes that the file refers to have changed since then")
 }
 
-/// Rewords a tempid error in terms of the file format, with a hint that applies to imports.
+/// Rewords an error about a reference in terms of the file format, with a hint that applies to imports.
 fn hinted(error: Error, format: Format) -> Error {
+    if error.code() == Code::NotAnEntity && format != Format::Edn {
+        let is_lookup = error.message().starts_with('[');
+        return error.hint(if is_lookup { "import the record that has this key first" } else { LINK_HINT });
+    }
     if error.code() != Code::TempidNotAnEntity {
         return error;
     }

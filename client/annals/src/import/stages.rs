@@ -76,7 +76,8 @@ fn name_in(form: &Edn) -> Option<&str> {
     form.as_tagged().filter(|(tag, _)| *tag == NAME_TAG).and_then(|(_, name)| name.as_str())
 }
 
-fn has_name(form: &Edn) -> bool {
+/// True if a value contains a local name.
+pub fn has_name(form: &Edn) -> bool {
     match &form.node {
         Node::Tagged(..) => name_in(form).is_some(),
         Node::List(items) | Node::Vector(items) | Node::Set(items) => items.iter().any(has_name),

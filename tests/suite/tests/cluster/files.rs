@@ -1,5 +1,8 @@
 //! `annals import` and `annals export` with files as users and spreadsheets save them.
 
+#[path = "files/tables.rs"]
+mod tables;
+
 use std::path::PathBuf;
 use std::process::{Command, Output};
 

@@ -217,6 +217,68 @@ fn an_export_names_what_it_omits_and_imports_the_rest() {
     }
 }
 
+/// A composite, functions, a predicate and a spec, followed by renames of everything that they name: a chain, a swap,
+/// and a former name that a new attribute takes.
+const RENAMED: &str = r#"
+[{:db/ident :d/tenant :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
+ {:db/ident :d/a :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
+ {:db/ident :d/b :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+ {:db/ident :d/c :db/valueType :db.type/boolean :db/cardinality :db.cardinality/one}
+ {:db/ident :d/state :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}]
+[{:db/ident :d/key :db/valueType :db.type/tuple :db/tupleAttrs [:d/tenant :d/a :d/c]
+  :db/cardinality :db.cardinality/one :db/unique :db.unique/value}
+ {:db/ident :state/open :d/tenant "all"}]
+[{:db/ident :f/filled? :db/fn {:params [?v] :where [[(!= ?v "")]]}}
+ {:db/ident :f/open? :db/fn {:params [?e] :where [[?e :d/tenant ?t] [(f/filled? ?t)] [?e :d/state :state/open]]}}
+ {:db/ident :d/spec :db.entity/attrs [:d/tenant]}
+ {:db/id :d/tenant :db.attr/preds f/filled?}]
+[{:d/tenant "acme" :d/a "x" :d/b 1 :d/c true :d/state :state/open}]
+[{:db/id :d/tenant :db/ident :d/org} {:db/id :d/a :db/ident :d/b} {:db/id :d/b :db/ident :d/a}
+ {:db/id :d/c :db/ident :d/flag} {:db/id :state/open :db/ident :state/new} {:db/id :f/filled? :db/ident :f/set?}]
+[{:db/id :d/org :db/ident :d/owner} {:db/ident :d/c :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]"#;
+
+#[test]
+fn an_export_after_renames_keeps_composites_functions_and_former_names() {
+    let folder = Folder::new("renamed");
+    let _dev = folder.dev(&["--memory"]);
+    let open = "[:find ?b ?t :where [?e :d/b ?b] [?e :d/tenant ?t] [(f/open? ?e)]]";
+    for (database, history, formats) in [("kept", "true", &FORMATS[..]), ("dropped", "false", &FORMATS[..1])]
+    {
+        run(&folder, &["db", "create", database, "--keep-history", history], "");
+        run(&folder, &["transact", database], RENAMED);
+        for format in formats {
+            let (copy, _) = copy(&folder, database, format);
+            let file = folder.path().join(format!("{database}.{format}"));
+            let file = file.to_str().expect("the temporary directory is named in UTF-8");
+            assert!(run(&folder, &["import", &copy, file], "").0.starts_with("0 lines"), "{copy}");
+            assert_eq!(run(&folder, &["query", &copy, open], "").0, "#{[\"x\" \"acme\"]}\n", "{copy}");
+            let rejection = |data: &str| errors(&folder.run(&["transact", &copy], data));
+            assert!(rejection("[{:d/b \"y\" :db/ensure :d/spec}]").contains("ENTITY_ATTR"), "{copy}");
+            if !matches!(*format, "csv" | "tsv") {
+                let duplicate = "[{:d/owner \"acme\" :d/b \"x\" :d/flag true :d/a 2 :d/c 2}]";
+                assert!(rejection(duplicate).contains("UNIQUE_CONFLICT"), "{copy}");
+                assert!(rejection("[{:d/owner \"\"}]").contains("ATTR_PRED"), "{copy}");
+            }
+        }
+    }
+    let names = "[:find ?name . :where [(entid $ :d/org) ?a] [?a :db/ident ?name]]";
+    assert_eq!(run(&folder, &["query", "kept-csv", names], "").0, ":d/owner\n");
+}
+
+#[test]
+fn an_alias_is_not_taken_from_another_entity() {
+    let folder = Folder::new("aliases");
+    let _dev = folder.dev(&["--memory"]);
+    let declare = "[{:db/ident :d/tenant :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]";
+    create(&folder, "old", &format!("{declare} [{{:db/id :d/tenant :db/ident :d/org}}] [{{:d/org 1}}]"));
+    create(&folder, "other", &format!("{declare} [{{:d/tenant 2}}]"));
+    let (export, _) = run(&folder, &["export", "old"], "");
+    let (_, warnings) = run(&folder, &["import", "other", "-"], &export);
+    assert!(warnings.contains(":d/tenant, a former name of :d/org, names another entity"), "{warnings}");
+    let values = "[:find ?t ?o :where [_ :d/tenant ?t] [_ :d/org ?o]]";
+    assert_eq!(run(&folder, &["query", "other", values], "").0, "#{[2 1]}\n");
+}
+
 #[test]
 fn an_export_is_what_its_name_says() {
     let folder = Folder::new("export-names");

@@ -1,0 +1,310 @@
+//! Compares the records of a file with the database before anything is written: which records update existing
+//! entities, which repeat a key, and which entity ids refer to nothing.
+//!
+//! It parses the file once, and holds its keys in memory. Records that cannot be parsed are rejected later.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::path::PathBuf;
+
+use annals_client::{Client, Edn, Kind, Read};
+use annals_edn::{Code, Error, Keyword, Node};
+use annals_files::plan::{ID, LINK_HINT};
+use annals_files::schema::Spelling;
+use annals_files::{Attribute, Format, Reading, Schema, Type, Unique};
+
+use super::file::{ImportFile, is_stream};
+use super::stages::has_name;
+use crate::export::idents::rows;
+use crate::export::references::is_ref_slot;
+use crate::output::shell::word;
+
+/// The number of values that one query looks up.
+const CHUNK: usize = 2000;
+
+/// What a record does to the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// It describes a new entity.
+    Creates,
+    /// Its key identifies an existing entity.
+    Updates,
+    /// An earlier record has its key.
+    Merges,
+}
+
+/// What an import of a file would do.
+#[derive(Default)]
+pub struct Survey {
+    /// The effect of each record.
+    pub effects: Vec<Effect>,
+    /// The keys that identify existing entities, as the file names them.
+    pub updated_by: HashSet<Keyword>,
+    /// The declarations in an EDN file of attributes that the database does not have.
+    pub undeclared: Vec<Edn>,
+    /// The ids that records refer to but that have no facts, each with its first record and attribute.
+    missing: BTreeMap<i64, (usize, Keyword)>,
+}
+
+/// The pass over the records.
+struct Scan<'a> {
+    survey: Survey,
+    known: &'a Schema,
+    /// The attributes that the file or its plan declares.
+    new: Schema,
+    /// The keys so far, as text.
+    seen: HashMap<Keyword, HashSet<String>>,
+    /// The keys that the database may have, with their records.
+    keys: BTreeMap<Keyword, Vec<(usize, Edn)>>,
+    /// The ids to which the file gives facts.
+    described: HashSet<i64>,
+}
+
+impl Survey {
+    /// Examines `file`. `known` is the schema before the import.
+    ///
+    /// # Errors
+    /// A query fails.
+    pub async fn of(
+        client: &Client,
+        database: &str,
+        file: &ImportFile,
+        known: &Schema,
+    ) -> Result<Survey, Error> {
+        let Scan { mut survey, keys, described, .. } = Scan::of(file, known);
+        for (attribute, mut keys) in keys {
+            resolve_slots(client, database, &mut keys).await?;
+            for (at, _) in look_up(client, database, &attribute, &keys).await? {
+                survey.effects[at] = Effect::Updates;
+                survey.updated_by.insert(attribute.clone());
+            }
+        }
+        survey.missing.retain(|id, _| !described.contains(id));
+        let ids: Vec<(usize, Edn)> = survey.missing.keys().map(|id| (0, Edn::long(*id))).collect();
+        for (_, id) in look_up(client, database, &Keyword::new(ID), &ids).await? {
+            survey.missing.remove(&id);
+        }
+        Ok(survey)
+    }
+
+    /// The first record that has `effect`, and the number of them.
+    pub fn count(&self, effect: Effect) -> Option<(usize, usize)> {
+        let first = self.effects.iter().position(|other| *other == effect)?;
+        Some((first, self.effects.iter().filter(|other| **other == effect).count()))
+    }
+
+    /// Checks that every entity id in `file` has facts: in the database, in the file, or in one of the `later` files.
+    ///
+    /// # Errors
+    /// `NOT_AN_ENTITY`, with the flag that links a foreign key.
+    pub fn check_references(
+        &mut self,
+        file: &ImportFile,
+        later: &[PathBuf],
+        reading: &Reading,
+    ) -> Result<(), Error> {
+        for path in later.iter().filter(|path| !is_stream(path)) {
+            if !self.missing.is_empty() {
+                let described = described_ids(&ImportFile::read(path, reading)?);
+                self.missing.retain(|id, _| !described.contains(id));
+            }
+        }
+        let Some((id, (at, attribute))) = self.missing.iter().min_by_key(|(_, (at, _))| *at) else {
+            return Ok(());
+        };
+        let (path, line) = (file.path.display(), file.source.line(*at));
+        let message =
+            format!("{path}:{line}: {attribute} refers to the entity id {id}, which does not exist");
+        let hint = match file.plan().map(|plan| plan.likely_link(attribute)) {
+            Some(Some(link)) => {
+                format!(
+                    "if the column has the keys of another table, link it with --ref {}",
+                    word(&link.to_string())
+                )
+            }
+            Some(None) => LINK_HINT.to_owned(),
+            None => format!("refer to the key of another table with a lookup ref, such as [:artist/id {id}]"),
+        };
+        Err(Error::new(Code::NotAnEntity, message).hint(hint))
+    }
+}
+
+impl<'a> Scan<'a> {
+    fn of(file: &ImportFile, known: &'a Schema) -> Scan<'a> {
+        let mut scan = Scan {
+            survey: Survey { effects: vec![Effect::Creates; file.len()], ..Survey::default() },
+            known,
+            new: file.plan().map(|plan| Schema::of(&plan.declared)).unwrap_or_default(),
+            seen: HashMap::new(),
+            keys: BTreeMap::new(),
+            described: HashSet::new(),
+        };
+        let mut records = file.source.records();
+        for at in 0..file.len() {
+            let Ok(Some(form)) = file.entity(&mut records, at) else { continue };
+            scan.identify(at, &form);
+            scan.entity(at, &form);
+            let declared = form.get("db/valueType").and_then(|_| Attribute::of(&form));
+            if let Some(attribute) = declared.filter(|new| scan.attribute(&new.ident).is_none()) {
+                scan.new.insert(attribute);
+                scan.survey.undeclared.push(form);
+            }
+        }
+        scan
+    }
+
+    fn attribute(&self, ident: &Keyword) -> Option<&Attribute> {
+        self.new.get(ident.as_str()).or_else(|| self.known.resolve(ident))
+    }
+
+    /// Collects the keys of a record.
+    fn identify(&mut self, at: usize, form: &Edn) {
+        let mut keys = Vec::new();
+        for (ident, value) in entries(form) {
+            let is_key = match ident.as_str() {
+                ID => value.as_str().is_none() && value.as_long().is_none_or(|id| id >= 0),
+                _ => {
+                    self.attribute(ident).is_some_and(|attribute| attribute.unique == Some(Unique::Identity))
+                }
+            };
+            if !is_key {
+                continue;
+            }
+            if !self.seen.entry(ident.clone()).or_default().insert(value.to_string()) {
+                self.survey.effects[at] = Effect::Merges;
+            }
+            keys.extend(
+                (self.new.get(ident.as_str()).is_none() && !has_name(value)).then_some((ident, value)),
+            );
+        }
+        for (ident, value) in keys.into_iter().filter(|_| self.survey.effects[at] != Effect::Merges) {
+            let value = match value.as_map() {
+                Some([(key, value), ..]) => Edn::vector(vec![key.clone(), value.clone()]),
+                _ => value.clone(),
+            };
+            self.keys.entry(ident.clone()).or_default().push((at, value));
+        }
+    }
+
+    /// Collects the ids that an entity map describes and refers to.
+    fn entity(&mut self, at: usize, form: &Edn) {
+        self.described.extend(described_id(form));
+        for (ident, value) in entries(form) {
+            match self.attribute(ident).map(|attribute| (&attribute.value_type, attribute.many)) {
+                Some((Type::Ref, _)) => self.reference(at, ident, value),
+                None if ident.name().starts_with('_') => self.reference(at, ident, value),
+                Some((Type::Tuple(slots), is_many)) if slots.contains(&Type::Ref) => {
+                    for slot in ref_slots(slots, is_many, value) {
+                        self.reference(at, ident, slot);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn reference(&mut self, at: usize, ident: &Keyword, value: &Edn) {
+        match &value.node {
+            Node::Long(id) if *id >= 0 => {
+                self.survey.missing.entry(*id).or_insert_with(|| (at, ident.clone()));
+            }
+            Node::Map(_) => {
+                value.get(ID).into_iter().for_each(|id| self.reference(at, ident, id));
+                self.entity(at, value);
+            }
+            Node::List(_) | Node::Vector(_) if lookup_ref(value).is_some() => {}
+            Node::List(items) | Node::Vector(items) | Node::Set(items) => {
+                items.iter().for_each(|item| self.reference(at, ident, item));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn entries(form: &Edn) -> impl Iterator<Item = (&Keyword, &Edn)> {
+    form.as_map().unwrap_or_default().iter().filter_map(|(key, value)| Some((key.as_keyword()?, value)))
+}
+
+fn lookup_ref(form: &Edn) -> Option<(&Keyword, &Edn)> {
+    let [attribute, value] = form.as_seq()? else { return None };
+    Some((attribute.as_keyword()?, value))
+}
+
+/// The references in the value of a tuple attribute, which may be several tuples if it `is_many`.
+fn ref_slots<'v>(slots: &[Type], is_many: bool, value: &'v Edn) -> Vec<&'v Edn> {
+    let items = value.as_seq().or(value.as_set()).unwrap_or_default();
+    if is_many && items.iter().all(|item| item.as_seq().is_some()) {
+        return items.iter().flat_map(|tuple| ref_slots(slots, false, tuple)).collect();
+    }
+    items.iter().enumerate().filter(|(at, _)| is_ref_slot(slots, *at)).map(|(_, slot)| slot).collect()
+}
+
+/// The id of an entity map, if the map also has facts.
+fn described_id(form: &Edn) -> Option<i64> {
+    form.get(ID)?.as_long().filter(|_| entries(form).count() > 1)
+}
+
+/// The ids of the records of a file that has no plan yet.
+fn described_ids(file: &ImportFile) -> HashSet<i64> {
+    let mut records = file.source.records();
+    let id = |at| {
+        if file.source.format == Format::Edn {
+            return described_id(&file.entity(&mut records, at).ok()??);
+        }
+        let (_, id) =
+            records.read(at).ok()??.into_iter().find(|(name, _)| name.trim_start_matches(':') == ID)?;
+        Type::Long.read(&id, Spelling::default())?.as_long()
+    };
+    (0..file.len()).filter_map(id).collect()
+}
+
+/// Replaces the lookup refs in the slots of tuples with entity ids, because a query does not resolve them.
+async fn resolve_slots(client: &Client, database: &str, keys: &mut [(usize, Edn)]) -> Result<(), Error> {
+    let tuples = keys.iter_mut().filter_map(|(_, key)| match &mut key.node {
+        Node::Vector(slots) => Some(slots),
+        _ => None,
+    });
+    let mut slots: Vec<&mut Edn> = tuples.flatten().collect();
+    let mut lookups: BTreeMap<Keyword, Vec<(usize, Edn)>> = BTreeMap::new();
+    for (index, slot) in slots.iter().enumerate() {
+        if let Some((attribute, value)) = lookup_ref(slot) {
+            lookups.entry(attribute.clone()).or_default().push((index, value.clone()));
+        }
+    }
+    for (attribute, values) in lookups {
+        for (index, entity) in look_up(client, database, &attribute, &values).await? {
+            *slots[index] = Edn::long(entity);
+        }
+    }
+    Ok(())
+}
+
+/// The entities that have the numbered `values` of `attribute`, or that the values of `:db/id` identify.
+async fn look_up(
+    client: &Client,
+    database: &str,
+    attribute: &Keyword,
+    values: &[(usize, Edn)],
+) -> Result<Vec<(usize, i64)>, Error> {
+    let clauses = match attribute.as_str() {
+        ID => "[?v] [(entid $ ?v) ?e]".to_owned(),
+        _ => format!("[?e {attribute} ?v]"),
+    };
+    let (query, mut found) = (format!("[:find ?n ?e :in $ [[?n ?v] ...] :where {clauses}]"), Vec::new());
+    let mut chunks: Vec<_> = values.chunks(CHUNK).collect();
+    while let Some(chunk) = chunks.pop() {
+        let pairs: String = chunk.iter().map(|(number, value)| format!("[{number} {value}]")).collect();
+        match rows(client, database, &query, &[format!("[{pairs}]")], &Read::default()).await {
+            Ok(rows) => found.extend(
+                rows.iter()
+                    .filter_map(|row| Some((usize::try_from(row[0].as_long()?).ok()?, row[1].as_long()?))),
+            ),
+            // An invalid value matches nothing, and must not hide the others.
+            Err(error) if error.kind() == Kind::Incorrect || error.code() == Code::MessageTooLarge => {
+                let (first, second) = chunk.split_at(chunk.len() / 2);
+                chunks.extend([first, second].into_iter().filter(|_| chunk.len() > 1));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(found)
+}

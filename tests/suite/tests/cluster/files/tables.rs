@@ -1,0 +1,185 @@
+//! Importing the tables of a SQL database: namespaces, keys, foreign keys and PostgreSQL's values.
+
+use std::process::{Command, Output};
+
+use annals_suite::harness::annals;
+use tempfile::TempDir;
+
+use super::ok;
+use crate::server::errors;
+
+const USERS: &str = "id,name,email,created\n1,Ann,a@x.org,2024-01-02\n2,Bob,b@x.org,2024-01-02\n";
+const USER_NAMES: &str = "[:find [?n ...] :where [_ :users/name ?n]]";
+
+/// A standalone store with the database `db`, in a directory for the files.
+struct Store(TempDir);
+
+impl Store {
+    fn new() -> Store {
+        let store = Store(tempfile::tempdir().expect("a temporary directory"));
+        ok(&store.run(&["db", "create", "db"]));
+        store
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(annals());
+        command.current_dir(self.0.path()).args(["--store", "store"]).args(arguments);
+        command
+    }
+
+    fn run(&self, arguments: &[&str]) -> Output {
+        self.command(arguments).output().expect("annals starts")
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.0.path().join(name), text).expect("the directory is writable");
+    }
+
+    /// Imports `text` as the file `name`, or from standard input if that is `-`.
+    fn import(&self, name: &str, text: &str, options: &str) -> Output {
+        self.write(name, text);
+        let input = std::fs::File::open(self.0.path().join(name)).expect("it was written");
+        let mut command = self.command(&["import", "db", name, "--yes"]);
+        command.args(options.split_whitespace()).stdin(input).output().expect("annals starts")
+    }
+
+    fn transact(&self, data: &str) {
+        self.write("data.edn", data);
+        ok(&self.run(&["transact", "db", "data.edn"]));
+    }
+
+    fn query(&self, query: &str) -> String {
+        ok(&self.run(&["query", "db", query])).split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+}
+
+fn assert_stops(ended: &Output, expected: &str) {
+    assert_eq!(ended.status.code(), Some(12), "{}", errors(ended));
+    assert!(errors(ended).contains(expected), "{}", errors(ended));
+}
+
+fn assert_reports(ended: &Output, expected: &str) {
+    assert!(ok(ended).contains(expected), "{}", ok(ended));
+}
+
+#[test]
+fn a_second_table_does_not_change_the_first() {
+    let store = Store::new();
+    assert_reports(&store.import("users.csv", USERS, "--key id"), "2 entities created, 0 updated");
+    let others = [
+        ("products.csv", "id,name,price,created\n1,Lamp,5,2025-01-02\n", "--key id"),
+        ("products.csv", "id,name,price,created\n7,Lamp,5,2025-01-02\n", ""),
+        ("products.csv", "id,name\n7,Lamp\n", "--key id"),
+        ("products.ndjson", r#"{"id": 2, "name": "users/2"}"#, ""),
+    ];
+    for (name, text, options) in others {
+        assert_stops(&store.import(name, text, options), "--namespace products");
+    }
+    assert_eq!(store.query(USER_NAMES), r#"["Ann" "Bob"]"#);
+    let changes = "id,name\n2,Bo\n3,Cid\n3,Cy\n";
+    let ended = store.import("changes.csv", changes, "--namespace users");
+    assert_reports(&ended, "1 entities created, 1 updated; 1 lines were merged");
+    assert!(errors(&ended).contains("merged into it (first: line 4)"), "{}", errors(&ended));
+    assert_reports(&store.import("users.csv", "id,name\n1,Anna\n", ""), "0 entities created, 1 updated");
+    assert_eq!(store.query(USER_NAMES), r#"["Anna" "Bo" "Cy"]"#);
+}
+
+#[test]
+fn tables_without_a_file_name_of_their_own_do_not_change_each_other() {
+    let store = Store::new();
+    ok(&store.import("-", "id,name\n1,Ann\n", "--key id"));
+    assert_stops(&store.import("-", "id,name\n1,Lamp\n", "--key id"), "--namespace row");
+    let store = Store::new();
+    let shop = |name: &str| {
+        format!(r#"{{"users": [{{"id": 1, "name": "{name}"}}], "items": [{{"id": 1, "name": "Lamp"}}]}}"#)
+    };
+    ok(&store.import("shop.json", &shop("Ann"), "--key id --records users"));
+    assert_stops(&store.import("shop.json", &shop("Ann"), "--key id --records items"), "--namespace items");
+    assert_reports(&store.import("shop.json", &shop("Anna"), "--key id --records users"), "1 updated");
+}
+
+#[test]
+fn foreign_keys_are_linked_or_stop_the_import() {
+    let store = Store::new();
+    ok(&store.import("users.csv", USERS, "--key id"));
+    let posts = "id,user_id,parent_id\n1,2,3\n2,1,\n3,1,3\n4,9,\n";
+    assert_stops(&store.import("posts.csv", posts, "--key id --type user_id=ref"), "--ref user_id=users/id");
+    assert_stops(&store.import("posts.csv", posts, "--key id --ref author=users/id"), "no column \"author\"");
+    assert_stops(&store.import("posts.csv", posts, "--ref user_id=users/name"), "not a unique attribute");
+    let ended = store.import("posts.csv", posts, "--key id --ref user_id=users/id --ref parent_id=posts/id");
+    assert_stops(&ended, "posts.csv:5: error NOT_AN_ENTITY: [:users/id 9]");
+    assert_stops(&ended, "--key id --ref user_id=users/id --ref parent_id=posts/id");
+    let links = "[:find ?i ?n ?j :where [?p :posts/id ?i] [?p :posts/user-id ?u] [?u :users/name ?n]
+                  [?p :posts/parent-id ?q] [?q :posts/id ?j]]";
+    assert_eq!(store.query(links), r#"#{[1 "Bob" 3] [3 "Ann" 3]}"#);
+    store.transact("[[:db/retractEntity [:posts/id 1]]]");
+    assert_eq!(store.query(USER_NAMES), r#"["Ann" "Bob"]"#);
+}
+
+#[test]
+fn an_entity_id_must_have_facts_in_any_format() {
+    let store = Store::new();
+    store.transact(
+        "[{:db/ident :n/next :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}
+          {:db/ident :n/pair :db/valueType :db.type/tuple :db/tupleTypes [:db.type/long :db.type/ref]
+           :db/cardinality :db.cardinality/one}]
+         [{:db/id 1 :db/doc \"exists\"}]",
+    );
+    let dangling = [
+        ("a.csv", "n/next\n1\n7\n"),
+        ("a.json", r#"[{"n/next": [{"db/id": 7}]}]"#),
+        ("a.json", r#"[{"n/pair": [1, 7]}]"#),
+        ("a.edn", "{:n/next #{1 7}}"),
+    ];
+    for (name, text) in dangling {
+        assert_stops(&store.import(name, text, ""), "the entity id 7, which does not exist");
+    }
+    assert_eq!(store.query("[:find ?e :where [?e :n/next]]"), "#{}");
+    store.write("b.edn", "{:db/id 8 :n/next 7}");
+    assert_reports(
+        &store.import("a.edn", "{:db/id 7 :n/next [1 7 8] :n/pair [9 1]}", "b.edn"),
+        "2 entities created",
+    );
+}
+
+#[test]
+fn several_columns_are_one_key() {
+    let store = Store::new();
+    ok(&store.import("users.csv", USERS, "--key id"));
+    let import =
+        |text: &str, key: &str| store.import("roles.csv", text, &format!("--key {key} --ref user=users/id"));
+    assert_reports(
+        &import("user,team,role\n1,a,x\n1,b,y\n2,a,z\n", "user,team"),
+        "3 entities created, 0 updated",
+    );
+    assert_reports(&import("user,team,role\n1,b,new\n2,b,w\n", "team,user"), "1 entities created, 1 updated");
+    assert_eq!(store.query("[:find [?r ...] :where [_ :roles/role ?r]]"), r#"["new" "w" "x" "z"]"#);
+    assert_stops(&import("user,team,role\n1,a,x\n", "team,role"), ":db/tupleAttrs [:roles/team :roles/role]");
+}
+
+#[test]
+fn postgresql_values_keep_their_meaning() {
+    let store = Store::new();
+    let text = "id,paid,total,tags\n1,t,0.10,\"{a,\"\"b, c\"\"}\"\n2,f,0.20,{}\n";
+    let plan = ok(&store.import("orders.csv", text, "--dry-run"));
+    let options = ["--type paid=boolean", "--type total=bigdec", "--array tags"];
+    assert!(options.iter().all(|option| plan.contains(option)), "{plan}");
+    ok(&store.import("orders.csv", text, &options.join(" ")));
+    assert_eq!(store.query("[:find (sum ?t) . :where [_ :orders/total ?t]]"), "0.30M");
+    assert_eq!(
+        store.query("[:find [?t ...] :where [?o :orders/paid true] [?o :orders/tags ?t]]"),
+        r#"["a" "b, c"]"#
+    );
+}
+
+#[test]
+fn a_column_follows_its_renamed_attribute() {
+    let store = Store::new();
+    ok(&store.import("users.csv", USERS, "--key id"));
+    store.transact("[{:db/id :users/id :db/ident :users/no} {:db/id :users/name :db/ident :users/label}]");
+    assert_reports(
+        &store.import("users.csv", "id,name\n1,Anna\n", "--key id"),
+        "0 entities created, 1 updated",
+    );
+    assert_eq!(store.query("[:find [?n ...] :where [_ :users/label ?n]]"), r#"["Anna" "Bob"]"#);
+}
