@@ -59,10 +59,10 @@ impl Footprint {
         }
     }
 
-    /// What a string of EDN adds when a read parses it.
+    /// What a string of EDN adds when a read parses it, which keeps both its forms and what they compile to.
     fn of_code(text: &[u8]) -> Footprint {
         let forms = scan(text, |_| Footprint::default());
-        Footprint { interpreted: forms.interpreted + forms.parsed / 2, ..Footprint::default() }
+        Footprint { interpreted: 2 * forms.interpreted, ..Footprint::default() }
     }
 
     /// The footprint of the same request at a server that only passes it on.
@@ -71,11 +71,12 @@ impl Footprint {
         Footprint { interpreted: 0, ..self }
     }
 
-    /// The most memory that serving the request takes. The message is copied to forward it or to identify its result.
+    /// The most memory that serving the request takes. The message is copied to forward it or to identify its result,
+    /// and the allocator cannot reuse at once what it has outgrown.
     /// A read converts its values to forms, and those to the columns of a query or the datoms of a speculation.
     #[must_use]
     pub fn peak_bytes(self) -> usize {
-        (self.parsed + 2 * self.message).saturating_add(self.interpreted.saturating_mul(3))
+        (self.parsed + 3 * self.message).saturating_add(self.interpreted.saturating_mul(3))
     }
 }
 

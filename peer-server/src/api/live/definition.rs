@@ -11,7 +11,7 @@ use annals_results::Statement;
 use annals_transport::Caller;
 use annals_transport::auth::RowPolicy;
 use annals_wire::error_location::in_field;
-use annals_wire::footprint::MessageType;
+use annals_wire::footprint::{Footprint, MessageType};
 use annals_wire::v1::read_level::Level;
 use annals_wire::v1::subscription::Subject as Asked;
 use annals_wire::{Message, v1};
@@ -23,6 +23,8 @@ use crate::api::read::plans::{CachedQueries, Plans};
 use crate::api::read::policy::actor_of;
 use crate::api::read::request::{Resolver, deadline, point_of};
 
+/// The least memory of a definition for each byte of its request, which is parsed into forms.
+const BYTES_PER_REQUEST_BYTE: usize = 8;
 /// The memory of a prepared query and its plans, for each byte of its text.
 const PREPARED_BYTES_PER_BYTE: usize = 128;
 
@@ -123,15 +125,17 @@ impl Lens {
                 format!("the subscription has {} bytes; the maximum is {QUERY_BYTES}", encoded.len());
             return Err(Error::new(Code::MessageTooLarge, message).with("limit", QUERY_BYTES));
         }
-        let forms = MessageType::named("Subscription").map_or(0, |of| of.footprint(&encoded).interpreted);
-        let mut bytes = size_of::<Definition>() + encoded.len() + forms;
+        let mut forms = MessageType::named("Subscription").map_or(0, |of| of.footprint(&encoded).interpreted);
+        let mut bytes = size_of::<Definition>();
         let mut cached = None;
         let statement = Statement::parse(subscription.subject.as_ref(), db, |text| {
             let plans = cached.insert(self.plans.cached(text)).shared();
             // The first subscription keeps the prepared query alive. The other reference is that of the cache.
             bytes += if Arc::strong_count(&plans) <= 2 { text.len() * PREPARED_BYTES_PER_BYTE } else { 0 };
+            forms = forms.saturating_sub(Footprint::of_embedded(text.as_bytes()).interpreted);
             plans
         })?;
+        bytes += forms.max(encoded.len() * BYTES_PER_REQUEST_BYTE);
         let request = blake3::keyed_hash(self.visible.as_bytes(), &encoded);
         Ok(Definition {
             lens: self.clone(),

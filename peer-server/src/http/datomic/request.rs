@@ -115,13 +115,14 @@ pub(super) fn footprint(bytes: &Bytes, encoding: Encoding) -> Footprint {
     if bytes.windows(TX_ID.len()).any(|window| window == TX_ID) {
         return own.forwarded();
     }
-    // The request for a further chunk has the first request in its token, and little else.
+    // The request for a further chunk has the first request in its token, and little else. Its arguments are
+    // usually not interpreted again, because its cursor is parked.
     let of_token = || {
         let map = transit::read(bytes, encoding).ok()?;
         Some(transit::footprint(&token::read_continuation(map.get("next-token")?).ok()?.1, encoding))
     };
     if own.parsed < 2 * bytes.len() {
-        own += of_token().unwrap_or_default();
+        own += of_token().unwrap_or_default().forwarded();
     }
     own
 }

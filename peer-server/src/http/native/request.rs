@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use annals_edn::{Code, Error};
 use annals_formats::json;
 use annals_transport::front_end::{Exchange, Head, with_status};
-use annals_wire::footprint::{Footprint, edn_bytes};
+use annals_wire::footprint::Footprint;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{Method, StatusCode};
@@ -61,17 +61,12 @@ fn footprint(operation: &Operation, is_edn: bool, body: &[u8]) -> Footprint {
     if check_size(operation, body).is_err() {
         return Footprint::default();
     }
-    match (operation.action == Action::Transact, is_edn) {
-        // The tree is built once, to find the parameters, and the text is forwarded.
-        (true, true) => {
-            let mut footprint = Footprint::of_string(body.len()).forwarded();
-            footprint.parsed += edn_bytes(body);
-            footprint
-        }
-        (true, false) => json::footprint(body).forwarded(),
-        (false, true) => Footprint::of_edn(body),
-        (false, false) => json::footprint(body),
+    let mut footprint = if is_edn { Footprint::of_edn(body) } else { json::footprint(body) };
+    if is_edn {
+        // EDN is passed on as text.
+        footprint.message = body.len();
     }
+    if operation.action == Action::Transact { footprint.forwarded() } else { footprint }
 }
 
 /// Whether the request is a GET or a HEAD.

@@ -52,7 +52,8 @@ struct Layout {
     empty: Footprint,
     is_forwarded: bool,
     is_dictionary: bool,
-    fields: Vec<(u32, Field)>,
+    /// By field number.
+    fields: Vec<Field>,
 }
 
 #[derive(Clone, Copy)]
@@ -62,7 +63,8 @@ enum Field {
     Text,
     /// Repeated numbers, each encoded in at least this many bytes.
     Numbers(usize),
-    Number,
+    /// A single number, or an unknown field.
+    Other,
 }
 
 impl MessageType {
@@ -110,7 +112,7 @@ impl Schema {
         let layout = &self.layouts[of.0];
         let (mut rest, mut total) = (encoded, layout.empty);
         while let Some((number, contents)) = next_field(&mut rest).filter(|_| depth <= MAX_DEPTH) {
-            let Some((_, field)) = layout.fields.iter().find(|(known, _)| *known == number) else { continue };
+            let Some(field) = layout.fields.get(number) else { continue };
             match *field {
                 Field::Message(inner) => total += self.measure(inner, contents, depth + 1),
                 Field::Edn | Field::Text => {
@@ -124,7 +126,7 @@ impl Schema {
                         interpreted: count * VALUE_BYTES,
                     };
                 }
-                Field::Number => {}
+                Field::Other => {}
             }
             if matches!(field, Field::Edn) {
                 total += Footprint::of_code(contents);
@@ -147,12 +149,17 @@ impl Layout {
             "ValueMap" => Footprint { parsed: 4 * VALUE_BYTES, ..Footprint::default() },
             _ => Footprint { message: MESSAGE_BYTES, ..Footprint::default() },
         };
-        let field = |field: &FieldDescriptorProto| (field.number().cast_unsigned(), Field::of(field, find));
+        let mut fields = Vec::new();
+        for field in &message.field {
+            let number = field.number() as usize;
+            fields.resize(fields.len().max(number + 1), Field::Other);
+            fields[number] = Field::of(field, find);
+        }
         Layout {
             empty,
             is_forwarded: FORWARDED.contains(&name),
             is_dictionary: name == "DictionaryColumn",
-            fields: message.field.iter().map(field).collect(),
+            fields,
         }
     }
 }
@@ -163,7 +170,7 @@ impl Field {
             Type::Message => find(field.type_name()).map_or(Field::Text, Field::Message),
             Type::String if EDN_FIELDS.contains(&field.name()) => Field::Edn,
             Type::String | Type::Bytes => Field::Text,
-            _ if field.label() != Label::Repeated => Field::Number,
+            _ if field.label() != Label::Repeated => Field::Other,
             Type::Double | Type::Fixed64 | Type::Sfixed64 => Field::Numbers(8),
             Type::Float | Type::Fixed32 | Type::Sfixed32 => Field::Numbers(4),
             _ => Field::Numbers(1),
@@ -172,9 +179,15 @@ impl Field {
 }
 
 /// Consumes one field, and returns its number and its contents. Those of a varint or a group marker are empty.
-fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
-    if rest.is_empty() {
-        return None;
+fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8])> {
+    match **rest {
+        [] => return None,
+        // Most fields are short messages or strings, with one byte each for the key and the length.
+        [key @ ..0x80, length @ ..0x80, ..] if key & 7 == WireType::LengthDelimited as u8 => {
+            let field = rest.split_off(..2 + length as usize)?;
+            return Some(((key >> 3) as usize, &field[2..]));
+        }
+        _ => {}
     }
     let (number, wire_type) = decode_key(rest).ok()?;
     let length = match wire_type {
@@ -184,7 +197,7 @@ fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
         WireType::ThirtyTwoBit => 4,
         WireType::StartGroup | WireType::EndGroup => 0,
     };
-    rest.split_off(..length).map(|contents| (number, contents))
+    rest.split_off(..length).map(|contents| (number as usize, contents))
 }
 
 /// The strings of a dictionary column, once each row has its own copy.
