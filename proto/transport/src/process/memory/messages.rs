@@ -12,6 +12,7 @@ use axum::middleware::{Next, from_fn};
 use bytes::{Bytes, BytesMut};
 use futures_util::{TryStreamExt, stream};
 use http::Request;
+use tokio::task::spawn_blocking;
 use tonic::service::Routes;
 
 use super::{RequestMemory, Reservation};
@@ -20,6 +21,8 @@ use super::{RequestMemory, Reservation};
 const PREFIX_BYTES: usize = 5;
 /// A message up to this size is not measured.
 const SMALL_BYTES: usize = 1 << 10;
+/// A larger message is measured on another thread, so that it does not delay the calls on this one.
+const INLINE_BYTES: usize = 256 << 10;
 
 /// The reservation of a call's latest message.
 type Held = Mutex<Option<Arc<Reservation>>>;
@@ -68,7 +71,10 @@ impl Messages {
             self.length = part.last_chunk().map_or(0, |length| u32::from_be_bytes(*length) as usize);
         } else if length > SMALL_BYTES {
             self.hold(None);
-            let reserved = self.memory.reserve(self.of.footprint(&part).peak_bytes()).await;
+            let (of, message) = (self.of, part.clone());
+            let measure = move || of.footprint(&message).peak_bytes();
+            let bytes = if length <= INLINE_BYTES { measure() } else { spawn_blocking(measure).await? };
+            let reserved = self.memory.reserve(bytes).await;
             self.decoding = Some(Arc::new(reserved.map_err(|error| to_status(&error))?));
             self.hold(self.decoding.clone());
         }

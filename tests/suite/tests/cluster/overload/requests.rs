@@ -1,6 +1,7 @@
 //! The memory of parsed requests and of prepared queries counts towards `memory.limit`.
 
 use annals_client::Code;
+use annals_wire::{from_status, v1};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -47,6 +48,16 @@ async fn start(folder: &Folder) -> (Process, Web) {
     (server, Web { client, url, key })
 }
 
+/// A request of half a megabyte, whose argument is a dictionary column that expands to 500 MB.
+fn query_with_repeated_string() -> v1::QueryRequest {
+    let kind = v1::TextKind::String.into();
+    let entries = Some(v1::TextColumn { kind, data: vec![b'x'; 1000].into(), lengths: vec![1000] });
+    let kind = Some(v1::column::Kind::Dictionary(v1::DictionaryColumn { entries, codes: vec![0; 500_000] }));
+    let rows = v1::Chunk { row_count: 500_000, columns: vec![v1::Column { kind }], ..Default::default() };
+    let inputs = vec![v1::QueryInput { input: Some(v1::query_input::Input::Rows(rows)) }];
+    v1::QueryRequest { query: "[:find ?x :in [?x ...]]".into(), inputs, ..Default::default() }
+}
+
 fn assert_peak_is_within_the_limit(server: &Process) {
     let Ok(status) = std::fs::read_to_string(format!("/proc/{}/status", server.pid())) else {
         return annals_suite::harness::skip_test("the peak memory is read from /proc");
@@ -76,9 +87,9 @@ async fn a_request_that_cannot_fit_is_rejected_before_it_is_parsed() {
     // The peer server forwards text unparsed, so the transactor rejects it.
     let error = folder.client().transact(DATABASE, &nested).await.expect_err("it is too large");
     assert_eq!((error.code(), detail(&error, "setting")), (Code::MessageTooLarge, Some("memory.limit")));
-    let argument = format!("[{}]", "[[[[1]]]]".repeat(110_000));
-    let query = "[:find ?x :in [?x ...]]";
-    User::new(&folder, "ann").exceeds(query, &[&argument], Code::MessageTooLarge, "memory.limit").await;
+    let status =
+        User::new(&folder, "ann").0.query(query_with_repeated_string()).await.expect_err("it is too large");
+    assert_eq!(from_status(&status).code(), Code::MessageTooLarge);
     assert_peak_is_within_the_limit(&server);
 }
 
