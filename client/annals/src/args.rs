@@ -103,12 +103,12 @@ pub enum Command {
     /// The first backup to a location copies all data. Later backups are incremental.
     #[cfg(feature = "dev")]
     Backup(BackupArguments),
-    /// Restore a database from a backup
+    /// Restore a database from a backup into a cluster or store
     #[cfg(feature = "dev")]
     Restore(RestoreArguments),
     /// Create an independent database from the current state of another
     ///
-    /// The new database shares the existing segments, so no data is copied.
+    /// In a cluster, the new database shares the existing segments, so no data is copied.
     #[cfg(feature = "dev")]
     Fork(ForkArguments),
     /// Copy all databases of a cluster or store to another location
@@ -137,7 +137,7 @@ pub enum Command {
         #[command(subcommand)]
         command: StoreCommand,
     },
-    /// Check a backup for missing or corrupt files, and optionally repair it
+    /// Check a backup or store for missing or corrupt files, and optionally repair it
     #[cfg(feature = "dev")]
     Verify(VerifyArguments),
     /// Delete index segments that are no longer needed
@@ -153,6 +153,10 @@ pub enum Command {
         #[cfg(feature = "dev")]
         #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
         retain: Option<Duration>,
+        /// With --store, give up the databases whose logs are missing, and delete their segments
+        #[cfg(feature = "dev")]
+        #[arg(long)]
+        delete_unowned: bool,
     },
     /// Create a certificate authority and issue TLS certificates
     Cert {

@@ -138,8 +138,8 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         #[cfg(feature = "dev")]
         Command::Store { command } => clone::store(profile, command).await,
         #[cfg(feature = "dev")]
-        Command::Gc { dry_run, retain } if retain.is_some() => {
-            gc::of_stores(&arguments.store, retain, false, dry_run).await
+        Command::Gc { dry_run, retain, delete_unowned } if retain.is_some() || delete_unowned => {
+            gc::of_stores(&arguments.store, retain, delete_unowned, dry_run).await
         }
         Command::Gc { dry_run, .. } => gc::run(&connect(profile)?, dry_run).await,
         Command::Cert { command } => cert::run(command),

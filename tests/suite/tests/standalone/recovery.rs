@@ -145,6 +145,9 @@ fn verify_fails_for_conflict_copies_and_missing_logs() {
     home.fails("verify data", "unowned segments");
     home.fails("--store data gc --retain 0s", "--delete-unowned");
     home.fails("--store data db create notes", "DATA_LOSS");
+    home.ok("--store data gc --delete-unowned");
+    home.ok("verify data");
+    home.ok("--store data db create notes");
 }
 
 #[test]
