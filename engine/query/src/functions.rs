@@ -26,6 +26,7 @@ mod maps;
 mod math;
 mod methods;
 mod names;
+pub(crate) mod policies;
 mod reading;
 mod refusal;
 mod regexes;

@@ -20,6 +20,7 @@ use annals_edn::{Edn, Error, Kind};
 use smallvec::SmallVec;
 
 use crate::functions::Function as Callee;
+use crate::functions::policies::with_keywords;
 use crate::syntax::ast::{Binding, Input, SourceId};
 use crate::syntax::check::{CheckedQuery, Role};
 use crate::values::datum::Datum;
@@ -120,12 +121,11 @@ impl DatomPredicate {
         if purpose == Purpose::Filter {
             return Ok(written);
         }
-        let prepared = written.prepare(States::of(present))?;
-        let (safety, rewritten) =
-            Safety::of(present, &written.call, prepared.checked()).map_err(|error| written.blamed(error))?;
-        let former = rewritten.former.into_iter().map(|call| of_call(call).map(Arc::new));
-        let former = former.collect::<Result<_, Error>>()?;
-        let current = rewritten.current.map_or(Ok(written), of_call)?;
+        let (safety, replacements) =
+            Safety::of(present, &written.call).map_err(|error| written.blamed(error))?;
+        let mut replacements = replacements.into_iter().map(of_call);
+        let current = replacements.next().unwrap_or(Ok(written))?;
+        let former = replacements.map(|former| former.map(Arc::new)).collect::<Result<_, Error>>()?;
         Ok(DatomPredicate { safety: Some(safety), former, ..current })
     }
 
@@ -194,8 +194,8 @@ impl DatomPredicate {
     }
 
     /// The facts that a policy reads.
-    pub(super) fn reads(&self) -> Reads {
-        self.safety.as_ref().map(Safety::reads).unwrap_or_default()
+    pub(super) fn reads(&self, present: &Db) -> Reads {
+        self.safety.as_ref().map(|safety| safety.reads(present)).unwrap_or_default()
     }
 
     /// Likely mistakes in a policy and in the claims of `actor`.
@@ -261,9 +261,12 @@ impl DatomPredicate {
         let never = Ok(Evaluator::Lookups(Test::Const(false)));
         let written: Option<Inputs> = self.call.given.iter().map(|given| given.value(actor)).collect();
         let Some(written) = written else { return never };
-        let inputs = self.resolved(states, written.clone())?;
+        let mut inputs = self.resolved(states, written.clone())?;
         if self.safety.as_ref().is_some_and(|safety| !safety.admits(states.db, actor, &written, &inputs)) {
             return never;
+        }
+        if let Some(names) = &self.call.names {
+            inputs.iter_mut().for_each(|input| *input = with_keywords(names, input));
         }
         if let Some(shape) = &self.shape
             && self.allows_lookups(states)?

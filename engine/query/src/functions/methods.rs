@@ -9,7 +9,6 @@ use super::text::{index_of, last_index_of, text};
 use crate::functions::CallResult;
 use crate::values::compare::{compare_rounded, equal};
 use crate::values::datum::{Datum, show};
-use crate::values::number::Number;
 
 pub(super) const DAY_MS: i64 = 86_400_000;
 
@@ -102,20 +101,6 @@ pub(super) fn compare_any(args: &[Datum]) -> CallResult {
         (Datum::Value(Value::String(x)), Datum::Value(Value::String(y))) => distance(x, y),
         (x, y) => compare_rounded(x, y) as i64,
     }))
-}
-
-/// The first argument, if all have the same type or all are numbers.
-pub(super) fn same_type(args: &[Datum]) -> CallResult {
-    let kind = |datum: &Datum| match datum.value().and_then(|value| Number::of(&value.as_ref())) {
-        Some(_) => None,
-        None => Some((std::mem::discriminant(datum), datum.value().map(Value::value_type))),
-    };
-    match args.iter().find(|other| kind(other) != kind(&args[0])) {
-        Some(other) => {
-            Err(wrong("same-type", &format!("a value of the same type as {}", show(&args[0])), other))
-        }
-        None => Ok(args[0].clone()),
-    }
 }
 
 /// `.compareTo`, which requires two values of the same type.

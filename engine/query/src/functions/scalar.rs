@@ -7,7 +7,7 @@ use annals_edn::Error;
 use super::higher_order::{self as higher, FunctionArguments};
 use super::{
     Nested, Scalar, bits, callee, collections as coll, conditionals, decimals, format, maps, math, methods,
-    reading, regexes, registered, sequences as seqs, text,
+    policies, reading, regexes, registered, sequences as seqs, text,
 };
 use crate::values::datum::Datum;
 use crate::values::number::{Arithmetic, IntegerDivision};
@@ -153,7 +153,9 @@ pub(super) static TABLE: &[Entry] = &[
     entry("or", 0, ANY, conditionals::or),
     entry("cond", 0, ANY, conditionals::cond),
     entry("compare", 2, 2, methods::compare_any),
-    entry("same-type", 1, ANY, methods::same_type),
+    entry("comparable?", 2, ANY, policies::is_comparable),
+    entry("comparable", 2, ANY, policies::comparable),
+    entry("replace-keywords", 2, 2, policies::replace_keywords),
     entry("quot", 2, 2, math::quot),
     entry("rem", 2, 2, math::rem),
     entry("mod", 2, 2, math::modulo),

@@ -23,9 +23,11 @@ const SCHEMA: &str = r#"[
  {:db/ident :p/added? :db/fn {:params [?e ?added] :where [[?e :x/tenant "a"] [(true? ?added)]]}}
  {:db/ident :p/member?
   :db/fn {:params [?e] :where [(or-join [?e] [?e :x/member "a"] (and [?e :x/list ?l] [?l :x/member "a"]))]}}
+ {:db/ident :p/by-entity?
+  :db/fn {:params [?e] :where [[(entity $ ?e) ?m] [(get-in ?m [:x/list :x/member]) [?who ...]] [(= ?who "a")]]}}
  {:db/ident :p/unlisted? :db/fn {:params [?e] :where [[?e :x/list ?l] [?l :x/member "a"]]}}]"#;
 
-const POLICIES: [&str; 4] = ["p/tenant?", "p/text?", "(p/added? ?e ?added)", "p/member?"];
+const POLICIES: [&str; 5] = ["p/unlisted?", "p/tenant?", "p/text?", "(p/added? ?e ?added)", "p/member?"];
 
 type Fact = (EntityId, AttrId, Value);
 
@@ -116,7 +118,7 @@ fn a_consumer_holds_exactly_what_it_can_read() {
     let mut deletions = 0;
     for seed in 0..seeds {
         let (random, policy) = (&mut Random(seed), POLICIES[seed as usize % POLICIES.len()]);
-        let mut db = lists(Options { keep_history: seed % 5 != 0, ..Options::default() });
+        let mut db = lists(Options { keep_history: seed % 4 != 0, ..Options::default() });
         let mut consumer = Consumer::new(policy, &db);
         // What it could read while it was connected.
         let (mut readable, mut is_connected) = (consumer.copy.clone(), true);
@@ -169,18 +171,38 @@ fn ordinary_changes_need_no_resync_and_a_replay_shows_no_deleted_row() {
 }
 
 #[test]
-fn a_row_that_became_hidden_without_changing_causes_one_resync_when_it_is_deleted() {
-    let mut db = lists(Options::default());
-    let mut consumer = Consumer::new("p/unlisted?", &db);
-    db = commit(&db, "[{:x/id 1 :x/list [:x/id 10]} {:x/id 2 :x/list [:x/id 10]}]");
-    consumer.catch_up(&db);
-    for (text, held, resyncs) in [
-        ("[[:db/retract [:x/id 10] :x/member \"a\"]]", 4, 0),
-        ("[[:db/retractEntity [:x/id 1]]]", 0, 1),
-        ("[[:db/retractEntity [:x/id 2]]]", 0, 1),
-    ] {
-        db = commit(&db, text);
-        assert_eq!(consumer.catch_up(&db), []);
-        assert_eq!((consumer.copy.len(), consumer.resyncs), (held, resyncs), "{text}");
+fn a_row_that_becomes_hidden_without_changing_causes_one_resync() {
+    let rows = "[{:x/id 1 :x/list [:x/id 10]} {:x/id 2 :x/list [:x/id 10]}]";
+    // The feed follows the references that a pattern names, but not those of an entity, so it notices only the deletion.
+    for (policy, after_removal) in [("p/unlisted?", (0, 1)), ("p/by-entity?", (4, 0))] {
+        let mut db = lists(Options::default());
+        let mut consumer = Consumer::new(policy, &db);
+        db = commit(&db, rows);
+        consumer.catch_up(&db);
+        for (text, expected) in [
+            ("[[:db/retract [:x/id 10] :x/member \"a\"]]", after_removal),
+            ("[[:db/retractEntity [:x/id 1]]]", (0, 1)),
+            ("[[:db/retractEntity [:x/id 2]]]", (0, 1)),
+        ] {
+            db = commit(&db, text);
+            assert_eq!(consumer.catch_up(&db), []);
+            assert_eq!((consumer.copy.len(), consumer.resyncs), expected, "{policy}: {text}");
+        }
     }
+}
+
+#[test]
+fn an_interrupted_replay_and_a_replaced_function_cause_a_resync() {
+    let draft = commit(&lists(Options::default()), "[{:x/id 1}]");
+    let db = commit(&draft, "[{:x/id 1 :x/tenant \"a\"}]");
+    // It was sent the draft under the verdicts of a later t.
+    let mut consumer =
+        Consumer { copy: facts(&restricted(&db, "p/tenant?")), ..Consumer::new("p/tenant?", &draft) };
+    let db = commit(&db, "[[:db/retractEntity [:x/id 1]]]");
+    consumer.reconnect(&db);
+    consumer.catch_up(&db);
+    assert_eq!((consumer.copy.len(), consumer.resyncs), (0, 1));
+    let db = commit(&db, "[{:db/id :p/tenant? :db/ident :p/old?} {:db/id :p/member? :db/ident :p/tenant?}]");
+    consumer.catch_up(&db);
+    assert_eq!((consumer.copy.len(), consumer.resyncs), (2, 2));
 }

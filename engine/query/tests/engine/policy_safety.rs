@@ -55,7 +55,14 @@ fn warnings(db: &Db, call: &str, claims: &str) -> Vec<String> {
 fn a_claim_of_the_wrong_type_grants_nothing() {
     let docs = docs(Options::default());
     let level = "[?e :doc/level ?l]";
-    let cases: [(&str, String, &str, &[&str]); 25] = [
+    let cases: Vec<(&str, String, &str, &[&str])> = vec![
+        ("?c", format!("{level} (not [(identity ?c) [?l ...]])"), "[9]", &["[\"9\"]"]),
+        ("?c", "[?e :doc/level 1] (not [(ground [8 9]) [?c ...]])".into(), "1", &["\"9\"", "[9]"]),
+        ("?c", "[?e :doc/kind ?k] (not [(name ?k) ?c])".into(), "\"b\"", &["[\"b\"]", ":b"]),
+        ("?c", "(not [(doc/level-of ?e) ?c])".into(), "9", &["\"9\""]),
+        ("?c", "(not [(get-else $ ?e :doc/level 0) ?c])".into(), "9", &["\"9\""]),
+        ("?c", format!("{level} [(hash-set ?l) ?s] (not [(contains? ?s ?c)])"), "9", &["\"9\""]),
+        ("?c", format!("{level} (not-join [?l ?c] [(parse-long ?c) ?n] [(> ?l ?n)])"), "\"2\"", &["\"two\""]),
         ("?c", format!("{level} [(<= ?l ?c)]"), "2", &["\"2\"", ":two", "[2]", "{:a 2}"]),
         ("?c", format!("{level} [(>= ?c ?l)]"), "2.5", &["\"2\""]),
         ("?c", format!("{level} (not [(> ?l ?c)])"), "2", &["\"2\""]),
@@ -108,11 +115,15 @@ fn claims_are_checked_in_rules_built_in_predicates_and_untyped_values() {
     let db = define(&docs, "?e", ":where [(not-join [?e] [(annals/claim \"c\") ?c] [?e :doc/level ?c])]");
     assert_eq!(
         ["{:c 9}", "{:c \"9\"}", "{}"].map(|claims| read(&db, "p/read?", claims, NAMES)),
-        [LOW, "[]", "[]"]
+        [LOW, "[]", "[\"low\" \"top\"]"]
     );
 
     let levels = "[:find [?l ...] :where [_ :doc/level ?l]]";
-    for clauses in ["[?a :db/ident :doc/level] [(<= ?v ?c)]", "(not [?a :db/ident :doc/level] [(= ?v ?c)])"] {
+    for clauses in [
+        "[?a :db/ident :doc/level] [(<= ?v ?c)]",
+        "(not [?a :db/ident :doc/level] [(= ?v ?c)])",
+        "[?a :db/ident ?n] (not [(= ?n :doc/level)] [(= ?v ?c)])",
+    ] {
         let db = define(&docs, "?a ?v ?c", &format!(":where [{clauses}]"));
         let right = if clauses.contains("<=") { "{:c 2}" } else { "{:c 9}" };
         let found = [right, "{:c \"9\"}"].map(|claims| read(&db, "(p/read? ?a ?v ?claim/c)", claims, levels));
@@ -138,6 +149,12 @@ fn a_claim_may_have_another_type_where_that_cannot_grant_access() {
     let docs = docs(Options::default());
     for (clauses, claim) in [
         ("(or [?e :doc/level ?c] [?e :doc/name ?c])", "\"low\""),
+        ("[?e :doc/open true] (not-join [?c] [(get ?c :plan) ?p] [(= ?p \"suspended\")])", "{:a 1}"),
+        (
+            "(or-join [?c ?m] (and [(string? ?c)] [(parse-long ?c) ?m]) (and [(int? ?c)] [(identity ?c) ?m]))
+             [?e :doc/level ?l] [(<= ?l ?m)]",
+            "\"2\"",
+        ),
         ("[(parse-long ?c) ?n] [?e :doc/level ?l] [(<= ?l ?n)]", "\"2\""),
         ("[?e :doc/level ?l] (or (and [(number? ?c)] [(< ?l ?c)]) (and [(string? ?c)] [(= ?l 1)]))", "\"x\""),
         ("(or-join [?e] [?e :doc/open true] (and [(annals/claim \"no\") ?n] (not [?e :doc/level ?n])))", "1"),
@@ -148,8 +165,27 @@ fn a_claim_may_have_another_type_where_that_cannot_grant_access() {
     }
 }
 
+#[test]
+fn a_limit_on_one_attribute_leaves_the_values_of_others_visible() {
+    for limit in ["[(<= ?v ?c)]", "(not [(> ?v ?c)])"] {
+        let clauses = format!(":where [(or-join [?a ?v ?c] (not [?a :db/ident :doc/level]) {limit})]");
+        let db = define(&docs(Options::default()), "?a ?v ?c", &clauses);
+        let values = "[:find [?v ...] :where (or [_ :doc/level ?v] [_ :doc/name ?v])]";
+        let found =
+            ["{:c 2}", "{:c \"2\"}"].map(|claims| read(&db, "(p/read? ?a ?v ?claim/c)", claims, values));
+        assert_eq!(found, ["[1 \"low\" \"top\"]", "[\"low\" \"top\"]"], "{limit}");
+    }
+}
+
 /// Each of these hides the pay and shows the names, given `:secret/pay` as `?x`.
-const HIDING: [&str; 15] = [
+const HIDING: &[&str] = &[
+    "[?a :db/ident ?n] (not [_ :role/hides ?n])",
+    "[?a :db/ident ?n] (not [(ground [:secret/pay :doc/due]) [?n ...]])",
+    "[?a :db/ident ?n] (not [(identity ?x) ?n])",
+    "(is ?a ?n) [(not= ?n :doc/due)] (not (is ?a :secret/pay))",
+    "[?a :db/ident ?n] [(get {:secret/pay 5} ?n 0) ?l] [(< ?l 5)]",
+    "[(pull $ [:db/ident] ?a) ?m] [(:db/ident ?m) ?n] [(not= ?n :secret/pay)]",
+    "[(entity $ ?a) ?m] (not-join [?m] [(:db/ident ?m) ?n] [(= ?n :secret/pay)])",
     "(not [?a :db/ident :secret/pay])",
     "(not [?a :db/ident ?x])",
     "(not-join [?a] [(ground :secret/pay) ?p] [?a :db/ident ?p])",
@@ -197,12 +233,6 @@ fn a_rename_into_a_hidden_namespace_hides_and_a_new_function_accepts_the_current
     assert_eq!([NAMES, pay].map(|query| read(&db, "(p/read? ?a)", "{}", query)), ["[]", "[]"]);
     let db = define(&db, "?a", &format!(":doc \"reviewed\" {body}"));
     assert_eq!([NAMES, pay].map(|query| read(&db, "(p/read? ?a)", "{}", query)), ["[]", "[70]"]);
-
-    let db =
-        define(&db, "?a", ":where [[(pull $ [:db/ident] ?a) ?m] [(:db/ident ?m) ?n] [(not= ?n :doc/pay)]]");
-    assert_eq!(read(&db, "(p/read? ?a)", "{}", pay), "[]");
-    let db = commit(&db, "[{:db/id :doc/pay :db/ident :doc/wage}]");
-    assert_eq!(read(&db, "(p/read? ?a)", "{}", pay), "POLICY_DENIED");
 }
 
 #[test]
@@ -221,6 +251,33 @@ fn functions_follow_a_renamed_enum() {
     assert_eq!(read(&db, "p/read?", "{}", NAMES), LOW);
     assert_eq!(outcome(&db, "[:find [?n ...] :where [?e :doc/name ?n] [(p/read? ?e)]]"), LOW);
     assert_eq!(outcome(&commit(&db, "[[:doc/close]]"), "[:find [?l ...] :where [_ :doc/level ?l]]"), "[0 1]");
+}
+
+#[test]
+fn names_that_are_read_as_data_follow_a_rename() {
+    let rename = "[{:db/id :state/draft :db/ident :state/open} {:db/id :secret/pay :db/ident :doc/pay}]";
+    for clauses in [
+        "[(entity $ ?e) ?m] [(:doc/state ?m) ?s] [(not= ?s :state/draft)]",
+        "[(pull $ [*] ?e) ?m] [(:secret/pay ?m)]",
+        "[(pull $ [:secret/pay] ?e) ?m] [(:secret/pay ?m)]",
+    ] {
+        let db = define(&docs(Options::default()), "?e", &format!(":where [{clauses}]"));
+        assert_eq!(
+            [&db, &commit(&db, rename)].map(|db| read(db, "p/read?", "{}", NAMES)),
+            [LOW; 2],
+            "{clauses}"
+        );
+    }
+    let db = commit(&docs(Options::default()), "[{:role/hides :secret/pay}]");
+    let db = define(&db, "?a", ":where [(not-join [?a] [_ :role/hides ?n] [?a :db/ident ?n])]");
+    let reuse = "[{:db/ident :secret/pay :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]";
+    let db = commit(&commit(&db, rename), reuse);
+    assert_eq!(read(&db, "(p/read? ?a)", "{}", "[:find [?p ...] :where [_ :doc/pay ?p]]"), "[]");
+    assert_eq!(read(&db, "(p/read? ?a)", "{}", NAMES), "[\"low\" \"top\"]");
+
+    let db = define(&docs(Options::default()), "?e", ":where [(not [?e :doc/state :state/draft])]");
+    let db = commit(&commit(&db, rename), "[[:db/retract :state/open :db/ident :state/open]]");
+    assert!(try_commit(&db, "[{:db/ident :state/draft}]").is_err());
 }
 
 #[test]
@@ -300,6 +357,7 @@ fn likely_mistakes_get_a_warning() {
             "the parameter ?name is not used",
         ),
         ("[?e :doc/name ?name]", "the parameter ?a is not used"),
+        ("[?e :doc/name ?name] (not [?a :db/ident :secret/pai])", "nothing has the ident :secret/pai"),
         (
             "[?e :doc/level] [?a :db/ident] [?d :doc/name ?name] [?d :doc/open true]",
             "?name is not connected to the datom",

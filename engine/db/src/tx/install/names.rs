@@ -25,16 +25,17 @@ pub(super) fn check(db: &Db, body: &TxBody, places: &FactPlaces) -> Result<()> {
         let Value::Keyword(name) = &datom.v else { continue };
         let Some(holder) = db.schema().entid(name) else { continue };
         let is_attribute = holder.as_attr().is_some_and(|a| db.schema().attribute(a).is_some());
+        let is_used = || Ok::<_, Error>(is_attribute || is_referred_to_after(db, body, holder)?);
         let (change, sought) = match datom.added {
             // A function is replaced by giving its name to another one.
             true if holder != datom.e
-                && (is_attribute || has_ident_after(db, body, holder)?)
+                && (has_ident_after(db, body, holder)? || is_used()?)
                 && db.values(holder, attr::FN)?.is_empty() =>
             {
                 (format!("give the name {name} to another entity"), name.clone())
             }
-            false if is_attribute && !has_ident_after(db, body, holder)? => {
-                (format!("leave the attribute {name} without an ident"), Keyword::new("db/ident"))
+            false if !has_ident_after(db, body, holder)? && is_used()? => {
+                (format!("leave {name} without an ident"), Keyword::new("db/ident"))
             }
             _ => continue,
         };
@@ -57,6 +58,12 @@ fn has_ident_after(db: &Db, body: &TxBody, e: EntityId) -> Result<bool> {
         [] => Ok(!db.values(e, attr::IDENT)?.is_empty()),
         changes => Ok(changes.iter().any(|datom| datom.added)),
     }
+}
+
+fn is_referred_to_after(db: &Db, body: &TxBody, e: EntityId) -> Result<bool> {
+    let is_retracted =
+        |from, a| changes(body, from, a).iter().any(|datom| !datom.added && datom.v == Value::Ref(e));
+    Ok(db.referrers(e)?.into_iter().any(|(a, from, _)| !is_retracted(from, a)))
 }
 
 /// A function or spec that uses `name`, and that the transaction does not change in this respect.

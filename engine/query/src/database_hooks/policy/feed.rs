@@ -8,20 +8,28 @@
 //!
 //! If a consumer that applies these datoms could be left with other facts than it can read, it is told to resynchronize.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
-use annals_db::{Actor, Batch, Columns, Datom, Db, EntityId, Partition, Range, T, TxBody, Value};
+use annals_db::{
+    Actor, AttrId, Attribute, Batch, Columns, Datom, Db, EntityId, Keyword, Partition, Range, T, TxBody,
+    Value, ValueRef,
+};
 use annals_edn::{Edn, Error};
 use rustc_hash::FxHashSet;
 
+use super::read::ReadPolicy;
 use super::{Policies, concealed};
-use crate::database_hooks::predicate::{Reads, is_transient};
+use crate::database_hooks::predicate::{Reads, States, is_transient};
 
 /// The number of unchanged facts of an entity whose verdicts are compared.
 const MAX_COMPARED_FACTS: usize = 1024;
+/// The number of unchanged entities whose verdicts are compared, and how many of them one reference leads to.
+const MAX_NEIGHBORS: usize = 32;
+const NEIGHBORS_PER_STEP: usize = 4;
 /// The number of past states that are kept, which suffices for consecutive transactions.
-const KEPT_STATES: usize = 3;
+const KEPT_STATES: usize = 4;
 
 /// Selects the datoms of consecutive transactions for one caller.
 pub struct FeedReader {
@@ -31,10 +39,12 @@ pub struct FeedReader {
     start: T,
     synced: T,
     reads: Reads,
-    /// the entities of the stored functions that the policy consists of
-    functions: Vec<EntityId>,
+    /// the names of the stored functions that the policy consists of
+    functions: Vec<Keyword>,
     /// whether a retraction can have another verdict than its assertion
     reads_time: bool,
+    /// whether a view of the past has all facts that the policy reads
+    has_history: bool,
     states: Vec<(T, Option<PastState>)>,
 }
 
@@ -62,14 +72,16 @@ impl FeedReader {
         let (mut reads, mut functions, mut reads_time) = (Reads::default(), Vec::new(), false);
         for predicate in &read {
             let compiled = policies.compiled(predicate, &present).map_err(concealed)?;
-            let own = compiled.reads();
+            let own = compiled.reads(&present);
             reads.attributes.extend(own.attributes);
-            reads.other_entities |= own.other_entities;
-            functions.extend(
-                compiled.functions().iter().filter_map(|function| present.schema().entid(&function.name)),
-            );
+            reads.of_others.extend(own.of_others);
+            functions.extend(compiled.functions().iter().map(|function| function.name.clone()));
             reads_time |= compiled.columns().has(Columns::T) || compiled.columns().has(Columns::ADDED);
         }
+        let forgets =
+            |attribute: &Arc<Attribute>| attribute.no_history && includes(&reads.attributes, attribute.id);
+        let has_history = present.options().keep_history && !present.schema().attributes().any(forgets);
+        let states = Vec::new();
         Ok(FeedReader {
             present,
             read,
@@ -79,7 +91,8 @@ impl FeedReader {
             reads,
             functions,
             reads_time,
-            states: Vec::new(),
+            has_history,
+            states,
         })
     }
 
@@ -100,10 +113,7 @@ impl FeedReader {
     /// # Errors
     /// As [`Policies::restrict`].
     pub fn transaction(&mut self, policies: &Policies, body: &TxBody) -> Result<(Vec<Datom>, bool), Error> {
-        let (is_live, mut datoms) = (body.t > self.start, self.present.log_datoms(body)?);
-        let reference = body.t.max(self.start);
-        // A replay has nothing to correct for a consumer that started empty, or that has read again.
-        let may_differ = is_live || (T(0) < self.synced && self.synced < self.start);
+        let (mut datoms, reference) = (self.present.log_datoms(body)?, body.t.max(self.start));
         let Some(new) = self.state(policies, reference)? else {
             let shown =
                 policies.restrict(&self.present, &self.present, &self.read, &self.actor)?.shown(datoms)?;
@@ -112,30 +122,15 @@ impl FeedReader {
         let mut sent: FxHashSet<Datom> = new.verdicts.shown(datoms.clone())?.into_iter().collect();
         let hidden: Vec<Datom> =
             datoms.iter().filter(|datom| !datom.added && !sent.contains(datom)).cloned().collect();
-        let changes_policy =
-            datoms.iter().any(|datom| datom.a == attr::FN && self.functions.contains(&datom.e));
-        let mut needs_resync = may_differ && (changes_policy || body.excises());
-        let affected = self.affected(&datoms);
-        if may_differ && !(hidden.is_empty() && affected.is_empty()) {
-            match self.state(policies, if is_live { T(body.t.0 - 1) } else { self.synced })? {
-                None => needs_resync = true,
-                Some(old) => {
-                    let asserted = assertions(&old.whole, &hidden)?;
-                    let held: FxHashSet<Datom> = old.verdicts.shown(asserted.clone())?.into_iter().collect();
-                    let unseen = asserted.into_iter().filter(|datom| !held.contains(datom));
-                    needs_resync = needs_resync
-                        || (!is_live && !held.is_empty())
-                        || (is_live && self.was_sent_earlier(policies, unseen, body.t)?)
-                        || changes_verdicts((&old, &new), &affected, &datoms)?;
-                    let retraction = |datom| Datom { t: body.t, added: false, ..datom };
-                    sent.extend(held.into_iter().filter(|_| is_live).map(retraction));
-                }
-            }
-        }
-        if !is_live && self.reads_time && self.synced < self.start {
-            let asserted = assertions(&self.present.as_of(T(body.t.0 - 1)), &hidden)?;
-            needs_resync |= !new.verdicts.shown(asserted)?.is_empty();
-        }
+        let changes_policy = body.excises() || datoms.iter().any(|datom| self.redefines(datom));
+        let needs_resync = if body.t > self.start {
+            self.live(policies, (body, &hidden), &new, &mut sent)? || changes_policy
+        } else {
+            // There is nothing to correct for a consumer that started empty, or that has read again.
+            let may_differ = T(0) < self.synced && self.synced < self.start;
+            (may_differ && (changes_policy || self.replayed(policies, (body, &hidden), &new)?))
+                || (self.synced < self.start && self.hides_only_retraction(body.t, &hidden, &new)?)
+        };
         if needs_resync {
             self.synced = reference;
         }
@@ -143,22 +138,79 @@ impl FeedReader {
         Ok((datoms, needs_resync))
     }
 
-    /// The entities whose other facts may have become hidden or visible through `datoms`, ascending.
-    fn affected(&self, datoms: &[Datom]) -> Vec<EntityId> {
-        let attributes = &self.reads.attributes;
-        let is_read = |datom: &&Datom| attributes.contains(&None) || attributes.contains(&Some(datom.a));
-        let target = |datom: &Datom| match datom.v {
-            Value::Ref(e) if self.reads.other_entities => Some(e),
-            _ => None,
-        };
-        let mut entities: Vec<EntityId> = datoms
-            .iter()
-            .filter(is_read)
-            .flat_map(|datom| target(datom).into_iter().chain([datom.e]))
-            .collect();
-        entities.sort_unstable();
-        entities.dedup();
-        entities
+    /// Adds the `hidden` retractions of readable facts to `sent`. Returns whether the consumer must resynchronize.
+    fn live(
+        &mut self,
+        policies: &Policies,
+        (body, hidden): (&TxBody, &[Datom]),
+        new: &PastState,
+        sent: &mut FxHashSet<Datom>,
+    ) -> Result<bool, Error> {
+        if hidden.is_empty() && !self.reads.is_changed_by(body) {
+            return Ok(false);
+        }
+        let Some(old) = self.state(policies, T(body.t.0 - 1))? else { return Ok(true) };
+        let asserted = assertions(&old.whole, hidden)?;
+        let held: FxHashSet<Datom> = old.verdicts.shown(asserted.clone())?.into_iter().collect();
+        let unseen = asserted.into_iter().filter(|datom| !held.contains(datom));
+        let needs_resync = self.was_sent_earlier(policies, unseen, body.t)?
+            || changes_verdicts((&old, new), &affected(&self.reads, &old.whole, body)?, &old.whole, body)?;
+        sent.extend(held.into_iter().map(|datom| Datom { t: body.t, added: false, ..datom }));
+        Ok(needs_resync)
+    }
+
+    /// Whether a replayed transaction makes the consumer's copy wrong. It has what it could read at its starting t, or,
+    /// if an earlier replay ended there, at some later t.
+    fn replayed(
+        &mut self,
+        policies: &Policies,
+        (body, hidden): (&TxBody, &[Datom]),
+        new: &PastState,
+    ) -> Result<bool, Error> {
+        if hidden.is_empty() && !self.reads.is_changed_by(body) {
+            return Ok(false);
+        }
+        let Some(first) = self.state(policies, self.synced)? else { return Ok(true) };
+        let mut held = assertions(&first.whole, hidden)?;
+        let is_forgotten =
+            |datom: &&Datom| self.present.schema().attribute(datom.a).is_some_and(|a| a.no_history);
+        held.extend(hidden.iter().filter(is_forgotten).map(|datom| Datom {
+            t: self.synced,
+            added: true,
+            ..datom.clone()
+        }));
+        let entities = affected(&self.reads, &first.whole, body)?;
+        for t in [self.synced, T(body.t.0 - 1)] {
+            let Some(old) = self.state(policies, t)? else { return Ok(true) };
+            if !old.verdicts.shown(held.clone())?.is_empty()
+                || changes_verdicts((&old, new), &entities, &first.whole, body)?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// True if a replay has sent the assertion of a fact whose retraction is `hidden`.
+    fn hides_only_retraction(&self, t: T, hidden: &[Datom], new: &PastState) -> Result<bool, Error> {
+        if !self.reads_time {
+            return Ok(false);
+        }
+        let mut asserted = assertions(&self.present.as_of(T(t.0 - 1)), hidden)?;
+        // Without history, the t of an assertion is unknown.
+        if asserted.len() < hidden.len() {
+            asserted.extend(hidden.iter().map(|datom| Datom { added: true, ..datom.clone() }));
+        }
+        Ok(!new.verdicts.shown(asserted)?.is_empty())
+    }
+
+    /// True if `datom` changes a function of the policy, or gives its name to another one.
+    fn redefines(&self, datom: &Datom) -> bool {
+        self.functions.iter().any(|name| match (datom.a, &datom.v) {
+            (attr::FN, _) => self.present.schema().entid(name) == Some(datom.e),
+            (attr::IDENT, Value::Keyword(ident)) => datom.added && ident == name,
+            _ => false,
+        })
     }
 
     /// True if the consumer holds one of `facts`, which have become hidden through a change to another entity.
@@ -169,7 +221,7 @@ impl FeedReader {
         t: T,
     ) -> Result<bool, Error> {
         let mut by_t: BTreeMap<T, Vec<Datom>> = BTreeMap::new();
-        for fact in facts.filter(|_| self.reads.other_entities) {
+        for fact in facts.filter(|_| !self.reads.of_others.is_empty()) {
             by_t.entry(fact.t.max(self.synced).max(self.start)).or_default().push(fact);
         }
         by_t.remove(&T(t.0 - 1));
@@ -187,11 +239,7 @@ impl FeedReader {
         let state = match self.states.iter().position(|(known, _)| *known == t) {
             Some(at) => self.states.remove(at).1,
             None => {
-                let restrict = |whole: Db| {
-                    let verdicts = policies.restrict(&self.present, &whole, &self.read, &self.actor)?;
-                    Ok(Some(PastState { whole, verdicts }))
-                };
-                let state = self.present.at(t).and_then(restrict);
+                let state = self.new_state(policies, t).map(Some);
                 state.or_else(|error| if is_transient(&error) { Err(error) } else { Ok(None) })?
             }
         };
@@ -199,6 +247,64 @@ impl FeedReader {
         self.states.truncate(KEPT_STATES);
         Ok(state)
     }
+
+    fn new_state(&self, policies: &Policies, t: T) -> Result<PastState, Error> {
+        if t >= self.start || !self.has_history {
+            let whole = self.present.at(t)?;
+            return Ok(PastState {
+                verdicts: policies.restrict(&self.present, &whole, &self.read, &self.actor)?,
+                whole,
+            });
+        }
+        // Nothing is sent under these verdicts, so a view with the current schema suffices, which is much cheaper.
+        let whole = self.present.as_of(t).acting(&self.actor);
+        let bind = |predicate| {
+            policies.compiled(predicate, &self.present)?.bind(States::of(&whole), Some(&self.actor))
+        };
+        let policy =
+            ReadPolicy::new(whole.clone(), self.read.iter().map(bind).collect::<Result<_, Error>>()?);
+        Ok(PastState { verdicts: self.present.restricted(Arc::new(policy)), whole })
+    }
+}
+
+impl Reads {
+    fn is_changed_by(&self, body: &TxBody) -> bool {
+        body.datoms.iter().any(|datom| includes(&self.attributes, datom.a))
+    }
+}
+
+fn includes(attributes: &[Option<AttrId>], a: AttrId) -> bool {
+    attributes.contains(&None) || attributes.contains(&Some(a))
+}
+
+/// The entities of `db` that `body` may hide or reveal: those that it changes in a way that matters to the policy, and a
+/// sample of those from which the policy follows references to a change.
+fn affected(reads: &Reads, db: &Db, body: &TxBody) -> Result<BTreeSet<EntityId>, Error> {
+    let changed = |attributes| body.datoms.iter().filter(move |datom| includes(attributes, datom.a));
+    let ends = |datom: &Datom| [Some(datom.e), if let Value::Ref(e) = datom.v { Some(e) } else { None }];
+    let mut found: BTreeSet<EntityId> = changed(&reads.of_others).flat_map(ends).flatten().collect();
+    let is_reference = |a: &&AttrId| db.schema().attribute(**a).is_some_and(|attribute| attribute.is_ref());
+    let references: BTreeSet<AttrId> =
+        reads.attributes.iter().flatten().filter(is_reference).copied().collect();
+    let (mut open, mut batch, limit) =
+        (VecDeque::from_iter(found.clone()), Batch::new(None), found.len() + MAX_NEIGHBORS);
+    while let Some(e) = open.pop_front().filter(|_| found.len() < limit) {
+        for &a in &references {
+            let mut neighbors = Vec::new();
+            if db.scan(&Range::attr_value(a, Value::Ref(e)), Columns::E).next(&mut batch)? {
+                neighbors.extend(batch.e.iter().take(NEIGHBORS_PER_STEP).map(|e| EntityId(*e)));
+            }
+            if db.scan(&Range::entity_attr(e, a), Columns::V).next(&mut batch)? {
+                let values = (0..batch.rows.min(NEIGHBORS_PER_STEP)).map(|row| batch.v.get(row));
+                neighbors
+                    .extend(values.filter_map(|v| if let ValueRef::Ref(e) = v { Some(e) } else { None }));
+            }
+            open.extend(neighbors.into_iter().filter(|neighbor| found.insert(*neighbor)));
+        }
+    }
+    found.extend(changed(&reads.attributes).map(|datom| datom.e));
+    found.retain(|e| e.partition() != Partition::USER || e.counter() < db.next_counter());
+    Ok(found)
 }
 
 /// The assertions in `db` that `retractions` end.
@@ -211,22 +317,21 @@ fn assertions(db: &Db, retractions: &[Datom]) -> Result<Vec<Datom>, Error> {
     Ok(found)
 }
 
-/// True if one of `entities` has a fact that `datoms` do not retract, and that has become hidden or visible.
+/// True if one of `entities` has a fact in `db` that `body` does not retract, and that has become hidden or visible.
 fn changes_verdicts(
     (old, new): (&PastState, &PastState),
-    entities: &[EntityId],
-    datoms: &[Datom],
+    entities: &BTreeSet<EntityId>,
+    db: &Db,
+    body: &TxBody,
 ) -> Result<bool, Error> {
-    let retractions = datoms.iter().filter(|datom| !datom.added);
+    let retractions = body.datoms.iter().filter(|datom| !datom.added);
     let retracted: FxHashSet<_> = retractions.map(|datom| (datom.e, datom.a, &datom.v)).collect();
-    let is_allocated =
-        |e: &&EntityId| e.partition() != Partition::USER || e.counter() < old.whole.next_counter();
     let mut batch = Batch::new(None);
-    for &e in entities.iter().filter(is_allocated) {
-        let (mut scan, mut facts) = (old.whole.scan(&Range::entity(e), Columns::ALL), Vec::new());
+    for &e in entities {
+        let (mut scan, mut facts) = (db.scan(&Range::entity(e), Columns::ALL), Vec::new());
         while facts.len() < MAX_COMPARED_FACTS && scan.next(&mut batch)? {
             let fact = |row: usize| {
-                let (a, v) = (annals_db::AttrId(batch.a[row]), batch.v.get(row).to_value());
+                let (a, v) = (AttrId(batch.a[row]), batch.v.get(row).to_value());
                 Datom { e, a, v, t: T(batch.t[row]), added: true }
             };
             facts.extend((0..batch.rows).map(fact).filter(|fact| !retracted.contains(&(e, fact.a, &fact.v))));

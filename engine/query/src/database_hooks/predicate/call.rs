@@ -9,7 +9,6 @@ use annals_db::{Actor, AttrId, Batch, Column, Columns, Db, EntityId, Function, K
 use annals_edn::{Code, Edn, Error, Node, Symbol};
 
 use super::Purpose;
-use super::safety::number_forms;
 use crate::syntax::stored::link::link;
 use crate::syntax::stored::predicate::{Predicate, STATES, claim_name};
 use crate::syntax::stored::template::variables;
@@ -66,6 +65,8 @@ pub(super) struct CallQuery {
     pub functions: Vec<Function>,
     /// the parameters that the body does not mention
     pub unused: Vec<Symbol>,
+    /// a map that replaces the keywords in the inputs, if the query uses one name for each renamed entity
+    pub names: Option<Datum>,
 }
 
 impl Part {
@@ -173,11 +174,6 @@ impl CallQuery {
         }
         call.rules = rules.unwrap_or_else(Edn::nil);
         call.functions.extend(function);
-        if purpose == Purpose::Policy {
-            let mut count = 0;
-            number_forms(&mut call.query, &mut count);
-            number_forms(&mut call.rules, &mut count);
-        }
         Ok(call)
     }
 
@@ -230,6 +226,7 @@ impl CallQuery {
             given,
             functions: Vec::new(),
             unused: body.unused(),
+            names: None,
         })
     }
 

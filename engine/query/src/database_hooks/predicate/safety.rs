@@ -2,11 +2,12 @@
 //!
 //! A query compares values of different types, and matches `:db/ident` by its current value. Under a negation, either
 //! would let a mistyped claim or a rename grant access. [`flow`] finds out where the values of a predicate come from.
-//! [`claims`] derives the types that claims must have, [`renames`] makes names follow their entities, and both
-//! [`rewrite`] the clauses that need it. [`warnings`] reports likely mistakes.
+//! [`claims`] derives the types that claims must have, and adds [`guards`] where only the data reveals them. [`renames`]
+//! makes names follow their entities. Both [`rewrite`] clauses. [`warnings`] reports likely mistakes.
 
 mod claims;
 mod flow;
+mod guards;
 mod renames;
 mod rewrite;
 mod warnings;
@@ -15,13 +16,12 @@ use annals_db::{Actor, AttrId, Db};
 use annals_edn::Error;
 
 use super::call::CallQuery;
-use crate::syntax::check::CheckedQuery;
 use crate::values::datum::Datum;
 use claims::ClaimTypes;
 use flow::Flow;
+use guards::Guards;
 use renames::Renames;
-pub(super) use rewrite::number_forms;
-use rewrite::{Edits, rewritten};
+use rewrite::number_forms;
 
 /// What must be checked, beyond its query, before a policy's predicate may be true.
 pub(super) struct Safety {
@@ -30,45 +30,40 @@ pub(super) struct Safety {
     renames: Renames,
 }
 
-/// The queries that replace the query of a predicate.
-pub(super) struct Rewritten {
-    /// `None` if the query is safe as written
-    pub current: Option<CallQuery>,
-    /// the same with former names, all of which must be true as well
-    pub former: Vec<CallQuery>,
-}
-
 /// The facts that a predicate reads.
 #[derive(Default)]
 pub(in crate::database_hooks) struct Reads {
     /// `None` stands for an attribute that is known only at run time
     pub attributes: Vec<Option<AttrId>>,
-    /// whether it reads other entities than that of the datom, apart from their idents
-    pub other_entities: bool,
+    /// those of them that it reads of other entities than that of the datom
+    pub of_others: Vec<Option<AttrId>>,
 }
 
 impl Safety {
-    /// Analyzes `call`, whose forms are numbered and whose validated query is `checked`.
+    /// Analyzes `call`, which is valid. Also returns the queries that replace it and must all be true, if it needs any.
     ///
     /// # Errors
-    /// `QUERY_TOO_COMPLEX`; `POLICY_DENIED` if it cannot follow a rename; store errors.
-    pub(super) fn of(
-        present: &Db,
-        call: &CallQuery,
-        checked: &CheckedQuery,
-    ) -> Result<(Safety, Rewritten), Error> {
-        let flow = Flow::of(checked, call, present.schema())?;
-        let mut edits = Edits::default();
-        let claims = ClaimTypes::of(&flow, &mut edits);
-        let renames = Renames::of(present, call, &flow)?;
-        let with = |naming| {
-            let mut edits = edits.clone();
-            renames.edit(&flow, naming, &mut edits)?;
-            Ok((!edits.is_empty()).then(|| rewritten(call, &edits)))
+    /// `QUERY_TOO_COMPLEX`; store errors.
+    pub(super) fn of(present: &Db, call: &CallQuery) -> Result<(Safety, Vec<CallQuery>), Error> {
+        let analyzed = |mut call: CallQuery| {
+            number_forms(&mut call);
+            Flow::of(&call, present.schema()).map(|flow| (call, flow))
         };
-        let former = renames.former_namings().iter().filter_map(|naming| with(Some(naming)).transpose());
-        let rewritten = Rewritten { former: former.collect::<Result<_, Error>>()?, current: with(None)? };
-        Ok((Safety { flow, claims, renames }, rewritten))
+        let (call, flow) = analyzed(call.clone())?;
+        let mut guards = Guards::default();
+        let claims = ClaimTypes::of(&flow, &mut guards);
+        let (guarded, renames) = (guards.apply(&call), Renames::of(present, &call, &flow)?);
+        let mut replacements = Vec::new();
+        if renames.namings.is_empty() {
+            replacements.extend(guarded);
+        } else {
+            let (call, flow) = analyzed(guarded.unwrap_or(call))?;
+            for naming in &renames.namings {
+                let names = Some(Datum::from_edn(&naming.form())?);
+                replacements.push(CallQuery { names, ..naming.apply(&call, &flow) });
+            }
+        }
+        Ok((Safety { flow, claims, renames }, replacements))
     }
 
     /// False if the predicate must be false for this caller. `written` are its arguments, and `inputs` are the same
@@ -87,14 +82,19 @@ impl Safety {
         inputs: &[Datum],
     ) -> Vec<String> {
         let values = self.flow.values(Some(actor), inputs);
-        let mut all = warnings::of(&self.flow, call, &values);
+        let mut all = warnings::of(&self.flow, call, db.schema(), &values);
         all.extend(self.claims.mismatches(&self.flow, db, &values));
-        all.extend(self.renames.warnings(written));
+        all.extend(self.renames.reassigned(written).map(|name| {
+            format!(
+                "the name {name} has passed to another entity since the function was defined, so the predicate is \
+                 false; correct the argument, or confirm it by changing the function, such as its :doc"
+            )
+        }));
         all
     }
 
     /// The facts that the predicate reads.
-    pub(super) fn reads(&self) -> Reads {
-        self.flow.reads()
+    pub(super) fn reads(&self, db: &Db) -> Reads {
+        self.flow.reads(db.schema())
     }
 }

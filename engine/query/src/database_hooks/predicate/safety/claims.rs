@@ -2,13 +2,14 @@
 //!
 //! A value of another type equals nothing and sorts before or after everything. That is harmless where the predicate
 //! needs a match, but grants access under a negation and in a comparison. If the right type is known in advance, the
-//! claim is checked once per request. Otherwise the clause is rewritten to fail on a mismatch, which hides the datom.
+//! claim is checked once per request. Otherwise the clause gets a guard.
 
 use annals_db::{Actor, Db, Value, ValueType};
 
-use super::flow::{Atom, Flow, Form, Site, Values, is_identity};
-use super::rewrite::{self, Edit, Edits};
+use super::flow::{Atom, CallResult, Flow, Form, Site, Values, is_identity};
+use super::guards::{Guard, Guards};
 use crate::functions::Function;
+use crate::functions::policies::{are_comparable, are_comparable_types, keys};
 use crate::syntax::ast::{Binding, VarId};
 use crate::values::datum::{Datum, show};
 
@@ -21,7 +22,7 @@ struct Requirement {
     expected: Expected,
     /// a mismatch could make the predicate true
     is_critical: bool,
-    guards: Vec<Function>,
+    type_tests: Vec<(Function, VarId)>,
 }
 
 #[derive(Clone, Copy)]
@@ -48,7 +49,7 @@ enum Operand {
     Unknown,
 }
 
-/// How two values are compared. All numbers can be ordered, but an integer equals no double or decimal.
+/// How two values are compared.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Relation {
     Equality,
@@ -57,15 +58,16 @@ pub(super) enum Relation {
 
 struct Collector<'a> {
     flow: &'a Flow,
-    edits: &'a mut Edits,
+    guards: &'a mut Guards,
     requirements: Vec<Requirement>,
 }
 
 impl ClaimTypes {
-    /// Collects the requirements of `flow`, and adds the edits for those that depend on stored values.
-    pub(super) fn of(flow: &Flow, edits: &mut Edits) -> ClaimTypes {
-        let mut collector = Collector { flow, edits, requirements: Vec::new() };
+    /// Collects the requirements of `flow`, and adds the guards for those that depend on stored values.
+    pub(super) fn of(flow: &Flow, guards: &mut Guards) -> ClaimTypes {
+        let mut collector = Collector { flow, guards, requirements: Vec::new() };
         flow.atoms.iter().for_each(|atom| collector.atom(atom));
+        flow.results.iter().for_each(|result| collector.tests(result));
         ClaimTypes(collector.requirements)
     }
 
@@ -81,8 +83,7 @@ impl ClaimTypes {
     /// A message for each claim that has the wrong type.
     pub(super) fn mismatches(&self, flow: &Flow, db: &Db, values: &Values) -> Vec<String> {
         let message = |requirement: &Requirement| {
-            // The claims of a JWT are not known when a grant is checked.
-            let value = requirement.mismatch(db, values).filter(|value| **value != Datum::Nil)?;
+            let value = requirement.mismatch(db, values)?;
             let effect =
                 if requirement.is_critical { "the predicate is false" } else { "it matches nothing" };
             let (name, expected) =
@@ -95,11 +96,8 @@ impl ClaimTypes {
 
 impl Requirement {
     fn mismatch<'v>(&self, db: &Db, values: &'v Values) -> Option<&'v Datum> {
-        let passes = |guard: &Function, value: &Datum| {
-            guard.call(std::slice::from_ref(value)).is_ok_and(|result| result.truthy())
-        };
-        let is_used = |value: &&Datum| self.guards.iter().all(|guard| passes(guard, value));
-        values.of(self.var).iter().filter(is_used).find(|value| !self.expected.accepts(db, value, values))
+        let used = values.guarded(self.var, &self.type_tests);
+        used.into_iter().find(|value| !self.expected.accepts(db, value, values))
     }
 }
 
@@ -171,13 +169,7 @@ impl Relation {
 
     /// Whether the result of comparing values of these types depends on the values.
     pub(super) fn relates(self, x: ValueType, y: ValueType) -> bool {
-        use ValueType::{BigDec, BigInt, Double, Float, Long, Ref};
-        let category = |ty| match (ty, self) {
-            (Long | Ref | BigInt, _) | (Float | Double | BigDec, Relation::Order) => Long,
-            (Float, Relation::Equality) => Double,
-            _ => ty,
-        };
-        category(x) == category(y)
+        are_comparable_types(x, y, self == Relation::Order)
     }
 }
 
@@ -194,27 +186,25 @@ impl Collector<'_> {
                         self.require(*v, Expected::Identifier, site.is_negative, site);
                     }
                     None if self.flow.var(*a).literal.is_none() => {}
-                    _ => self.compare(*v, operand, Relation::Equality, site.is_negative, site),
+                    _ => {
+                        let like = (operand.unwrap_or(Operand::Unknown), Relation::Equality);
+                        self.compare(*v, like, (site.is_negative, Guard::Result(0)), site);
+                    }
                 }
             }
             Form::Call { function, args, result, is_predicate } => {
                 self.conditions(*function, args, (result, *is_predicate), site);
-                self.call(*function, args, (result, *is_predicate), site);
+                self.call(*function, args, *is_predicate, site);
             }
             Form::Opaque(_) => {}
         }
     }
 
-    fn call(
-        &mut self,
-        function: Function,
-        args: &[VarId],
-        (result, is_predicate): (&Binding, bool),
-        site: &Site,
-    ) {
+    fn call(&mut self, function: Function, args: &[VarId], is_predicate: bool, site: &Site) {
         // Whether the predicate can become true because the call is false, or because it is true.
         let (if_false, if_true) = (site.is_negative || !is_predicate, site.is_positive || !is_predicate);
-        let operand = |var: &VarId| Operand::of(self.flow, *var);
+        let flow = self.flow;
+        let operand = |var: &VarId| Operand::of(flow, *var);
         match (function.name(), args, Relation::of(function)) {
             (name, _, Some(relation)) => {
                 let is_critical = match name {
@@ -228,7 +218,8 @@ impl Collector<'_> {
                     // The values of all attributes differ in type, whatever the claim.
                     let is_any_value = self.flow.var(*y).is_any_value && !site.is_attribute_named;
                     if relation == Relation::Order || !is_any_value {
-                        self.compare(*x, Some(Operand::of(self.flow, *y)), relation, is_critical, site);
+                        let how = if relation == Relation::Order { "order" } else { "equality" };
+                        self.compare(*x, (operand(y), relation), (is_critical, Guard::Arguments(how)), site);
                     }
                 }
             }
@@ -240,6 +231,12 @@ impl Collector<'_> {
                 if keyed_is_fixed {
                     self.require(*key, Expected::KeyOf(*keyed), if_false, site);
                 }
+                let is_decided = keyed_is_fixed && flow.var(*key).is_fixed
+                    || keyed_is_fixed && matches!(key_operand, Operand::Type(_));
+                let has_claim = flow.var(*keyed).is_claim || flow.var(*key).is_claim;
+                if if_false && has_claim && !is_decided && !flow.var(*key).is_any_value {
+                    self.guards.add(site, Guard::Arguments("key"));
+                }
             }
             ("get", [keyed, key, ..], _) => {
                 self.require(*keyed, Expected::Collection, site.is_negative, site);
@@ -248,14 +245,6 @@ impl Collector<'_> {
                 }
             }
             ("true?" | "false?", [flag], _) => self.require(*flag, Expected::Boolean, if_false, site),
-            ("get-else", [.., default], _) => {
-                if let Binding::Scalar(value) = result {
-                    let stored = self.flow.var(*value).value_type().map(Operand::Type);
-                    for var in [*value, *default].into_iter().filter(|_| stored.is_some()) {
-                        self.compare(var, stored, Relation::Equality, site.is_negative, site);
-                    }
-                }
-            }
             _ => {}
         }
     }
@@ -275,26 +264,45 @@ impl Collector<'_> {
         }
     }
 
+    /// Guards the variables of a binding form that are already bound, which makes it a comparison.
+    fn tests(&mut self, CallResult { args, binding, returned, site }: &CallResult) {
+        let has_claim = args.iter().any(|arg| self.flow.var(*arg).is_claim);
+        for (number, var) in binding.vars().enumerate().filter(|(_, var)| !returned.contains(var)) {
+            let variable = self.flow.var(var);
+            let is_typed = !variable.is_any_value || site.is_attribute_named;
+            if site.is_negative
+                && variable.is_bound_above(site.depth)
+                && is_typed
+                && (has_claim || variable.is_claim)
+            {
+                self.guards.add(site, Guard::Result(number));
+            }
+        }
+    }
+
     fn compare(
         &mut self,
         var: VarId,
-        other: Option<Operand>,
-        relation: Relation,
-        is_critical: bool,
+        (other, relation): (Operand, Relation),
+        (is_critical, guard): (bool, Guard),
         site: &Site,
     ) {
-        let (variable, other) = (self.flow.var(var), other.unwrap_or(Operand::Unknown));
+        let variable = self.flow.var(var);
         self.require(var, Expected::Like(other, relation), is_critical, site);
         let is_decided = variable.is_fixed && !matches!(other, Operand::Unknown);
         if variable.is_claim && is_critical && !is_decided {
-            rewrite::add(self.edits, site.span, Edit::SameTypes);
+            self.guards.add(site, guard);
         }
     }
 
     fn require(&mut self, var: VarId, expected: Expected, is_critical: bool, site: &Site) {
         if self.flow.var(var).is_claim && self.flow.var(var).is_fixed {
-            let guards = site.guards.iter().filter(|(_, of)| *of == var).map(|(guard, _)| *guard).collect();
-            self.requirements.push(Requirement { var, expected, is_critical, guards });
+            self.requirements.push(Requirement {
+                var,
+                expected,
+                is_critical,
+                type_tests: site.guards.clone(),
+            });
         }
     }
 }
@@ -304,21 +312,9 @@ pub(super) fn type_of(datum: &Datum) -> Option<ValueType> {
     datum.value().map(Value::value_type)
 }
 
-/// The elements of a set, or the keys of a map.
-pub(super) fn keys(datum: &Datum) -> Option<Vec<Datum>> {
-    match datum {
-        Datum::Set(items) => Some(items.to_vec()),
-        Datum::Map(entries) => Some(entries.iter().map(|(key, _)| key.clone()).collect()),
-        _ => None,
-    }
-}
-
 /// Whether `value` is comparable with one of `others`, or there is nothing to compare it with.
 fn is_like_any(value: &Datum, others: &[Datum], relation: Relation) -> bool {
-    let is_like = |other: &Datum| match (type_of(value), type_of(other)) {
-        (Some(x), Some(y)) => relation.relates(x, y),
-        _ => std::mem::discriminant(value) == std::mem::discriminant(other),
-    };
+    let is_like = |other: &Datum| are_comparable(value, other, relation == Relation::Order);
     let mut others = others.iter().filter(|other| **other != Datum::Nil).peekable();
     others.peek().is_none() || others.any(is_like)
 }

@@ -8,7 +8,7 @@ mod flatten;
 use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
-use annals_db::{Actor, Attribute, Value, ValueType};
+use annals_db::{Actor, Attribute, Schema, Value, ValueType};
 use annals_edn::{Span, Symbol};
 
 use super::Reads;
@@ -29,6 +29,10 @@ pub(super) struct Flow {
     pub inputs: Vec<VarId>,
     /// the variable of each part of the datom that the predicate uses
     pub parts: Vec<(Part, VarId)>,
+    /// the calls that have a binding form, including nested queries
+    pub results: Vec<CallResult>,
+    /// whether a variable can hold the name of an entity
+    pub reads_names: bool,
     /// the calls that bind fixed variables, each after those that bind its arguments
     derivations: Vec<usize>,
 }
@@ -40,8 +44,8 @@ pub(super) struct Variable {
     pub literal: Option<Datum>,
     /// the number of its occurrences in clauses
     pub uses: usize,
-    /// the type of each place that binds it, if that is known
-    types: Vec<Option<ValueType>>,
+    /// the number of negations around each place that can bind it, and the type there if that is known
+    binders: Vec<(u32, Option<ValueType>)>,
     pub is_parameter: bool,
     pub is_fixed: bool,
     /// it is computed from a claim
@@ -65,6 +69,15 @@ pub(super) enum Form {
     Opaque(Vec<VarId>),
 }
 
+/// A call with its binding form as written.
+pub(super) struct CallResult {
+    pub args: Vec<VarId>,
+    pub binding: Binding,
+    /// the variables that an enclosing query returns, and that are therefore not bound yet
+    pub returned: Vec<VarId>,
+    pub site: Site,
+}
+
 /// What encloses a clause.
 #[derive(Clone)]
 pub(super) struct Site {
@@ -74,6 +87,8 @@ pub(super) struct Site {
     pub is_positive: bool,
     /// a solution of the clause can make the predicate false
     pub is_negative: bool,
+    /// the number of negations around it
+    pub depth: u32,
     /// it is in one of several branches
     pub is_alternative: bool,
     /// a clause next to it, or around it, names the attribute of the datom
@@ -88,8 +103,14 @@ pub(super) struct Values(Vec<Vec<Datum>>);
 impl Variable {
     /// The type of all its values, if it is known.
     pub(super) fn value_type(&self) -> Option<ValueType> {
-        let (first, others) = self.types.split_first()?;
-        first.filter(|first| others.iter().all(|ty| *ty == Some(*first)))
+        let mut types =
+            self.binders.iter().filter(|(depth, _)| !self.is_bound_above(*depth)).map(|(_, ty)| *ty);
+        types.next()?.filter(|first| types.all(|ty| ty == Some(*first)))
+    }
+
+    /// True if it is bound outside the innermost of `depth` negations, so that a clause there only tests it.
+    pub(super) fn is_bound_above(&self, depth: u32) -> bool {
+        self.binders.iter().any(|(own, _)| *own < depth)
     }
 
     /// Its name or its literal, for a message.
@@ -136,12 +157,21 @@ impl Values {
         }
     }
 
+    /// The values of `var` that pass its type tests among `guards`.
+    pub(super) fn guarded<'v>(&'v self, var: VarId, guards: &[(Function, VarId)]) -> Vec<&'v Datum> {
+        let passes = |value: &&Datum| {
+            let mut tests = guards.iter().filter(|(_, tested)| *tested == var);
+            tests.all(|(test, _)| test.call(std::slice::from_ref(value)).is_ok_and(|result| result.truthy()))
+        };
+        self.of(var).iter().filter(passes).collect()
+    }
+
     /// Every choice of one value for each of `vars`; `None` if there are too many.
-    fn combinations(&self, vars: &[VarId]) -> Option<Vec<Vec<Datum>>> {
+    fn combinations(&self, vars: &[VarId], site: &Site) -> Option<Vec<Vec<Datum>>> {
         vars.iter().try_fold(vec![Vec::new()], |rows: Vec<Vec<Datum>>, var| {
-            let values = self.of(*var);
+            let values = self.guarded(*var, &site.guards);
             let extended = rows.iter().flat_map(|row| {
-                values.iter().map(move |value| [row.as_slice(), std::slice::from_ref(value)].concat())
+                values.iter().map(move |value| [row.as_slice(), std::slice::from_ref(*value)].concat())
             });
             (rows.len() * values.len() <= MAX_COMBINATIONS).then(|| extended.collect())
         })
@@ -157,8 +187,8 @@ impl Flow {
         &mut self.variables[var.0 as usize]
     }
 
-    /// Evaluates the fixed variables. A variable is nil if a call under a negation has no result for it, because that
-    /// makes the negation true.
+    /// Evaluates the fixed variables. A variable is nil if a conversion under a negation fails, because that makes the
+    /// negation true.
     pub(super) fn values(&self, actor: Option<&Actor>, inputs: &[Datum]) -> Values {
         let mut values =
             Values(self.variables.iter().map(|var| Vec::from_iter(var.literal.clone())).collect());
@@ -167,13 +197,13 @@ impl Flow {
         }
         for Atom { form, site } in self.derivations.iter().map(|at| &self.atoms[*at]) {
             let Form::Call { function, args, result, .. } = form else { continue };
-            let Some(combinations) = values.combinations(own_arguments(*function, args)) else {
+            let Some(combinations) = values.combinations(own_arguments(*function, args), site) else {
                 values.bind(result, Datum::Nil);
                 continue;
             };
             // A call that fails hides the datom, so it needs no check.
             for value in combinations.iter().filter_map(|args| evaluate(*function, args, actor)) {
-                if value != Datum::Nil || site.is_negative {
+                if value != Datum::Nil || site.is_negative && function.name().starts_with("parse-") {
                     values.bind(result, value);
                 }
             }
@@ -182,28 +212,48 @@ impl Flow {
     }
 
     /// The facts that the predicate reads.
-    pub(super) fn reads(&self) -> Reads {
+    pub(super) fn reads(&self, schema: &Schema) -> Reads {
         let mut reads = Reads::default();
+        let named = |var: &VarId| match self.var(*var).literal.as_ref()?.value()? {
+            Value::Keyword(ident) => schema.attribute_of(ident).map(|attribute| attribute.id),
+            _ => None,
+        };
         for atom in &self.atoms {
             let (e, a) = match &atom.form {
                 Form::Pattern { terms, attribute } => (Some(terms[0]), attribute.as_ref().map(|a| a.id)),
-                Form::Call {
-                    function: Function::GetElse | Function::GetSome | Function::Missing,
-                    args,
-                    ..
-                } => (args.get(1).copied(), None),
-                Form::Call { function: Function::Claim | Function::Principal | Function::Ident, .. } => {
-                    continue;
-                }
-                Form::Call { function, .. } if !function.reads() => continue,
-                Form::Call { .. } | Form::Opaque(_) => (None, None),
+                Form::Call { function, args, .. } => match function {
+                    Function::GetElse | Function::Missing => (Some(args[1]), named(&args[2])),
+                    Function::GetSome => (Some(args[1]), None),
+                    Function::Claim | Function::Principal | Function::Ident => continue,
+                    _ if function.reads() => (None, None),
+                    _ => continue,
+                },
+                Form::Opaque(_) => (None, None),
             };
             if a != Some(attr::IDENT) {
                 reads.attributes.push(a);
-                reads.other_entities |= e.is_none_or(|e| !self.parts.contains(&(Part::E, e)));
+                reads.of_others.extend(e.is_none_or(|e| !self.parts.contains(&(Part::E, e))).then_some(a));
             }
         }
         reads
+    }
+
+    /// Removes the variables that a call only tests from its binding form.
+    fn drop_tested(&mut self) {
+        for Atom { form, site } in &mut self.atoms {
+            let Form::Call { result, .. } = form else { continue };
+            let is_tested = |var: &VarId| self.variables[var.0 as usize].is_bound_above(site.depth);
+            let slots = match result {
+                Binding::Scalar(var) if is_tested(var) => {
+                    *result = Binding::Blank;
+                    continue;
+                }
+                Binding::Collection(slot) => std::slice::from_mut(slot),
+                Binding::Tuple(slots) | Binding::Relation(slots) => slots,
+                Binding::Scalar(_) | Binding::Blank => continue,
+            };
+            slots.iter_mut().for_each(|slot| *slot = slot.filter(|var| !is_tested(var)));
+        }
     }
 
     /// Finds the variables that are fixed, and those that are computed from claims.
@@ -251,14 +301,9 @@ fn own_arguments(function: Function, args: &[VarId]) -> &[VarId] {
 
 fn evaluate(function: Function, args: &[Datum], actor: Option<&Actor>) -> Option<Datum> {
     match (function, args) {
-        _ if args.contains(&Datum::Nil) && !is_identity(function) => {
-            Some(function.call(args).unwrap_or(Datum::Nil))
-        }
         (Function::Ground, [value]) => Some(value.clone()),
         (Function::Principal, _) => Some(Value::String(actor?.principal.clone()).into()),
-        (Function::Claim, [Datum::Value(Value::String(name))]) => {
-            actor?.claim(name).map_or(Some(Datum::Nil), |claim| Datum::from_edn(claim).ok())
-        }
+        (Function::Claim, [Datum::Value(Value::String(name))]) => Datum::from_edn(actor?.claim(name)?).ok(),
         (Function::Claim, _) => None,
         _ => function.call(args).ok(),
     }

@@ -2,158 +2,122 @@
 //! unique.
 
 use annals_edn::{Edn, Node, Span, read_one};
-use rustc_hash::FxHashMap;
 
 use crate::database_hooks::predicate::call::CallQuery;
 use crate::syntax::parse::variable;
 use crate::syntax::stored::template::variables;
 
-/// The changes to each clause.
-pub(super) type Edits = FxHashMap<Span, Vec<Edit>>;
-
-/// A change to a pattern or a call.
-#[derive(Clone, PartialEq)]
-pub(super) enum Edit {
-    /// The arguments of the call, or the stored value of the pattern and the one sought, must have the same type.
-    SameTypes,
-    /// Each argument is replaced by its entry in this map, if it has one.
-    Arguments(Edn),
-    /// The second argument is replaced by each element of its entry in this map, if it has one.
-    Keys(Edn),
-    /// The value that the clause binds is replaced by each element of its entry in this map, if it has one.
-    Results(Edn),
-}
-
-/// A clause that is being edited, with the clauses that are added to it.
-struct Draft {
-    items: Vec<Edn>,
-    added: Vec<Edn>,
+/// A pattern or a call that is being replaced.
+pub(super) struct Draft {
+    /// the elements of the clause
+    pub items: Vec<Edn>,
+    /// the clauses that are added to it
+    pub added: Vec<Edn>,
+    /// the variables that the clause shares with its context
+    shared: Vec<Edn>,
+    /// distinguishes the new variables from those of other rewrites
+    prefix: &'static str,
     variables: usize,
 }
 
 /// Gives every form a span of its own, and parses the nested queries that are written as strings.
-pub(in super::super) fn number_forms(form: &mut Edn, count: &mut u32) {
-    *count += 1;
-    form.span = Span { start: *count, end: *count + 1 };
-    match &mut form.node {
-        Node::List(items) | Node::Vector(items) => {
-            if let [head, query, ..] = &mut items[..]
+pub(super) fn number_forms(call: &mut CallQuery) {
+    let mut count = 0;
+    for form in [&mut call.query, &mut call.rules] {
+        visit(form, &mut |form| {
+            count += 1;
+            form.span = Span { start: count, end: count + 1 };
+            if let Node::List(items) | Node::Vector(items) = &mut form.node
+                && let [head, query, ..] = &mut items[..]
                 && head.as_symbol().is_some_and(|name| name.name() == "q")
                 && let Some(Ok(parsed)) = query.as_str().map(read_one)
             {
                 *query = parsed;
             }
-            items.iter_mut().for_each(|item| number_forms(item, count));
-        }
-        Node::Map(entries) => entries.iter_mut().for_each(|(_, value)| number_forms(value, count)),
-        _ => {}
+        });
     }
 }
 
-/// Adds an edit, unless the clause has it already because its rule is called twice.
-pub(super) fn add(edits: &mut Edits, span: Span, edit: Edit) {
-    let known = edits.entry(span).or_default();
-    if !known.contains(&edit) {
-        known.push(edit);
+/// Calls `change` for `form`, and then for its parts.
+pub(super) fn visit(form: &mut Edn, change: &mut impl FnMut(&mut Edn)) {
+    change(form);
+    parts(form).into_iter().for_each(|part| visit(part, change));
+}
+
+/// Lets `edit` change each clause whose span satisfies `is_edited`.
+pub(super) fn edit_clauses(
+    call: &mut CallQuery,
+    prefix: &'static str,
+    is_edited: &dyn Fn(Span) -> bool,
+    edit: &dyn Fn(Span, &mut Draft),
+) {
+    let mut replace = |form: &mut Edn| {
+        if let Some(items) = form.as_seq().filter(|_| !form.span.is_none() && is_edited(form.span)) {
+            let mut draft = Draft::new(items.to_vec(), prefix);
+            edit(form.span, &mut draft);
+            *form = draft.finish();
+        }
+    };
+    visit_parts_first(&mut call.query, &mut replace);
+    visit_parts_first(&mut call.rules, &mut replace);
+}
+
+fn visit_parts_first(form: &mut Edn, change: &mut impl FnMut(&mut Edn)) {
+    parts(form).into_iter().for_each(|part| visit_parts_first(part, change));
+    change(form);
+}
+
+fn parts(form: &mut Edn) -> Vec<&mut Edn> {
+    match &mut form.node {
+        Node::List(items) | Node::Vector(items) | Node::Set(items) => items.iter_mut().collect(),
+        Node::Map(entries) => entries.iter_mut().flat_map(|(key, value)| [key, value]).collect(),
+        _ => Vec::new(),
     }
 }
 
-pub(super) fn rewritten(call: &CallQuery, edits: &Edits) -> CallQuery {
-    let mut call = call.clone();
-    rewrite(&mut call.query, edits);
-    rewrite(&mut call.rules, edits);
-    call
-}
-
-fn rewrite(form: &mut Edn, edits: &Edits) {
-    let own = edits.get(&form.span).filter(|_| !form.span.is_none());
-    match (&mut form.node, own) {
-        (Node::List(items) | Node::Vector(items), Some(own)) => {
-            let mut draft = Draft { items: items.clone(), added: Vec::new(), variables: 0 };
-            own.iter().for_each(|edit| draft.apply(edit));
-            *form = draft.finish(form);
-        }
-        (Node::List(items) | Node::Vector(items), None) => {
-            items.iter_mut().for_each(|item| rewrite(item, edits));
-        }
-        (Node::Map(entries), _) => entries.iter_mut().for_each(|(_, value)| rewrite(value, edits)),
-        _ => {}
-    }
+/// `[(function args…)]`, or `[(function args…) result]`.
+pub(super) fn call_clause(function: &str, args: Vec<Edn>, result: Option<Edn>) -> Edn {
+    let call = Edn::list(std::iter::once(Edn::symbol(function)).chain(args).collect());
+    Edn::vector(std::iter::once(call).chain(result).collect())
 }
 
 impl Draft {
-    fn apply(&mut self, edit: &Edit) {
-        // A pattern can start with a lookup ref, which is not a call.
-        let is_call = |items: &&[Edn]| self.items[0].as_list().is_some() || items[0].as_symbol().is_some();
-        let Some(mut call) = self.items[0].as_seq().filter(is_call).map(<[Edn]>::to_vec) else {
-            let has_source = self.items[0].as_symbol().is_some_and(|name| name.as_str().starts_with('$'));
-            return self.replace_result(2 + usize::from(has_source), edit);
-        };
-        // In `(#{1 2} ?x)`, the collection is an argument too.
-        if call[0].as_symbol().is_none() && call[0].as_keyword().is_none() {
-            call.insert(0, Edn::symbol("get"));
-        }
-        match edit {
-            Edit::Results(_) => return self.replace_result(1, edit),
-            Edit::Keys(map) => call[2] = self.each_entry(map, call[2].clone(), None),
-            Edit::SameTypes => {
-                let args = call[1..].to_vec();
-                call[1] = self.call("same-type", args);
-            }
-            Edit::Arguments(map) => {
-                for arg in call.iter_mut().skip(1).filter(|arg| !arg.is_nil()) {
-                    *arg = self.call("get", vec![map.clone(), arg.clone(), arg.clone()]);
-                }
-            }
-        }
-        self.items[0] = Edn::list(call);
-    }
-
-    /// Binds a new variable at position `at`, and relates it to the form that was there.
-    fn replace_result(&mut self, at: usize, edit: &Edit) {
-        let found = self.variable();
-        let sought = std::mem::replace(&mut self.items[at], found.clone());
-        if let Edit::Results(map) = edit {
-            let entry = self.each_entry(map, found, variable(&sought).map(|_| sought.clone()));
-            self.added.extend((entry != sought).then(|| equality(entry, sought)));
-        } else {
-            let checked = self.call("same-type", vec![found, sought.clone()]);
-            self.added.push(equality(checked, sought));
-        }
-    }
-
-    /// Binds `into`, or a new variable, to each element of the entry of `key`, or else to `key`.
-    fn each_entry(&mut self, map: &Edn, key: Edn, into: Option<Edn>) -> Edn {
-        let alone = self.call("vector", vec![key.clone()]);
-        let into = into.unwrap_or_else(|| self.variable());
-        let call = Edn::list(vec![Edn::symbol("get"), map.clone(), key, alone]);
-        self.added.push(Edn::vector(vec![call, Edn::vector(vec![into.clone(), Edn::symbol("...")])]));
-        into
-    }
-
-    /// Adds a call, and returns the variable of its result.
-    fn call(&mut self, function: &str, mut args: Vec<Edn>) -> Edn {
-        args.insert(0, Edn::symbol(function));
-        let result = self.variable();
-        self.added.push(Edn::vector(vec![Edn::list(args), result.clone()]));
-        result
-    }
-
-    fn variable(&mut self) -> Edn {
-        self.variables += 1;
-        Edn::symbol(format!("?annals/edit{}", self.variables))
-    }
-
-    /// One clause that has the same variables as `original`, and is therefore valid wherever that was.
-    fn finish(self, original: &Edn) -> Edn {
+    fn new(items: Vec<Edn>, prefix: &'static str) -> Draft {
+        let mut draft = Draft { items, added: Vec::new(), shared: Vec::new(), prefix, variables: 0 };
+        // The variables of a nested query are its own.
+        let arguments = draft.call().unwrap_or_default().into_iter().filter(|arg| variable(arg).is_some());
+        let rest = draft.items.iter().skip(usize::from(draft.call().is_some())).cloned();
         let mut shared = Vec::new();
-        variables(original, &mut shared);
-        let shared = shared.into_iter().map(|name| Edn::new(Node::Symbol(name))).collect();
-        let clauses = [Edn::symbol("and"), Edn::vector(self.items)].into_iter().chain(self.added).collect();
-        Edn::list(vec![Edn::symbol("or-join"), Edn::vector(shared), Edn::list(clauses)])
+        arguments.chain(rest).for_each(|form| variables(&form, &mut shared));
+        draft.shared = shared.into_iter().map(|name| Edn::new(Node::Symbol(name))).collect();
+        draft
     }
-}
 
-fn equality(x: Edn, y: Edn) -> Edn {
-    Edn::vector(vec![Edn::list(vec![Edn::symbol("="), x, y])])
+    /// The function and the arguments, if the clause is a call.
+    pub(super) fn call(&self) -> Option<Vec<Edn>> {
+        // A pattern can start with a lookup ref.
+        let first = &self.items[0];
+        let is_call = |items: &&[Edn]| first.as_list().is_some() || items[0].as_symbol().is_some();
+        first.as_seq().filter(is_call).map(<[Edn]>::to_vec)
+    }
+
+    /// The binding form of a call, or the value of a pattern.
+    pub(super) fn result(&mut self) -> &mut Edn {
+        let has_source = self.items[0].as_symbol().is_some_and(|name| name.as_str().starts_with('$'));
+        let at = if self.call().is_some() { 1 } else { 2 + usize::from(has_source) };
+        &mut self.items[at]
+    }
+
+    /// A new variable.
+    pub(super) fn variable(&mut self) -> Edn {
+        self.variables += 1;
+        Edn::symbol(format!("?annals/{}{}", self.prefix, self.variables))
+    }
+
+    /// One clause that has the same variables as the original, and is therefore valid wherever that was.
+    fn finish(self) -> Edn {
+        let original = Some(Edn::vector(self.items)).filter(|clause| clause.as_seq() != Some(&[]));
+        let clauses = std::iter::once(Edn::symbol("and")).chain(original).chain(self.added).collect();
+        Edn::list(vec![Edn::symbol("or-join"), Edn::vector(self.shared), Edn::list(clauses)])
+    }
 }

@@ -1,16 +1,18 @@
 //! Likely mistakes in a policy's predicate: unused parameters, unconnected variables and constant comparisons.
 
-use annals_db::ValueType;
+use annals_db::bootstrap::attr;
+use annals_db::{Schema, Value, ValueType};
 
-use super::claims::{Relation, keys, type_of};
+use super::claims::{Relation, type_of};
 use super::flow::{Atom, Flow, Form, Values, Variable};
 use crate::database_hooks::predicate::call::CallQuery;
 use crate::functions::Function;
+use crate::functions::policies::keys;
 use crate::syntax::ast::VarId;
 use crate::values::datum::Datum;
 
 /// The warnings that do not depend on the caller's claims.
-pub(super) fn of(flow: &Flow, call: &CallQuery, values: &Values) -> Vec<String> {
+pub(super) fn of(flow: &Flow, call: &CallQuery, schema: &Schema, values: &Values) -> Vec<String> {
     let mut warnings = Vec::new();
     let named = || flow.variables.iter().filter_map(|var| Some((var, reported_name(var)?)));
     let unused = named().filter(|(var, _)| var.is_parameter && var.uses == 0).map(|(_, name)| name);
@@ -27,6 +29,7 @@ pub(super) fn of(flow: &Flow, call: &CallQuery, values: &Values) -> Vec<String> 
         ));
     }
     warnings.extend(unconnected_caller(flow));
+    warnings.extend(unknown_names(flow, schema, values));
     warnings.extend(flow.atoms.iter().filter_map(|atom| constant_comparison(flow, atom, values)));
     warnings
 }
@@ -63,6 +66,33 @@ fn unconnected_caller(flow: &Flow) -> Option<String> {
         "the variable {} is not connected to the datom, so every caller for whom it matches has the same access",
         argument.describe()
     ))
+}
+
+/// A warning for each keyword that is compared with an ident, and is the name of nothing.
+fn unknown_names(flow: &Flow, schema: &Schema, values: &Values) -> Vec<String> {
+    let name_of = |atom: &Atom| match &atom.form {
+        Form::Pattern { terms, attribute: Some(attribute) } if attribute.id == attr::IDENT => Some(terms[2]),
+        _ => None,
+    };
+    let names: Vec<VarId> = flow.atoms.iter().filter_map(name_of).collect();
+    let compared = flow.atoms.iter().flat_map(|atom| match &atom.form {
+        Form::Call { function, args, .. }
+            if matches!(function.name(), "=" | "not=" | "contains?")
+                && args.iter().any(|arg| names.contains(arg)) =>
+        {
+            args.as_slice()
+        }
+        _ => &[],
+    });
+    let sought = names.iter().chain(compared).flat_map(|var| values.of(*var));
+    let sought = sought.flat_map(|value| keys(value).unwrap_or_else(|| vec![value.clone()]));
+    let warning = |value: Datum| match value.value()? {
+        Value::Keyword(name) if schema.entid(name).is_none() => {
+            Some(format!("nothing has the ident {name}, so the test for it always has the same result"))
+        }
+        _ => None,
+    };
+    sought.filter_map(warning).collect()
 }
 
 /// A warning if the result of a comparison follows from the types of its operands, or from their identity.

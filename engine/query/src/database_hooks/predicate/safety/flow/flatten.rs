@@ -7,7 +7,7 @@ use annals_db::{Attribute, EntityId, Schema, Value, ValueType};
 use annals_edn::{Code, Error, Span};
 use rustc_hash::FxHashMap;
 
-use super::{Atom, Flow, Form, Site, Variable};
+use super::{Atom, CallResult, Flow, Form, Site, Variable};
 use crate::database_hooks::predicate::call::{CallQuery, Given, Part};
 use crate::functions::Function;
 use crate::syntax::ast::{
@@ -31,6 +31,8 @@ struct Scope<'a> {
     vars: FxHashMap<VarId, VarId>,
     /// the rules that are being inlined
     rules: Vec<usize>,
+    /// the variables that the enclosing nested query returns
+    returned: Vec<VarId>,
 }
 
 struct Flattener<'a> {
@@ -39,21 +41,22 @@ struct Flattener<'a> {
 }
 
 impl Flow {
-    /// The flow of `call`, whose validated query is `checked`.
+    /// The flow of `call`, whose forms are numbered.
     ///
     /// # Errors
-    /// `QUERY_TOO_COMPLEX`.
-    pub(in super::super) fn of(
-        checked: &CheckedQuery,
-        call: &CallQuery,
-        schema: &Arc<Schema>,
-    ) -> Result<Flow, Error> {
+    /// An invalid query; `QUERY_TOO_COMPLEX`.
+    pub(in super::super) fn of(call: &CallQuery, schema: &Arc<Schema>) -> Result<Flow, Error> {
+        let query = parse(&call.query)?;
+        let mut shapes = vec![InputShape::Db(schema.clone()); call.sources];
+        shapes.resize(query.inputs.len(), InputShape::Data);
+        let checked = &check(&query, Some(&call.rules), &shapes)?;
         let mut flattener = Flattener { flow: Flow::default(), schema };
-        let mut scope = Scope { query: &checked.query, vars: FxHashMap::default(), rules: Vec::new() };
+        let mut scope = Scope::of(&checked.query);
         let site = Site {
             span: Span::NONE,
             is_positive: true,
             is_negative: false,
+            depth: 0,
             is_alternative: false,
             is_attribute_named: false,
             guards: Vec::new(),
@@ -65,8 +68,15 @@ impl Flow {
             let message = format!("the predicate has more than {MAX_ATOMS} clauses with its rules inlined");
             return Err(Error::new(Code::QueryTooComplex, message));
         }
+        flow.drop_tested();
         flow.propagate();
         Ok(flow)
+    }
+}
+
+impl<'a> Scope<'a> {
+    fn of(query: &'a Query) -> Scope<'a> {
+        Scope { query, vars: FxHashMap::default(), rules: Vec::new(), returned: Vec::new() }
     }
 }
 
@@ -83,11 +93,14 @@ impl Flattener<'_> {
             self.flow.parts.push((*part, var));
             let variable = self.flow.var_mut(var);
             (variable.is_parameter, variable.is_any_value) = (true, *part == Part::V);
-            variable.types.push(match part {
-                Part::E | Part::A | Part::Tx => Some(ValueType::Ref),
-                Part::Added => Some(ValueType::Boolean),
-                Part::V => None,
-            });
+            variable.binders.push((
+                0,
+                match part {
+                    Part::E | Part::A | Part::Tx => Some(ValueType::Ref),
+                    Part::Added => Some(ValueType::Boolean),
+                    Part::V => None,
+                },
+            ));
         }
         for (given, binding) in call.given.iter().zip(bindings) {
             let binding = self.binding(binding, scope);
@@ -98,6 +111,7 @@ impl Flattener<'_> {
             }
             let variable = self.flow.var_mut(input);
             (variable.is_fixed, variable.is_claim) = (true, matches!(given, Given::Claim(_)));
+            variable.binders.push((0, None));
             self.flow.inputs.push(input);
         }
     }
@@ -121,6 +135,10 @@ impl Flattener<'_> {
                     let a = self.term(pattern.a(), scope);
                     site.is_attribute_named |= self.attribute(a).is_some_and(|a| a.id == attr::IDENT);
                 }
+                Clause::Predicate(Call { function: Function::Equal, args, .. }) => {
+                    let is_name = |arg: &Arg| matches!(arg, Arg::Const(id) if scope.query.constant(*id).as_keyword().is_some());
+                    site.is_attribute_named |= args.iter().any(is_name);
+                }
                 _ => {}
             }
         }
@@ -137,7 +155,12 @@ impl Flattener<'_> {
             Clause::Predicate(call) => self.call(call, None, scope, site),
             Clause::Function(call, binding) => self.call(call, Some(binding), scope, site),
             Clause::Not(not) => {
-                let site = Site { is_positive: site.is_negative, is_negative: site.is_positive, ..site };
+                let site = Site {
+                    is_positive: site.is_negative,
+                    is_negative: site.is_positive,
+                    depth: site.depth + 1,
+                    ..site
+                };
                 self.conjunction(&not.clauses, scope, &site);
             }
             Clause::Or(or) => {
@@ -153,9 +176,11 @@ impl Flattener<'_> {
         let attribute = self.attribute(terms[1]);
         let (entity, value) = (Some(ValueType::Ref), attribute.as_ref().and_then(|a| a.value_type));
         for (var, ty) in terms.iter().zip([entity, entity, value, entity]) {
-            self.flow.var_mut(*var).types.push(ty);
+            self.flow.var_mut(*var).binders.push((site.depth, ty));
         }
         self.flow.var_mut(terms[2]).is_any_value |= !matches!(pattern.a(), Term::Const(_));
+        self.flow.reads_names |=
+            matches!(pattern.v(), Term::Var(_)) && attribute.as_ref().is_some_and(|a| a.id == attr::IDENT);
         let op = self.term(pattern.op(), scope);
         self.flow.var_mut(op).uses += 1;
         self.add(Form::Pattern { terms, attribute }, site);
@@ -168,6 +193,13 @@ impl Flattener<'_> {
             Some(binding) => self.binding(binding, scope),
             None => Binding::Scalar(self.blank()),
         };
+        if !is_predicate {
+            let (binding, returned) = (result.clone(), scope.returned.clone());
+            self.flow.results.push(CallResult { args: args.clone(), binding, returned, site: site.clone() });
+        }
+        let reads_ident = args.iter().any(|arg| self.attribute(*arg).is_some_and(|a| a.id == attr::IDENT));
+        self.flow.reads_names |=
+            matches!(function, Function::Ident | Function::Entity) || function.reads() && reads_ident;
         if function == Function::Query
             && let Some(checked) = self.nested_query(call, scope.query)
         {
@@ -178,7 +210,7 @@ impl Flattener<'_> {
             (Function::Ident, Binding::Scalar(_)) => Some(ValueType::Keyword),
             _ => None,
         };
-        result.vars().for_each(|var| self.flow.var_mut(var).types.push(ty));
+        result.vars().for_each(|var| self.flow.var_mut(var).binders.push((site.depth, ty)));
         self.add(Form::Call { function, args, result, is_predicate }, site);
     }
 
@@ -192,7 +224,11 @@ impl Flattener<'_> {
         for branch in branches {
             let vars = branch.head.iter().copied().zip(args.iter().copied()).collect();
             let rules = [scope.rules.as_slice(), &[call.rule]].concat();
-            self.conjunction(&branch.clauses, &mut Scope { query: scope.query, vars, rules }, &site);
+            self.conjunction(
+                &branch.clauses,
+                &mut Scope { query: scope.query, vars, rules, returned: scope.returned.clone() },
+                &site,
+            );
         }
     }
 
@@ -214,7 +250,7 @@ impl Flattener<'_> {
 
     fn nested(&mut self, checked: &CheckedQuery, args: &[VarId], result: (&Binding, bool), site: Site) {
         let (query, (result, is_predicate)) = (&checked.query, result);
-        let mut scope = Scope { query, vars: FxHashMap::default(), rules: Vec::new() };
+        let mut scope = Scope::of(query);
         for (input, arg) in query.inputs.iter().zip(args) {
             match input {
                 Input::Binding(Binding::Scalar(var), _) => drop(scope.vars.insert(*var, *arg)),
@@ -226,6 +262,8 @@ impl Flattener<'_> {
                 _ => {}
             }
         }
+        self.flow.reads_names |=
+            query.find.elements.iter().any(|element| matches!(element, FindElem::Pull { .. }));
         let columns = result_columns(query, result).filter(|columns| {
             let is_free = |(element, _): (&FindElem, _)| {
                 matches!(element, FindElem::Var(var, _) if !scope.vars.contains_key(var))
@@ -235,10 +273,13 @@ impl Flattener<'_> {
         // The rows of a query are its solutions. Any other result can also grow when a solution is lost.
         let is_monotonic = columns.is_some() && (!is_predicate || result_is_scalar(query));
         let mut computed: Vec<VarId> = result.vars().filter(|_| columns.is_none()).collect();
-        computed.iter().for_each(|var| self.flow.var_mut(*var).types.push(None));
+        computed.iter().for_each(|var| self.flow.var_mut(*var).binders.push((site.depth, None)));
         for (at, element) in query.find.elements.iter().enumerate() {
             match columns.as_ref().and_then(|columns| *columns.get(at)?) {
-                Some(outer) => drop(scope.vars.insert(element.var(), outer)),
+                Some(outer) => {
+                    scope.vars.insert(element.var(), outer);
+                    scope.returned.push(outer);
+                }
                 None => computed.push(self.var(element.var(), &mut scope)),
             }
         }
@@ -253,6 +294,7 @@ impl Flattener<'_> {
 
     /// Binds the parts of an input. That is not a use of them.
     fn destructure(&mut self, input: VarId, result: Binding, site: &Site) {
+        result.vars().for_each(|var| self.flow.var_mut(var).binders.push((site.depth, None)));
         let form = Form::Call { function: Function::Ground, args: vec![input], result, is_predicate: false };
         self.flow.atoms.push(Atom { form, site: Site { span: Span::NONE, ..site.clone() } });
     }
@@ -299,7 +341,12 @@ impl Flattener<'_> {
             Term::Blank => self.blank(),
             Term::Const(id) => {
                 let literal = Datum::from_edn(scope.query.constant(id)).ok();
-                self.declare(Variable { is_fixed: literal.is_some(), literal, ..Variable::default() })
+                self.declare(Variable {
+                    is_fixed: literal.is_some(),
+                    literal,
+                    binders: vec![(0, None)],
+                    ..Variable::default()
+                })
             }
         }
     }
