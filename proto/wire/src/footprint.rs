@@ -76,7 +76,9 @@ impl Footprint {
     /// A read converts its values to forms, and those to the columns of a query or the datoms of a speculation.
     #[must_use]
     pub fn peak_bytes(self) -> usize {
-        (self.parsed + 3 * self.message).saturating_add(self.interpreted.saturating_mul(3))
+        // By then the syntax tree is freed, and part of its memory is reused.
+        let reading = self.interpreted.saturating_mul(3).saturating_add(self.parsed / 2);
+        reading.max(self.parsed).saturating_add(3 * self.message)
     }
 }
 

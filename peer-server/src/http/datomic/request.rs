@@ -108,11 +108,12 @@ pub(super) fn read(bytes: &Bytes, encoding: Encoding) -> Result<(&'static Route,
     Ok((&operation.route, (operation.translate)(&body)))
 }
 
-/// The memory of a request. Its operation is not known before it is parsed, but only a transaction has a `:tx-id`.
+/// The memory of a request. Its operation is not known before it is parsed, but only transactions have `:tx-data`.
+/// They are forwarded, or reserve their own memory when they are evaluated speculatively.
 pub(super) fn footprint(bytes: &Bytes, encoding: Encoding) -> Footprint {
-    const TX_ID: &[u8] = b"~:tx-id";
+    const TX_DATA: &[u8] = b"~:tx-data";
     let mut own = transit::footprint(bytes, encoding);
-    if bytes.windows(TX_ID.len()).any(|window| window == TX_ID) {
+    if bytes.windows(TX_DATA.len()).any(|window| window == TX_DATA) {
         return own.forwarded();
     }
     // The request for a further chunk has the first request in its token, and little else. Its arguments are
