@@ -11,7 +11,8 @@
 //! Layout: [`changes`] computes the net change of each fact, [`excise`] finds excised data, [`levels`] chooses the
 //! target level, [`change_stream`] orders the changes for one tree, and [`merge`] applies them. [`writer`] writes
 //! leaves, [`directory`] inner nodes and [`log`] transactions. [`pace`] lets the caller throttle the job.
-//! [`rebuild`] runs jobs over the whole log, and [`contents`] compares the indexes of two databases.
+//! [`rebuild`] runs jobs over the whole log, and [`contents`] compares the indexes of two databases. [`replay`] reads
+//! the transactions from which an earlier state is built.
 
 mod change_stream;
 mod changes;
@@ -23,6 +24,7 @@ mod log;
 mod merge;
 mod pace;
 pub mod rebuild;
+pub mod replay;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod writer;

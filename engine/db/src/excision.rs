@@ -2,8 +2,10 @@
 //!
 //! An excision is an ordinary fact, `[x :db/excise target]`, restricted by the other facts about `x` in the same
 //! transaction. A fact is removed entirely, both its assertion and its retraction, if it was asserted before the
-//! excision, or before the t that the excision specifies. Applying an excision requires no lookups, because the writer
+//! excision, or before the t that the excision specifies. Selecting the facts requires no lookups, because the writer
 //! adds all required information to the transaction.
+
+use std::sync::OnceLock;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -27,7 +29,7 @@ pub(crate) struct Excision {
     /// the transaction that requests it
     pub(crate) t: T,
     /// the cutoff: only facts asserted before this t are removed
-    before: T,
+    pub(crate) before: T,
     /// entities that are removed entirely, with every reference to them
     entities: FxHashSet<EntityId>,
     /// attributes whose values are removed
@@ -36,6 +38,8 @@ pub(crate) struct Excision {
     of: Option<EntityId>,
     /// the attributes that refer to entities, and in which slots
     references: FxHashMap<AttrId, TupleSlots>,
+    /// the removed retractions from the cutoff up to `t`, once they have been read from the log
+    pub(crate) retractions: OnceLock<FxHashSet<Datom>>,
 }
 
 impl Excision {
@@ -71,6 +75,7 @@ impl Excision {
             attributes,
             of,
             references,
+            retractions: OnceLock::new(),
         };
         excision.add_composites(schema);
         Some(excision)

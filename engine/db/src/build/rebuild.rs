@@ -33,9 +33,8 @@ pub struct Rebuild {
 pub struct Rebuilt {
     /// The new root, which has the t, lineage and log of the old one.
     pub base: Base,
-    /// The first excision after which the log may not determine the indexes. If an excision has a cutoff and history is
-    /// not kept, it also removes the retractions of facts that were asserted after the cutoff. Those facts then appear
-    /// to be current.
+    /// The first excision after which the log may not determine the indexes. It has a cutoff and history is not kept,
+    /// so an earlier release may have removed retractions with it: see [`super::replay`].
     pub lossy_excision: Option<T>,
 }
 

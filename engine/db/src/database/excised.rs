@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
+use rustc_hash::FxHashSet;
 
 use super::{Db, View};
 use crate::Result;
@@ -13,9 +14,13 @@ use crate::datoms::datom::{Datom, DatomRef};
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::range::{Batch, Columns, Range};
 use crate::excision::Excision;
+use crate::novelty::EventFlags;
 use crate::schema::Schema;
 use crate::schema::built_in::attr;
 use crate::transaction::TxBody;
+
+/// The number of transactions that are read from the log at a time.
+const LOG_BATCH: usize = 64;
 
 /// Pending excisions, which no root has applied yet, oldest first. Never empty.
 pub(super) type Excisions = Arc<[Arc<Excision>]>;
@@ -92,6 +97,18 @@ impl Db {
         Ok(())
     }
 
+    /// Calls `visit` for each datom of the transactions `first..=last` in the log, retractions before the assertions of
+    /// the same transaction.
+    pub(crate) fn visit_log(&self, first: T, last: T, mut visit: impl FnMut(&Datom)) -> Result<()> {
+        for start in (first.0.max(1)..=last.0).step_by(LOG_BATCH) {
+            for body in self.log(T(start), T(last.0 + 1), LOG_BATCH)? {
+                body.datoms.iter().filter(|datom| !datom.added).for_each(&mut visit);
+                body.datoms.iter().filter(|datom| datom.added).for_each(&mut visit);
+            }
+        }
+        Ok(())
+    }
+
     /// A log transaction without its excised data.
     pub(super) fn spared_of(&self, body: Arc<TxBody>) -> Result<Arc<TxBody>> {
         if !self.has_excised() {
@@ -112,9 +129,9 @@ impl Db {
 
 /// A transaction without the data that `excisions` remove; `None` if it has none. That data must be visible in `whole`.
 pub(crate) fn rest_of(excisions: &[Arc<Excision>], whole: &Db, body: &TxBody) -> Result<Option<TxBody>> {
-    let excised: Result<Vec<bool>> =
-        body.datoms.iter().map(|datom| is_excised(excisions, whole, &datom.as_ref())).collect();
-    let excised = excised?;
+    let is_removed =
+        |datom: &Datom| Ok(ends_excised(body, datom) || is_excised(excisions, whole, &datom.as_ref())?);
+    let excised = body.datoms.iter().map(is_removed).collect::<Result<Vec<bool>>>()?;
     let is_nameless = |e: EntityId| excisions.iter().any(|excision| excision.takes_entity(e, body.t));
     if !excised.contains(&true) && !body.tempids.iter().any(|(_, e)| is_nameless(*e)) {
         return Ok(None);
@@ -123,6 +140,21 @@ pub(crate) fn rest_of(excisions: &[Arc<Excision>], whole: &Db, body: &TxBody) ->
     let datoms: Vec<Datom> = left.map(|(datom, _)| datom.clone()).collect();
     let tempids = body.tempids.iter().filter(|(_, e)| !is_nameless(*e)).cloned().collect();
     Ok(Some(TxBody { datoms, tempids, ..body.clone() }))
+}
+
+/// `flags` for a datom of `body`. The retraction of an excised fact has no history, even after a root has removed the
+/// fact and the excision is no longer pending.
+pub(super) fn flags_in(body: &TxBody, datom: &Datom, flags: EventFlags) -> EventFlags {
+    EventFlags { unkept: flags.unkept || ends_excised(body, datom), ..flags }
+}
+
+/// True for a retraction whose fact `body` asserts again. The writer adds one only if that fact was excised.
+fn ends_excised(body: &TxBody, datom: &Datom) -> bool {
+    let order = |other: &Datom| {
+        let key = (other.e, other.a, other.added).cmp(&(datom.e, datom.a, true));
+        key.then_with(|| other.v.cmp_index(&datom.v))
+    };
+    !datom.added && body.datoms.binary_search_by(order).is_ok()
 }
 
 /// True for the assertion and for the retraction of a fact that was excised.
@@ -134,13 +166,36 @@ fn is_excised(excisions: &[Arc<Excision>], whole: &Db, row: &DatomRef<'_>) -> Re
         if row.added {
             continue;
         }
-        // A retraction is excised if its fact was asserted before the cutoff. Without history the assertion t is
-        // unknown, so every retraction up to the excision is removed.
+        // A retraction is excised if its fact was asserted before the cutoff.
         let then = whole.with_view(View { as_of: Some(T(row.t.0 - 1)), ..View::default() });
-        let began = then.holds(row.e, row.a, &row.v)?;
-        if began.map_or(row.t <= excision.t, |t| excision.is_early(t)) {
+        let is_early = match then.holds(row.e, row.a, &row.v)? {
+            Some(began) => excision.is_early(began),
+            None => row.t <= excision.t && early_retractions(excision, whole)?.contains(&row.to_datom()),
+        };
+        if is_early {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// The retractions from the cutoff up to the excision whose facts were asserted before the cutoff. Without history,
+/// only the log has the assertion t. The first call reads that part of the log.
+fn early_retractions<'a>(excision: &'a Excision, whole: &Db) -> Result<&'a FxHashSet<Datom>> {
+    if let Some(known) = excision.retractions.get() {
+        return Ok(known);
+    }
+    let (mut late_facts, mut early) = (FxHashSet::default(), FxHashSet::default());
+    whole.visit_log(excision.before, excision.t, |datom| {
+        if !excision.names(&datom.as_ref()) {
+            return;
+        }
+        let fact = (datom.e, datom.a, datom.v.clone());
+        if datom.added {
+            late_facts.insert(fact);
+        } else if !late_facts.remove(&fact) {
+            early.insert(datom.clone());
+        }
+    })?;
+    Ok(excision.retractions.get_or_init(|| early))
 }

@@ -6,6 +6,7 @@ use annals_edn::{Code, Error, Keyword};
 
 use smallvec::SmallVec;
 
+use super::excised::flags_in;
 use super::{Db, Point, View};
 use crate::Result;
 use crate::datoms::datom::Datom;
@@ -42,7 +43,9 @@ impl Db {
                 Arc::new(self.sources.schemas.changed(body.t, schema, |a| self.never_had_datoms(a)))
             }
         };
-        let flags = |datom: &Datom| self.sources.indexed.flags(&schemas.schema, &schemas.avet, datom);
+        let flags = |datom: &Datom| {
+            flags_in(body, datom, self.sources.indexed.flags(&schemas.schema, &schemas.avet, datom))
+        };
         let mut layers = self.sources.layers.clone();
         let top = layers.last_mut().expect("a value has the line's layer");
         match top.layer.append(self.sources.basis, body, flags) {

@@ -25,7 +25,7 @@ impl Model {
             let before = limit.map_or(body.t, |limit| limit.min(body.t));
             let names = |a: AttrId, e: EntityId| own(a).any(|fact| fact.v == Value::Ref(e));
             self.is_meant(datom, &asks.v, &names, own(attr::EXCISE_ATTRS).count() == 0)
-                && self.began(datom).map_or(datom.t <= body.t, |t| t < before)
+                && self.began(datom).is_some_and(|t| t < before)
         })
     }
 
@@ -50,14 +50,13 @@ impl Model {
         of_attribute || of_target || involves(&is_part)
     }
 
-    /// When the fact began that a datom is about; unknown of one that ended without history.
+    /// When the fact began that a datom is about.
     fn began(&self, datom: &Datom) -> Option<T> {
         if datom.added {
             return Some(datom.t);
         }
         let earlier = self.line.iter().flat_map(|body| &body.datoms).filter(|other| other.t < datom.t);
-        let start = earlier.filter(|other| other.added && same_fact(other, datom)).map(|other| other.t).max();
-        start.filter(|_| self.is_kept(datom))
+        earlier.filter(|other| other.added && same_fact(other, datom)).map(|other| other.t).max()
     }
 
     /// What the log tells of a transaction.

@@ -1,16 +1,21 @@
 //! Indexes that are rebuilt from the log have the contents of those that index jobs wrote over time.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use annals_edn::read_one;
 
-use super::random::{PortSink, Walk};
+use super::random::{PortSink, Walk, attrs};
 use super::seeds;
 use crate::build::contents::{Contents, Difference};
 use crate::build::rebuild::{Rebuild, Rebuilt};
+use crate::build::replay::Replay;
 use crate::build::{build, open};
-use crate::segment::{Build, MemoryPort, Segment, SegmentPort};
-use crate::{Context, Db, Incarnation, Index, Limits, Lineage, NoFunctions, Options, T, Value, transact};
+use crate::segment::{Build, MemoryPort, Root, Segment, SegmentPort};
+use crate::{
+    AttrId, Batch, Columns, Context, Db, EntityId, Incarnation, Index, Limits, Lineage, NoFunctions, Options,
+    Range, T, TxBody, Value, transact,
+};
 
 fn indexed(db: &Db, port: &Arc<MemoryPort>) -> Db {
     let job = Build { incarnation: db.incarnation(), raft_index: 1 << 50 };
@@ -43,38 +48,115 @@ fn counters(keep_history: bool, values: &[i64]) -> Db {
     values.iter().fold(db, |db, n| after(&db, &format!("[{{:db/ident :counter :n {n}}}]")))
 }
 
+/// Every other seed has excisions, and every third keeps no history.
+fn walked(seed: u64) -> Walk {
+    let mut walk =
+        Walk::new(3_000_000 + seed, Options { keep_history: !seed.is_multiple_of(3), ..Options::default() });
+    walk.excises = seed.is_multiple_of(2);
+    walk.run(40);
+    walk
+}
+
+fn facts(db: &Db, attributes: impl Iterator<Item = AttrId>) -> HashSet<(EntityId, AttrId, Value)> {
+    let (mut facts, mut batch) = (HashSet::new(), Batch::new(None));
+    for a in attributes {
+        let mut scan = db.scan(&Range::attr(a), Columns::ALL);
+        while scan.next(&mut batch).unwrap() {
+            facts.extend((0..batch.rows).map(|row| (EntityId(batch.e[row]), a, batch.v.get(row).to_value())));
+        }
+    }
+    facts
+}
+
 #[test]
 fn rebuilt_indexes_equal_the_originals() {
-    let (mut compared, mut excised) = (0, 0);
-    for seed in 0..seeds() {
-        let mut walk =
-            Walk::new(3_000_000 + seed, Options { keep_history: seed % 3 > 0, ..Options::default() });
-        walk.excises = seed % 2 == 0;
-        walk.run(40);
+    let (mut excised, mut cut_off) = (0, 0);
+    for seed in 0..seeds() * 2 {
+        let mut walk = walked(seed);
         let (latest, _) = walk.held.iter().max_by_key(|(db, _)| db.basis()).unwrap();
         let old = indexed(latest, &walk.port);
         let Rebuilt { base, lossy_excision } = rebuilt(&old, &walk.port, walk.random.below(20_000) as usize);
         let original = &old.base().unwrap().root;
         assert_eq!((base.root.lineage, base.root.log), (original.lineage, original.log), "seed {seed}");
-        if lossy_excision.is_some() {
-            continue;
-        }
         let new = Db::open(base);
         for contents in Contents::ALL {
+            assert_eq!(contents.first_difference(latest, &new).unwrap(), None, "seed {seed} {contents}");
             assert_eq!(contents.first_difference(&old, &new).unwrap(), None, "seed {seed} {contents}");
             assert_eq!(
-                contents.digest(&old).unwrap(),
+                contents.digest(latest).unwrap(),
                 contents.digest(&new).unwrap(),
                 "seed {seed} {contents}"
             );
         }
-        compared += 1;
+        cut_off += u64::from(lossy_excision.is_some());
         excised += u64::from(new.last_excision().unwrap() > T(0));
     }
     assert!(
-        compared > seeds() / 2 && excised > seeds() / 12,
-        "{compared} compared, {excised} with excisions"
+        excised > seeds() / 2 && cut_off > seeds() / 6,
+        "{excised} with excisions, {cut_off} with cutoffs"
     );
+}
+
+#[test]
+fn a_replay_up_to_any_t_has_the_facts_of_that_t_that_were_not_excised() {
+    for seed in (0..seeds()).step_by(2) {
+        let walk = walked(seed);
+        let (latest, model) = walk.held.iter().max_by_key(|(db, _)| db.basis()).unwrap();
+        for source in [latest, &indexed(latest, &walk.port)] {
+            let (mut db, mut expected) = (Db::empty(source.incarnation(), source.options()), HashSet::new());
+            let replayed = Replay::of(source).unwrap().log(T(1), T(u64::MAX), usize::MAX).unwrap();
+            assert_eq!(replayed.len(), model.line.len());
+            for (body, original) in replayed.iter().zip(&model.line) {
+                db = db.apply(body).unwrap();
+                for datom in original.datoms.iter().filter(|datom| attrs().any(|a| a == datom.a)) {
+                    let fact = (datom.e, datom.a, datom.v.clone());
+                    let is_current = datom.added && !model.is_gone(datom);
+                    let _ = if is_current { expected.insert(fact) } else { expected.remove(&fact) };
+                }
+                assert_eq!(facts(&db, attrs()), expected, "seed {seed} t {}", body.t.0);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_replay_omits_the_facts_whose_retractions_an_earlier_release_excised() {
+    let port = Arc::default();
+    let whole = after(&counters(false, &[1, 2, 3, 2, 4]), "[{:db/excise :n :db.excise/beforeT 3}]");
+    let whole = indexed(&whole, &port);
+    // The indexes of `whole`, with a log that has no retractions.
+    let mut damaged = Db::empty(whole.incarnation(), whole.options());
+    for body in whole.log(T(1), T(8), 8).unwrap() {
+        let datoms = body.datoms.iter().filter(|datom| datom.added).cloned().collect();
+        damaged = damaged.apply(&Arc::new(TxBody { datoms, ..TxBody::clone(&body) })).unwrap();
+    }
+    let log = indexed(&damaged, &port).base().unwrap().root.log;
+    let root = Root { log, ..Root::clone(&whole.base().unwrap().root) };
+    let (hash, stored) = root.seal(Build { incarnation: whole.incarnation(), raft_index: 1 });
+    port.put(hash, &stored);
+
+    let n = whole.schema().attribute_of(&annals_edn::Keyword::new("n")).unwrap().id;
+    let values = |db: &Db| -> Vec<Value> {
+        let bodies = Replay::of(db).unwrap().log(T(1), T(8), 8).unwrap();
+        let datoms = bodies.iter().flat_map(|body| &body.datoms);
+        datoms.filter(|datom| datom.a == n && datom.added).map(|datom| datom.v.clone()).collect()
+    };
+    assert_eq!(values(&whole), [2, 3, 2, 4].map(Value::Long));
+    assert_eq!(values(&open(hash, port).unwrap()), [Value::Long(4)]);
+}
+
+#[test]
+fn a_fact_that_is_asserted_again_during_its_excision_has_no_earlier_history() {
+    let port = Arc::default();
+    let excised = after(&counters(true, &[1]), "[{:db/excise :n}]");
+    let again = after(&excised, "[{:db/ident :counter :n 1}]");
+    let root = indexed(&excised, &port);
+    let applied = root.apply(&again.with_excised().log(T(4), T(5), 1).unwrap()[0]).unwrap();
+    let adopted = again.adopt(root.base().unwrap().clone()).unwrap();
+    let (expected, history) = (indexed(&again, &port), Contents::History(Index::Eavt));
+    for (name, db) in [("pending", &again), ("applied", &applied), ("adopted", &adopted)] {
+        assert_eq!(history.first_difference(db, &expected).unwrap(), None, "{name}");
+    }
 }
 
 #[test]
@@ -91,7 +173,7 @@ fn the_first_different_datom_is_found() {
 }
 
 #[test]
-fn an_excision_with_a_cutoff_is_lossy_only_without_history() {
+fn an_excision_with_a_cutoff_keeps_the_retractions_of_later_facts() {
     for keep_history in [true, false] {
         let port = Arc::default();
         let db = indexed(&counters(keep_history, &[1, 2, 3]), &port);
@@ -99,6 +181,6 @@ fn an_excision_with_a_cutoff_is_lossy_only_without_history() {
         let Rebuilt { base, lossy_excision } = rebuilt(&old, &port, usize::MAX);
         let difference = Contents::Current(Index::Eavt).first_difference(&old, &Db::open(base)).unwrap();
         assert_eq!(lossy_excision, (!keep_history).then_some(T(5)));
-        assert_eq!(difference.is_some(), !keep_history, "{difference:?}");
+        assert_eq!(difference, None);
     }
 }
