@@ -5,6 +5,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use annals_client::{Read, Results, Row};
@@ -12,7 +13,7 @@ use annals_wire::v1;
 
 use crate::finalizing::{create_key, everywhere, servers};
 use crate::load;
-use crate::server::{Folder, PATIENCE, Process, errors};
+use crate::server::{Folder, PATIENCE, Process, annals, errors};
 
 /// How a member can leave its data: every database in an index and the process gone tidily, or killed with a tail of
 /// transactions that only the log has.
@@ -32,6 +33,14 @@ const DATABASES: [(&str, &[&str], &str); 4] = [
 
 pub fn home() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../compatibility")
+}
+
+/// The frozen directories that have `part`.
+pub fn frozen_with(part: &str) -> Vec<PathBuf> {
+    let all = fs::read_dir(home()).expect("the tree has frozen data").map(|entry| entry.expect("it").path());
+    let found: Vec<_> = all.filter(|path| path.join(part).exists()).collect();
+    assert!(!found.is_empty(), "no frozen directory has {part}");
+    found
 }
 
 /// Copies what is in `from` into the folder `to`; locks are left out.
@@ -160,34 +169,75 @@ async fn freeze(to: &Path) {
         // It holds the absolute path of the store, which differs wherever the data is opened.
         fs::remove_file(to.join(end).join("node-1/store-in-use")).unwrap_or_default();
     };
-    fs::create_dir_all(to.join("answers")).expect("the folder can be made");
-    for (name, text) in answers(&folder) {
-        fs::write(to.join("answers").join(name), text).expect("an answer can be kept");
-    }
+    keep_answers(&folder, &to.join("answers"));
     fs::write(to.join("answers/access-key"), key).expect("the key can be kept");
     let part = texts(&folder, Vec::new()).await.next_chunk().await.expect("the result begins");
     let token = part.expect("there are rows").resume_token;
     fs::write(to.join("answers/things.token"), token).expect("the token can be kept");
     keep(dev, "killed");
     keep(folder.dev(&[]), "stopped");
+    freeze_backups(&folder, to);
+}
+
+/// Keeps a backup of the member, and a copy that has later transactions after its last root.
+fn freeze_backups(folder: &Folder, to: &Path) {
+    let _dev = folder.dev(&[]);
+    let [backup, copy] = ["backup", "copy"].map(|name| to.join(name).to_string_lossy().into_owned());
+    run(folder, &["backup", "--all", &backup]);
+    run(folder, &["clone", "cluster", &copy]);
+    write(folder, "later");
+    keep_answers(folder, &to.join("copy-answers"));
+    let follow = folder.command(&["follow", "cluster", &copy, "--every", "1h"]).spawn();
+    let follow = Process::of(follow.expect("annals starts"));
+    for (name, ..) in DATABASES {
+        let (log, mut read) = (run(folder, &["log", name]), Command::new(annals()));
+        read.args(["--store", &copy, "log", name]);
+        let deadline = Instant::now() + PATIENCE;
+        while read.output().expect("annals starts").stdout != log.as_bytes() {
+            assert!(Instant::now() < deadline, "the copy of {name} does not catch up");
+        }
+    }
+    follow.terminate();
+}
+
+fn keep_answers(folder: &Folder, to: &Path) {
+    fs::create_dir_all(to).expect("the folder can be made");
+    for (name, text) in answers(folder) {
+        fs::write(to.join(name), text).expect("an answer can be kept");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_earlier_versions_stored_opens_whole() {
-    let versions =
-        fs::read_dir(home()).expect("the tree has frozen data").map(|entry| entry.expect("it").path());
-    let versions: Vec<_> = versions.filter(|path| path.join("answers").is_dir()).collect();
-    assert!(!versions.is_empty(), "there is frozen data");
-    for version in versions {
+    for version in frozen_with("answers") {
         opens_whole(&version).await;
     }
 }
 
 #[test]
 fn backups_of_earlier_releases_are_restored_extended_and_pruned() {
-    let frozen = home().join("format-4");
+    frozen_with("backup").iter().for_each(|frozen| restores_whole(frozen));
+}
+
+#[test]
+fn a_log_that_lost_retractions_in_an_excision_revives_nothing() {
+    let folder = Folder::new("lost-retractions");
+    let store = folder.path().join("old");
+    copy(&home().join("lost-retractions"), &store).expect("the frozen store is there");
+    let _dev = folder.dev(&[]);
+    for t in ["4", "5", "6", "7"] {
+        let name = format!("at-{t}");
+        run(&folder, &["restore", &store.to_string_lossy(), "app", "--as", &name, "--t", t]);
+        let tokens = "[:find ?id ?token :where [?e :user/id ?id] [?e :user/token ?token]]";
+        assert_eq!(run(&folder, &["query", &name, tokens]).trim(), r#"#{[3 "new"]}"#, "t {t}");
+    }
+}
+
+/// Asserts that the backups in `frozen` restore to its results, and can be extended and pruned.
+fn restores_whole(frozen: &Path) {
+    let version = frozen.file_name().expect("a folder of its own").to_string_lossy();
     for (kind, expected) in [("backup", "answers"), ("copy", "copy-answers")] {
-        let folder = Folder::new(&format!("frozen-{kind}"));
+        let folder = Folder::new(&format!("{version}-{kind}"));
         let backup = folder.path().join("backup");
         copy(&frozen.join(kind), &backup).expect("the frozen backup is there");
         let backup = backup.to_str().expect("the temporary directory is named in UTF-8");
@@ -198,7 +248,7 @@ fn backups_of_earlier_releases_are_restored_extended_and_pruned() {
         }
         for (name, text) in answers(&folder) {
             let then = fs::read_to_string(frozen.join(expected).join(&name)).expect("the frozen answer");
-            assert_eq!(text, then, "{name} of {kind}");
+            assert_eq!(text, then, "{name} of {version}/{kind}");
         }
         run(&folder, &["backup", "--all", backup]);
         run(&folder, &["backup", "prune", backup, "--keep", "1"]);
@@ -213,4 +263,5 @@ async fn what_this_version_stores_can_be_frozen() {
     let to = kept.as_deref().unwrap_or(scratch.path());
     freeze(to).await;
     opens_whole(to).await;
+    restores_whole(to);
 }

@@ -6,6 +6,7 @@ use annals_db::segment::{Hash, Root, Segment};
 use annals_store::{Store, url_of};
 
 use crate::backups::files;
+use crate::compatibility::{copy, home};
 use crate::publishing::Annals;
 use crate::server::Folder;
 
@@ -153,10 +154,21 @@ fn lost_index_segments_of_a_cluster_are_replaced_through_a_backup() {
 fn indexes_that_the_log_does_not_determine_are_not_replaced() {
     let folder = Folder::new("reindex-lossy");
     let store = Annals(&folder, &["--store", "standalone"]);
+    copy(&home().join("lost-retractions"), &folder.path().join("standalone")).expect("the frozen store");
+    let history = || store.ok(&["datoms", "app", "eavt", "--history"]);
+    let before = history();
+    store.fails(&["reindex", "app"], "the excision at t 5 has a cutoff");
+    assert_eq!(history(), before);
+}
+
+#[test]
+fn the_log_determines_the_indexes_after_an_excision_with_a_cutoff() {
+    let folder = Folder::new("reindex-cutoff");
+    let store = Annals(&folder, &["--store", "standalone"]);
     store.ok(&["db", "create", "shop"]);
     store.transact("shop", FACTS);
     store.transact("shop", "[{:db/id :ann :visits 3}] [{:db/excise :visits :db.excise/beforeT 3}]");
     let history = store.ok(&HISTORY);
-    store.fails(&["reindex", "shop"], "the excision at t 6 has a cutoff");
+    store.ok(&["reindex", "shop"]);
     assert_eq!(store.ok(&HISTORY), history);
 }

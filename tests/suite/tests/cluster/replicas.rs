@@ -9,6 +9,7 @@ use annals_client::{Bearer, Client, Code, Profile, Read};
 use annals_replica_native::{DRAFT_SCHEMA, Options, Replica, Scope, Status, Subject, TransactOptions, View};
 use annals_wire::v1;
 
+use crate::compatibility::frozen_with;
 use crate::policies::grant;
 use crate::server::{Folder, PATIENCE, signal};
 
@@ -275,21 +276,24 @@ async fn what_this_replica_stores_and_what_earlier_ones_stored_opens() {
     if let Some(frozen) = std::env::var_os("ANNALS_FREEZE") {
         copy(&current, &PathBuf::from(frozen).join("directory"));
     }
-    let (frozen, earlier) = (
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility"),
-        folder.path().join("earlier"),
-    );
-    copy(&frozen.join("replica-1/directory"), &earlier);
-    for directory in [&current, &earlier] {
+    let mut earlier = Vec::new();
+    for frozen in frozen_with("directory/queue") {
+        let directory = folder.path().join(frozen.file_name().unwrap());
+        copy(&frozen.join("directory"), &directory);
+        earlier.push(directory);
+    }
+    for directory in earlier.iter().chain([&current]) {
         let board = Board::open(&offline(&folder), directory).await;
         assert_eq!(board.titles(&View::Current), r#"["queued" "second"]"#);
         board.until(|status| (status.t, status.pending) == (4, 1) && status.last_error.is_none()).await;
     }
-    // It is a replica of another database of the same name.
-    let board = Board::open(&client, &earlier).await;
-    board.until(|status| status.rejections == 1 && status.complete).await;
-    assert!(board.replica.take_rejections()[0].tx_data.contains("queued"));
-    assert_eq!(board.titles(&View::Current), r#"["second"]"#);
+    // They are replicas of other databases of the same name.
+    for directory in &earlier {
+        let board = Board::open(&client, directory).await;
+        board.until(|status| status.rejections == 1 && status.complete).await;
+        assert!(board.replica.take_rejections()[0].tx_data.contains("queued"));
+        assert_eq!(board.titles(&View::Current), r#"["second"]"#);
+    }
 }
 
 fn copy(from: &Path, to: &Path) {

@@ -1,5 +1,5 @@
-//! A rolling upgrade from the previous release, a rollback and a finalized upgrade, under write load. tests/upgrade/run
-//! builds that release and runs this test.
+//! Rolling upgrades, rollbacks and finalization under write load: from the previous release, and from the last release of
+//! cluster version 1. tests/upgrade/run builds those releases and runs these tests.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -44,8 +44,8 @@ async fn logged(folder: &Folder, name: &str, text: &str) {
 }
 
 impl Cluster {
-    async fn start(binary: &Path) -> Cluster {
-        let folder = Folder::new("upgrade");
+    async fn start(name: &str, binary: &Path) -> Cluster {
+        let folder = Folder::new(name);
         // `annals dev` only writes the certificates and the configuration, and bootstraps the cluster.
         let mut dev = Command::new(binary);
         dev.args(["dev", "--nodes", "3", "--peers", "2", "--listen", "127.0.0.1:0", "--data"])
@@ -134,6 +134,26 @@ impl Cluster {
         assert!(output.status.success(), "{}", errors(&output));
     }
 
+    /// Restarts the servers in `order` with `binary`. Every mix of releases replicates new keys and accepts old ones.
+    async fn roll(&mut self, order: [usize; 5], binary: &Path, keys: &mut Vec<(String, String)>) {
+        let (token, rest) = self.token().await;
+        for at in order {
+            self.restart(at, binary).await;
+            let name = format!("app-{}", keys.len());
+            keys.push((create_key(&self.client, &name).await.expect("a key"), name));
+            for (key, name) in keys.iter() {
+                everywhere(&self.folder, &servers(&self.folder), key, Some(name)).await;
+            }
+            self.index();
+            assert_eq!(load::rows(self.read(&token).await).await, rest, "after {}", SERVERS[at]);
+        }
+    }
+
+    async fn assert_no_write_is_lost(self) {
+        let acknowledged = self.writers.stop().await;
+        load::assert_exactly_once(&acknowledged, &load::counts(&self.client).await);
+    }
+
     async fn upgrade_and_roll_back(&mut self, old: &Path, new: &Path) {
         for at in 0..SERVERS.len() {
             let rejection = self.rejection().await;
@@ -193,15 +213,30 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_upgrade_can_be_rolled_back_until_it_is_finalized() {
+async fn the_previous_release_is_upgraded_and_rolled_back_one_server_at_a_time() {
     let Some(old) = std::env::var_os("ANNALS_PREVIOUS").map(PathBuf::from) else {
         return skip_test("ANNALS_PREVIOUS does not name the previous release; run tests/upgrade/run");
     };
-    let new = PathBuf::from(annals());
-    let mut cluster = Cluster::start(&old).await;
-    cluster.upgrade_and_roll_back(&old, &new).await;
-    cluster.finalize(&new).await;
-    cluster.reject(&old, &new).await;
-    let acknowledged = cluster.writers.stop().await;
-    load::assert_exactly_once(&acknowledged, &load::counts(&cluster.client).await);
+    let (mut cluster, mut keys) = (Cluster::start("upgrade", &old).await, Vec::new());
+    let old_version = cluster.client.status().await.expect("the status").cluster_version;
+    cluster.roll([0, 1, 2, 3, 4], annals(), &mut keys).await;
+    cluster.roll([0, 1, 2, 3, 4], &old, &mut keys).await;
+    // This time the peer servers are first, so that they follow old members.
+    cluster.roll([4, 3, 2, 1, 0], annals(), &mut keys).await;
+    let finalized = cluster.client.finalize_upgrade().await.expect("all are upgraded");
+    assert_eq!(finalized.changed, finalized.cluster_version > old_version);
+    cluster.await_writes().await;
+    cluster.assert_no_write_is_lost().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_upgrade_from_cluster_version_1_can_be_rolled_back_until_it_is_finalized() {
+    let Some(old) = std::env::var_os("ANNALS_VERSION_1").map(PathBuf::from) else {
+        return skip_test("ANNALS_VERSION_1 does not name a release of that version; run tests/upgrade/run");
+    };
+    let mut cluster = Cluster::start("upgrade-finalize", &old).await;
+    cluster.upgrade_and_roll_back(&old, annals()).await;
+    cluster.finalize(annals()).await;
+    cluster.reject(&old, annals()).await;
+    cluster.assert_no_write_is_lost().await;
 }

@@ -1,4 +1,4 @@
-//! The standalone store in tests/compatibility, which every later version must read and extend.
+//! The standalone stores in tests/compatibility, which every later version must read and extend.
 
 use std::fs;
 use std::path::Path;
@@ -74,6 +74,8 @@ fn what_this_standalone_store_writes_opens() {
 }
 
 #[test]
-fn the_first_standalone_format_opens() {
-    check(Path::new("../../tests/compatibility/standalone-1"));
+fn what_earlier_standalone_stores_wrote_opens() {
+    for name in ["standalone-1", "standalone-2"] {
+        check(&Path::new("../../tests/compatibility").join(name));
+    }
 }

@@ -1,7 +1,7 @@
 //! The frozen messages of a live stream keep their meaning: see tests/compatibility/README.md.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use annals_client::Subject;
 use annals_wire::{Message, v1};
@@ -9,6 +9,7 @@ use annals_wire::{Message, v1};
 use super::stream::{Caller, Subscription, first_request};
 use super::transactions::{message, result};
 use super::{Cluster, NUMBERS, QUOTIENTS, SHOP, create_shop, query};
+use crate::compatibility::frozen_with;
 use crate::policies::latest;
 
 /// The requests that a new set of frozen files starts from.
@@ -52,13 +53,20 @@ fn replayed(first: &v1::LiveRequest, responses: &[v1::LiveResponse]) -> BTreeMap
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frozen_live_requests_get_the_results_of_their_frozen_responses() {
-    let freeze = std::env::var_os("ANNALS_FREEZE_LIVE").map(PathBuf::from);
-    let directory =
-        freeze.clone().unwrap_or(Path::new(env!("CARGO_MANIFEST_DIR")).join("../compatibility/live-1"));
+    if let Some(directory) = std::env::var_os("ANNALS_FREEZE_LIVE") {
+        return exchange(Path::new(&directory), true).await;
+    }
+    for directory in frozen_with("requests.binpb") {
+        exchange(&directory, false).await;
+    }
+}
+
+/// Sends the requests of `directory` to a new server. Compares the responses with the frozen ones, or freezes both.
+async fn exchange(directory: &Path, freeze: bool) {
     let [requests_file, responses_file] =
         ["requests.binpb", "responses.binpb"].map(|name| directory.join(name));
-    if freeze.is_some() {
-        std::fs::create_dir(&directory).expect("a new directory");
+    if freeze {
+        std::fs::create_dir(directory).expect("a new directory");
         write(&requests_file, &requests());
     }
     let cluster = Cluster::start("frozen", 1, &[]);
@@ -70,7 +78,7 @@ async fn frozen_live_requests_get_the_results_of_their_frozen_responses() {
     while outcomes.len() < requests[1].transactions.len() {
         outcomes.extend(stream.update().await.outcomes);
     }
-    if freeze.is_some() {
+    if freeze {
         return write(&responses_file, &stream.frames);
     }
 
