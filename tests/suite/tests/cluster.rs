@@ -46,6 +46,8 @@ mod imports;
 mod key_pairs;
 #[path = "cluster/library.rs"]
 mod library;
+#[path = "cluster/lifecycle.rs"]
+mod lifecycle;
 #[path = "cluster/limits.rs"]
 mod limits;
 #[path = "cluster/live.rs"]

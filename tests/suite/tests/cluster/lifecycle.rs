@@ -1,0 +1,88 @@
+//! The life of an application as a seeded sequence of operations, compared with a plain model after every step.
+//!
+//! [`model`] and [`schema`] say what a database must contain. [`operations`] change the database and the model, through
+//! a [`life`] on a [`site`]: a server, or for every fourth seed a standalone store. [`observer`] and [`feed`] compare
+//! what an admin and two tenants can read. To cover a new feature, add a function to the table in [`operations`].
+//!
+//! `ANNALS_LIFECYCLE_SEEDS` is a number of seeds, or a range such as `40..41`.
+
+#[path = "lifecycle/feed.rs"]
+mod feed;
+#[path = "lifecycle/life.rs"]
+mod life;
+#[path = "lifecycle/model.rs"]
+mod model;
+#[path = "lifecycle/observer.rs"]
+mod observer;
+#[path = "lifecycle/operations.rs"]
+mod operations;
+#[path = "lifecycle/schema.rs"]
+mod schema;
+#[path = "lifecycle/site.rs"]
+mod site;
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
+
+use life::Life;
+use site::{RUNTIME, Server};
+
+const GATE_SEEDS: Range<u64> = 0..12;
+const STEPS: usize = 30;
+/// The number of seeds that run at once. Each worker has one server for all its seeds, so that a seed can restart it.
+const WORKERS: usize = 4;
+/// No further seed starts after this many have failed.
+const MAX_FAILURES: usize = 3;
+
+#[test]
+fn every_reader_agrees_with_the_model_throughout_the_life_of_a_database() {
+    let (seeds, failures) = (Mutex::new(seeds()), Mutex::new(Vec::new()));
+    let next_seed = || {
+        let goes_on = failures.lock().expect("not poisoned").len() < MAX_FAILURES;
+        seeds.lock().expect("not poisoned").next().filter(|_| goes_on)
+    };
+    let work = |worker: usize| {
+        let (_context, mut server) = (RUNTIME.enter(), None);
+        while let Some(seed) = next_seed() {
+            let on = (seed % 4 != 3).then(|| server.get_or_insert_with(|| Server::start(worker)));
+            if let Err(report) = run(seed, on) {
+                failures.lock().expect("not poisoned").push(report);
+                server = None;
+            }
+        }
+    };
+    std::thread::scope(|scope| (0..WORKERS).for_each(|worker| drop(scope.spawn(move || work(worker)))));
+    let failures = failures.into_inner().expect("not poisoned");
+    assert!(failures.is_empty(), "\n{}", failures.join("\n\n"));
+}
+
+fn seeds() -> Range<u64> {
+    let Ok(text) = std::env::var("ANNALS_LIFECYCLE_SEEDS") else { return GATE_SEEDS };
+    let (start, end) = text.split_once("..").unwrap_or(("0", &text));
+    let number = |text: &str| text.parse().expect("ANNALS_LIFECYCLE_SEEDS is N or A..B");
+    number(start)..number(end)
+}
+
+/// Runs one seed. The error has its steps, the failure, and the command that repeats it.
+fn run(seed: u64, server: Option<&mut Server>) -> Result<(), String> {
+    let mut steps = Vec::new();
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
+        let mut life = Life::begin(seed, server, &mut steps);
+        for _ in 0..STEPS {
+            operations::apply_one(&mut life);
+            life.compare();
+        }
+        life.end();
+    }));
+    outcome.map_err(|panic| {
+        let text = panic.downcast_ref::<&str>().copied();
+        let why = panic.downcast_ref::<String>().map(String::as_str).or(text).unwrap_or_default();
+        format!(
+            "seed {seed}:\n  {}\nseed {seed} failed: {why}\n\
+             to repeat it: ANNALS_LIFECYCLE_SEEDS={seed}..{} cargo test --workspace --test cluster lifecycle",
+            steps.join("\n  "),
+            seed + 1
+        )
+    })
+}

@@ -1,0 +1,163 @@
+//! Where a life takes place: on a server with the keys of two tenants, or in a standalone store.
+
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+
+use annals_client::{Bearer, Client};
+use annals_transport::auth::keys;
+use annals_wire::v1;
+use annals_wire::v1::access_change::Change;
+use tokio::runtime::Runtime;
+
+use super::schema::Policy;
+use crate::finalizing::eventually;
+use crate::policies::grant;
+use crate::server::{Folder, PATIENCE, Process, annals, errors};
+
+pub const TENANTS: [&str; 2] = ["acme", "globex"];
+/// The directory of a standalone store, among the files of its life.
+const STORE: &str = "store";
+/// With a short retention, `gc` has something to delete.
+const OPTIONS: &[&str] = &["--set", "transactor.index.retain_seconds=3"];
+
+/// Runs the clients of all workers.
+pub static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("a runtime"));
+
+/// Blocks until `future` is done, which `what` describes.
+#[track_caller]
+pub fn wait<T>(what: &str, future: impl Future<Output = T>) -> T {
+    match RUNTIME.block_on(tokio::time::timeout(PATIENCE, future)) {
+        Ok(value) => value,
+        Err(_) => panic!("timed out waiting for {what}"),
+    }
+}
+
+/// As [`wait`], for a request that must succeed.
+#[track_caller]
+pub fn call<T, E: std::fmt::Debug>(what: &str, request: impl Future<Output = Result<T, E>>) -> T {
+    wait(what, request).expect(what)
+}
+
+/// One `annals dev`, which serves one life at a time.
+pub struct Server {
+    process: Option<Process>,
+    folder: Folder,
+    keys: [String; 2],
+}
+
+/// A tenant's connections to the server.
+#[derive(Clone)]
+pub struct Tenant {
+    pub client: Client,
+    pub http: reqwest::Client,
+    pub url: String,
+    pub key: String,
+}
+
+/// A server or a standalone store, and a directory for the files of one life.
+pub struct Site<'a> {
+    pub admin: Client,
+    pub server: Option<&'a mut Server>,
+    files: Folder,
+}
+
+impl Server {
+    pub fn start(worker: usize) -> Server {
+        let folder = Folder::new(&format!("lifecycle-server-{worker}"));
+        assert_eq!(folder.dev(&[]).terminate(), Some(0));
+        use_own_store(&folder);
+        let (process, admin) = (Some(folder.dev(OPTIONS)), folder.client());
+        let keys = TENANTS.map(|name| {
+            let (secret, key) = keys::generate(name, &format!("key:{name}"), 0);
+            let claims = vec![v1::Claim { name: "tenant".to_owned(), edn: format!("{name:?}") }];
+            call("a key", admin.update_access(vec![Change::CreateKey(v1::AccessKey { claims, ..key })]));
+            secret
+        });
+        Server { process, folder, keys }
+    }
+
+    /// Connects as a tenant, once the server applies `policy` to it.
+    pub fn tenant(&self, at: usize, policy: Policy) -> Tenant {
+        let key = self.keys[at].clone();
+        let connect = async || {
+            let bearer = Bearer::new(&key).expect("a key");
+            let client = Client::with_bearer(&self.folder.profile(), bearer).expect("the CA is there");
+            let grants = client.who_am_i().await.ok()?.grants;
+            (grants.first()?.policy.as_ref()?.read == policy.predicate()).then_some(client)
+        };
+        let client = RUNTIME.block_on(eventually("the tenant has its policy", connect));
+        let web = std::fs::read(self.folder.path().join("web.json")).expect("the web listener is described");
+        let web: serde_json::Value = serde_json::from_slice(&web).expect("web.json is JSON");
+        // Fails only if it is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("an HTTP client");
+        Tenant { client, http, url: web["urls"][0].as_str().expect("a URL").to_owned(), key }
+    }
+}
+
+impl<'a> Site<'a> {
+    pub fn open(seed: u64, server: Option<&'a mut Server>) -> Site<'a> {
+        let files = Folder::new(&format!("lifecycle-{seed}"));
+        Site { admin: connect(server.as_deref(), &files), server, files }
+    }
+
+    pub fn grant(&self, tenant: &str, policy: Policy) {
+        let grant = Change::ReplaceGrant(grant(tenant, &[], policy.predicate()));
+        call("a grant", self.admin.update_access(vec![grant]));
+    }
+
+    /// Restarts the server, or opens the store anew.
+    pub fn restart(&mut self, kill: bool) {
+        if let Some(server) = &mut self.server {
+            let process = server.process.take().expect("it runs");
+            match kill {
+                true => process.kill(),
+                false => assert_eq!(process.terminate(), Some(0)),
+            }
+            server.process = Some(server.folder.dev(OPTIONS));
+        }
+        self.admin = connect(self.server.as_deref(), &self.files);
+    }
+
+    /// Runs a command on the server or the store.
+    pub fn run(&self, arguments: &[&str]) {
+        let profile = self.server.as_ref().map(|server| server.folder.profile_file());
+        let target = match &profile {
+            Some(profile) => ["--profile", profile.to_str().expect("it is named in UTF-8")],
+            None => ["--store", STORE],
+        };
+        self.run_alone(&[&target[..], arguments].concat());
+    }
+
+    pub fn back_up(&self, database: &str, location: &str) {
+        match self.server {
+            Some(_) => self.run(&["backup", database, location]),
+            None => self.run_alone(&["clone", STORE, location]),
+        }
+    }
+
+    fn run_alone(&self, arguments: &[&str]) {
+        let mut command = Command::new(annals());
+        command.current_dir(self.files.path()).args(arguments).stdin(Stdio::null());
+        let output = command.output().expect("annals starts");
+        assert!(output.status.success(), "annals {}: {}", arguments.join(" "), errors(&output));
+    }
+}
+
+/// Gives the transactor a store of its own, which the peer server reads. A shared one keeps its garbage for a day.
+fn use_own_store(folder: &Folder) {
+    let own = format!("store = \"file://{}/node-1/store\"", folder.path().display());
+    for (name, store) in [("node-1.toml", ""), ("peer-1.toml", own.as_str())] {
+        let file = folder.path().join(name);
+        let config = std::fs::read_to_string(&file).expect("the configuration was written");
+        let lines = config.lines().map(|line| if line.starts_with("store = ") { store } else { line });
+        std::fs::write(&file, lines.collect::<Vec<_>>().join("\n")).expect("a writable directory");
+    }
+}
+
+fn connect(server: Option<&Server>, files: &Folder) -> Client {
+    match server {
+        Some(server) => server.folder.client(),
+        None => call("the store", annalsdb::connect(&files.path().join(STORE).to_string_lossy())),
+    }
+}
