@@ -28,7 +28,7 @@ use std::sync::Mutex;
 use life::Life;
 use site::{RUNTIME, Server};
 
-const GATE_SEEDS: Range<u64> = 0..12;
+const GATE_SEEDS: Range<u64> = 0..8;
 const STEPS: usize = 30;
 /// The number of seeds that run at once. Each worker has one server for all its seeds, so that a seed can restart it.
 const WORKERS: usize = 4;

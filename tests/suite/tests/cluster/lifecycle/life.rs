@@ -123,7 +123,7 @@ impl<'a> Life<'a> {
 
     /// Sends a transaction that must be rejected, and returns the code.
     pub fn reject(&mut self, client: &Client, forms: &str) -> Code {
-        self.transact(client, forms).expect_err("the model rejects the transaction").code()
+        self.transact(client, forms).map(drop).expect_err("the model rejects the transaction").code()
     }
 
     pub fn unused_database_name(&mut self) -> String {

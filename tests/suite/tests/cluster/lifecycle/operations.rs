@@ -24,7 +24,7 @@ const OPERATIONS: &[(u32, Operation)] = &[
     (4, writes::call_function),
     (4, writes::ensure_spec),
     (4, writes::excise_row),
-    (10, writes::excise_attribute),
+    (16, writes::excise_attribute),
     (14, changes::rename),
     (6, changes::reuse_name),
     (2, changes::swap_names),

@@ -98,11 +98,12 @@ pub fn excise_row(life: &mut Life<'_>) -> Option<()> {
 /// Excises an attribute of all rows or of one, often only up to a cutoff.
 pub fn excise_attribute(life: &mut Life<'_>) -> Option<()> {
     let (e, schema) = (random_row(life)?, life.model.schema());
-    let mut candidates = writable(&schema);
-    if life.one_in(2) {
-        candidates.retain(|a| schema.attributes[*a].no_history);
-    }
-    let a = life.random.choice(candidates)?;
+    // The hardest case is a fact that only the log still has.
+    let (history, writable, only_forgotten) = (life.model.history(), writable(&schema), !life.one_in(3));
+    let assertions = life.model.log.iter().filter(|datom| datom.added && writable.contains(&datom.fact.a));
+    let candidates: Vec<_> = assertions.filter(|datom| !only_forgotten || !history.contains(datom)).collect();
+    let near = life.random.choice(candidates)?;
+    let (a, cutoff) = (near.fact.a, near.t + u64::from(life.random.u8(..3) == 0));
     let (name, composites, row) = (life.any_name(a), schema.composites_of(a), life.one_in(4).then_some(e));
     let target = row.map_or(name.clone(), |e| format!("{e} :db.excise/attrs [{name}]"));
     let named = |fact: &Fact| {
@@ -111,7 +112,6 @@ pub fn excise_attribute(life: &mut Life<'_>) -> Option<()> {
     if life.one_in(4) {
         return excise(life, &format!("{{:db/excise {target}}}"), named, u64::MAX);
     }
-    let cutoff = life.random.u64(1..=life.model.t());
     let forms = format!("{{:db/excise {target} :db.excise/beforeT {cutoff}}}");
     if composites.is_empty() {
         return excise(life, &forms, named, cutoff);
