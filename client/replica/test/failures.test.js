@@ -194,6 +194,7 @@ test("users have separate stores, and a token of another user is not sent", asyn
   const pending = async (user, name = db) => (await open(t, name, { ...options, token: jwt(user) })).status.pending;
   assert.deepEqual([await pending("bob"), await pending("Ana"), await pending("ana", { name: "other" })], [0, 0, 0]);
   assert.equal(await pending("ana"), 1);
+  assert.equal((await open(t, db, { ...options, token: jwt("ana"), issuer: "partner" })).status.pending, 0);
 });
 
 test("excised data leaves the results, the history and the store", async (t) => {

@@ -2,6 +2,7 @@
 
 use annals_client::{Client, Code, Error};
 use annals_db::build::build;
+use annals_db::build::replay::Replay;
 use annals_db::segment::{Base, Build, Hash};
 use annals_db::{Db, Lineage, T};
 use annals_store::{Kept, Store};
@@ -152,10 +153,10 @@ fn root_at(store: &Store, scratch: &Store, database: &Kept, t: T) -> Result<Hash
         let options = Build { incarnation: database.incarnation, raft_index: db.basis().0 };
         build(db, options, lineage, &mut scratch.sink())
     };
-    let mut novelty = 0;
+    let (replay, mut novelty) = (Replay::of(&latest)?, 0);
     while db.basis() < t {
         let next = T(db.basis().0 + 1);
-        for body in latest.log(next, T(t.0 + 1), LOG_BATCH)? {
+        for body in replay.log(next, T(t.0 + 1), LOG_BATCH)? {
             let encoded = body.encode();
             novelty += encoded.len();
             lineage = lineage.next(&encoded);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
+use super::excised::flags_in;
 use super::{Db, View};
 use crate::Result;
 use crate::datoms::compact_sort::CompactSort;
@@ -100,7 +101,7 @@ impl Db {
             let body = self.novel(t).expect("novelty has every transaction since the root");
             let (schema, avet) =
                 schemas.version_at(body.t).expect("a line knows every schema since its root");
-            let flags = |datom: &Datom| indexed.flags(schema, avet, datom);
+            let flags = |datom: &Datom| flags_in(&body, datom, indexed.flags(schema, avet, datom));
             *end = layer.append(T(t - 1), &body, flags).expect("a fresh layer takes what follows");
             *upto = t;
         }

@@ -15,6 +15,7 @@ use annals_edn::{Code, Error};
 use annals_wire::v1;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use bytes::Bytes;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
 use crate::client::connect::ConnectOptions;
@@ -101,9 +102,17 @@ impl SegmentSource {
             let (fetcher, wanted, (send, receive)) =
                 (self.fetcher.clone(), some.iter().copied().collect(), sync_channel(1));
             self.runtime.spawn(async move { send.send(fetcher.fetch(wanted).await) });
-            found.extend(receive.recv().map_err(|_| ended())??);
+            found.extend(blocking(|| receive.recv()).map_err(|_| ended())??);
         }
         Ok(found)
+    }
+}
+
+/// Waits without holding up a worker of the main runtime, which may have to serve the very request that is waited for.
+fn blocking<T>(wait: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(wait),
+        _ => wait(),
     }
 }
 

@@ -144,13 +144,12 @@ impl<'a> Site<'a> {
     }
 }
 
-/// Gives the transactor a store of its own, which the peer server reads. A shared one keeps its garbage for a day.
+/// Gives the transactor a store of its own, from which the peer server fetches. A shared one keeps its garbage for a day.
 fn use_own_store(folder: &Folder) {
-    let own = format!("store = \"file://{}/node-1/store\"", folder.path().display());
-    for (name, store) in [("node-1.toml", ""), ("peer-1.toml", own.as_str())] {
+    for name in ["node-1.toml", "peer-1.toml"] {
         let file = folder.path().join(name);
         let config = std::fs::read_to_string(&file).expect("the configuration was written");
-        let lines = config.lines().map(|line| if line.starts_with("store = ") { store } else { line });
+        let lines = config.lines().filter(|line| !line.starts_with("store = "));
         std::fs::write(&file, lines.collect::<Vec<_>>().join("\n")).expect("a writable directory");
     }
 }
