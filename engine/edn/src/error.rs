@@ -29,7 +29,7 @@ pub enum Kind {
     Conflict,
     /// An internal error or data corruption.
     Fault,
-    /// A resource limit was reached. Retry after a delay.
+    /// A resource limit was reached. A retry helps only if the limit is shared with other requests.
     Busy,
 }
 
@@ -95,7 +95,8 @@ impl Kind {
             }
             Kind::Fault => "An internal error or data corruption occurred on the server.",
             Kind::Busy => {
-                "A resource limit was reached. Retry after a delay, or reduce the size of the request."
+                "A resource limit was reached. Retry `OVERLOADED` and `DISK_FULL` after a delay; for any other code, \
+                 reduce the request."
             }
         }
     }

@@ -258,6 +258,7 @@ fn names_that_are_read_as_data_follow_a_rename() {
     let rename = "[{:db/id :state/draft :db/ident :state/open} {:db/id :secret/pay :db/ident :doc/pay}]";
     for clauses in [
         "[(entity $ ?e) ?m] [(:doc/state ?m) ?s] [(not= ?s :state/draft)]",
+        "(not [?e :doc/state [:db/ident :state/draft]])",
         "[(pull $ [*] ?e) ?m] [(:secret/pay ?m)]",
         "[(pull $ [:secret/pay] ?e) ?m] [(:secret/pay ?m)]",
     ] {

@@ -15,8 +15,16 @@ pub(crate) fn following_renames(form: &Edn, schema: &Schema) -> Edn {
 
 /// As [`following_renames`], in place.
 pub(crate) fn follow_renames(form: &mut Edn, schema: &Schema) {
+    if let Node::Vector(terms) = &mut form.node {
+        // A lookup ref by ident, among the terms of a pattern.
+        for term in terms.iter_mut().filter(|term| term.as_vector().is_some_and(|parts| parts.len() == 2)) {
+            if let Some(current) = term.as_vector().and_then(|parts| with_current_name(parts, 1, schema)) {
+                *term = current;
+            }
+        }
+    }
     if let Some(pattern) = form.as_vector()
-        && let Some(current) = with_current_name(pattern, schema)
+        && let Some(current) = with_current_name(pattern, 2 + usize::from(has_source(pattern)), schema)
     {
         // A view of the past has the former name. `or` needs a variable.
         *form = match pattern.iter().any(|term| variable(term).is_some()) {
@@ -34,9 +42,13 @@ pub(crate) fn follow_renames(form: &mut Edn, schema: &Schema) {
     }
 }
 
-fn with_current_name(pattern: &[Edn], schema: &Schema) -> Option<Edn> {
-    let has_source = pattern.first()?.as_symbol().is_some_and(|name| name.as_str().starts_with('$'));
-    let at = 2 + usize::from(has_source);
+/// True for a pattern that starts with a data source.
+pub(crate) fn has_source(pattern: &[Edn]) -> bool {
+    pattern.first().and_then(Edn::as_symbol).is_some_and(|name| name.as_str().starts_with('$'))
+}
+
+/// `pattern` with the current name at position `at`, if it has `:db/ident` and a former name there.
+fn with_current_name(pattern: &[Edn], at: usize, schema: &Schema) -> Option<Edn> {
     let name = pattern
         .get(at)?
         .as_keyword()

@@ -5,6 +5,7 @@ use annals_edn::{Edn, Node, Span, read_one};
 
 use crate::database_hooks::predicate::call::CallQuery;
 use crate::syntax::parse::variable;
+use crate::syntax::stored::renames::has_source;
 use crate::syntax::stored::template::variables;
 
 /// A pattern or a call that is being replaced.
@@ -103,8 +104,7 @@ impl Draft {
 
     /// The binding form of a call, or the value of a pattern.
     pub(super) fn result(&mut self) -> &mut Edn {
-        let has_source = self.items[0].as_symbol().is_some_and(|name| name.as_str().starts_with('$'));
-        let at = if self.call().is_some() { 1 } else { 2 + usize::from(has_source) };
+        let at = if self.call().is_some() { 1 } else { 2 + usize::from(has_source(&self.items)) };
         &mut self.items[at]
     }
 
