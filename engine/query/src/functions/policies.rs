@@ -51,6 +51,10 @@ pub(crate) fn with_keywords(map: &Datum, datum: &Datum) -> Datum {
 /// integer equals no double or decimal.
 pub(crate) fn are_comparable(x: &Datum, y: &Datum, is_order: bool) -> bool {
     match (x.value(), y.value()) {
+        (Some(Value::Tuple(x)), Some(Value::Tuple(y))) => {
+            let mut slots = x.iter().zip(y.iter()).filter_map(|(x, y)| x.as_ref().zip(y.as_ref()));
+            slots.all(|(x, y)| are_comparable_types(x.value_type(), y.value_type(), is_order))
+        }
         (Some(x), Some(y)) => are_comparable_types(x.value_type(), y.value_type(), is_order),
         _ => std::mem::discriminant(x) == std::mem::discriminant(y),
     }

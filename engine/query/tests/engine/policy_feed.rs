@@ -23,6 +23,7 @@ const SCHEMA: &str = r#"[
  {:db/ident :p/added? :db/fn {:params [?e ?added] :where [[?e :x/tenant "a"] [(true? ?added)]]}}
  {:db/ident :p/member?
   :db/fn {:params [?e] :where [(or-join [?e] [?e :x/member "a"] (and [?e :x/list ?l] [?l :x/member "a"]))]}}
+ {:db/ident :p/named? :db/fn {:params [?a] :where [[?a :db/ident ?n] [(namespace ?n) ?ns] [(= ?ns "x")]]}}
  {:db/ident :p/by-entity?
   :db/fn {:params [?e] :where [[(entity $ ?e) ?m] [(get-in ?m [:x/list :x/member]) [?who ...]] [(= ?who "a")]]}}
  {:db/ident :p/unlisted? :db/fn {:params [?e] :where [[?e :x/list ?l] [?l :x/member "a"]]}}]"#;
@@ -205,4 +206,17 @@ fn an_interrupted_replay_and_a_replaced_function_cause_a_resync() {
     let db = commit(&db, "[{:db/id :p/tenant? :db/ident :p/old?} {:db/id :p/member? :db/ident :p/tenant?}]");
     consumer.catch_up(&db);
     assert_eq!((consumer.copy.len(), consumer.resyncs), (2, 2));
+}
+
+#[test]
+fn a_rename_that_hides_an_attribute_causes_a_resync_and_an_index_job_does_not() {
+    let db = commit(&lists(Options::default()), r#"[{:x/id 1 :x/list [:x/id 11] :x/text "a" :x/note "a"}]"#);
+    let mut named = Consumer::new("(p/named? ?a)", &db);
+    let (mut member, before) = (Consumer::new("p/member?", &db), named.copy.len());
+    let db = commit(&db, "[{:db/id :x/text :db/ident :y/text} [:db/retract [:x/id 1] :x/note]]");
+    named.catch_up(&db);
+    assert_eq!((named.copy.len(), named.resyncs), (before - 2, 1));
+    member.catch_up(&db);
+    member.catch_up(&commit(&index(&db), r#"[{:x/id 1 :y/text "b"}]"#));
+    assert_eq!(member.resyncs, 0);
 }

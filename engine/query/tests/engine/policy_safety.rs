@@ -18,6 +18,8 @@ const SCHEMA: &str = "[
  {:db/ident :doc/parent :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
  {:db/ident :secret/pay :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
  {:db/ident :role/hides :db/valueType :db.type/keyword :db/cardinality :db.cardinality/many}
+ {:db/ident :ban/key :db/valueType :db.type/tuple :db/tupleTypes [:db.type/string :db.type/long] :db/cardinality :db.cardinality/one}
+ {:db/ident :ban/name :db/valueType :db.type/tuple :db/tupleTypes [:db.type/long :db.type/keyword] :db/cardinality :db.cardinality/one}
  {:db/ident :state/draft} {:db/ident :state/final}
  {:db/ident :doc/level-of :db/fn {:params [?e] :find [?l .] :where [[?e :doc/level ?l]]}}
  {:db/ident :doc/above? :db/fn {:params [?e ?n] :where [[?e :doc/level ?l] [(> ?l ?n)]]}}
@@ -26,6 +28,7 @@ const SCHEMA: &str = "[
  {:db/ident :doc/clearance :db/fn {:find [?c .] :where [[(annals/claim \"c\") ?c]]}}]";
 
 const DATA: &str = r#"[
+ {:ban/key ["top" 7] :ban/name [1 :secret/pay]}
  {:doc/name "low" :doc/level 1 :doc/due #inst "2020-01-01" :doc/kind :a :doc/open true :doc/state :state/final :secret/pay 70}
  {:doc/name "top" :doc/level 9 :doc/due #inst "2030-01-01" :doc/kind :b :doc/open false :doc/state :state/draft}]"#;
 
@@ -59,6 +62,9 @@ fn a_claim_of_the_wrong_type_grants_nothing() {
         ("?c", format!("{level} (not [(identity ?c) [?l ...]])"), "[9]", &["[\"9\"]"]),
         ("?c", "[?e :doc/level 1] (not [(ground [8 9]) [?c ...]])".into(), "1", &["\"9\"", "[9]"]),
         ("?c", "[?e :doc/kind ?k] (not [(name ?k) ?c])".into(), "\"b\"", &["[\"b\"]", ":b"]),
+        ("?c", "[?e :doc/name ?n] [(tuple ?n ?c) ?k] (not [_ :ban/key ?k])".into(), "7", &["\"7\""]),
+        ("?c", "[?e :doc/level 1] (not [_ :ban/key ?c])".into(), "[\"a\" 7]", &["[\"top\" \"7\"]", "7"]),
+        ("?c", format!("{level} [(get {{:free 1}} ?c 100) ?m] [(<= ?l ?m)]"), ":free", &["\"free\""]),
         ("?c", "(not [(doc/level-of ?e) ?c])".into(), "9", &["\"9\""]),
         ("?c", "(not [(get-else $ ?e :doc/level 0) ?c])".into(), "9", &["\"9\""]),
         ("?c", format!("{level} [(hash-set ?l) ?s] (not [(contains? ?s ?c)])"), "9", &["\"9\""]),
@@ -122,6 +128,10 @@ fn claims_are_checked_in_rules_built_in_predicates_and_untyped_values() {
     for clauses in [
         "[?a :db/ident :doc/level] [(<= ?v ?c)]",
         "(not [?a :db/ident :doc/level] [(= ?v ?c)])",
+        "(not (or [?a :db/ident :doc/level] [?a :db/ident :secret/pay]) [(= ?v ?c)])",
+        "[(hash-set ?c) ?s] (not [?a :db/ident :doc/level] [(contains? ?s ?v)])",
+        "(or-join [?a ?v ?c] (not [?a :db/ident :doc/level]) [(not= ?v ?c)])",
+        "[?a :db/ident ?n] (not [(contains? #{:doc/level} ?n)] [(= ?v ?c)])",
         "[?a :db/ident ?n] (not [(= ?n :doc/level)] [(= ?v ?c)])",
     ] {
         let db = define(&docs, "?a ?v ?c", &format!(":where [{clauses}]"));
@@ -180,6 +190,7 @@ fn a_limit_on_one_attribute_leaves_the_values_of_others_visible() {
 /// Each of these hides the pay and shows the names, given `:secret/pay` as `?x`.
 const HIDING: &[&str] = &[
     "[?a :db/ident ?n] (not [_ :role/hides ?n])",
+    "[?a :db/ident ?n] [(tuple 1 ?n) ?k] (not [_ :ban/name ?k])",
     "[?a :db/ident ?n] (not [(ground [:secret/pay :doc/due]) [?n ...]])",
     "[?a :db/ident ?n] (not [(identity ?x) ?n])",
     "(is ?a ?n) [(not= ?n :doc/due)] (not (is ?a :secret/pay))",
@@ -279,6 +290,29 @@ fn names_that_are_read_as_data_follow_a_rename() {
     let db = define(&docs(Options::default()), "?e", ":where [(not [?e :doc/state :state/draft])]");
     let db = commit(&commit(&db, rename), "[[:db/retract :state/open :db/ident :state/open]]");
     assert!(try_commit(&db, "[{:db/ident :state/draft}]").is_err());
+}
+
+#[test]
+fn a_policy_keeps_reading_an_attribute_whose_former_name_is_reused() {
+    let db = commit(&docs(Options::default()), "[{:db/id :doc/kind :db/ident :doc/old-kind}]");
+    let db = define(&db, "?e ?a", ":where [[?e :doc/old-kind :a] [?a :db/ident ?n] [(not= ?n :secret/pay)]]");
+    let db = commit(
+        &db,
+        "[{:db/ident :doc/kind :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]",
+    );
+    assert_eq!(read(&db, "p/read?", "{}", NAMES), LOW);
+}
+
+#[test]
+fn a_claim_that_is_compared_with_all_values_hides_no_other_type_and_gets_a_warning() {
+    let db = define(
+        &docs(Options::default()),
+        "?e ?v ?c",
+        ":where [[?e :doc/kind ?k] [(= ?k :a)] [(not= ?v ?c)]]",
+    );
+    let call = "(p/read? ?e ?v ?claim/c)";
+    assert_eq!(read(&db, call, "{:c \"x\"}", "[:find [?l ...] :where [_ :doc/level ?l]]"), "[1]");
+    assert!(warnings(&db, call, "{}")[0].contains("the type of ?c cannot be checked"));
 }
 
 #[test]

@@ -45,7 +45,15 @@ pub struct FeedReader {
     reads_time: bool,
     /// whether a view of the past has all facts that the policy reads
     has_history: bool,
-    states: Vec<(T, Option<PastState>)>,
+    states: Vec<((T, Accuracy), Option<PastState>)>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Accuracy {
+    /// With the schema and the functions of that t. Datoms are sent only under such verdicts.
+    Exact,
+    /// An as-of view with the current ones, which is cheaper and stays available.
+    View,
 }
 
 /// The database at one t.
@@ -75,6 +83,7 @@ impl FeedReader {
             let own = compiled.reads(&present);
             reads.attributes.extend(own.attributes);
             reads.of_others.extend(own.of_others);
+            reads.names |= own.names;
             functions.extend(compiled.functions().iter().map(|function| function.name.clone()));
             reads_time |= compiled.columns().has(Columns::T) || compiled.columns().has(Columns::ADDED);
         }
@@ -114,7 +123,7 @@ impl FeedReader {
     /// As [`Policies::restrict`].
     pub fn transaction(&mut self, policies: &Policies, body: &TxBody) -> Result<(Vec<Datom>, bool), Error> {
         let (mut datoms, reference) = (self.present.log_datoms(body)?, body.t.max(self.start));
-        let Some(new) = self.state(policies, reference)? else {
+        let Some(new) = self.state(policies, reference, Accuracy::Exact)? else {
             let shown =
                 policies.restrict(&self.present, &self.present, &self.read, &self.actor)?.shown(datoms)?;
             return Ok((shown, std::mem::replace(&mut self.synced, reference) < reference));
@@ -149,7 +158,7 @@ impl FeedReader {
         if hidden.is_empty() && !self.reads.is_changed_by(body) {
             return Ok(false);
         }
-        let Some(old) = self.state(policies, T(body.t.0 - 1))? else { return Ok(true) };
+        let Some(old) = self.state(policies, T(body.t.0 - 1), Accuracy::Exact)? else { return Ok(true) };
         let asserted = assertions(&old.whole, hidden)?;
         let held: FxHashSet<Datom> = old.verdicts.shown(asserted.clone())?.into_iter().collect();
         let unseen = asserted.into_iter().filter(|datom| !held.contains(datom));
@@ -170,7 +179,7 @@ impl FeedReader {
         if hidden.is_empty() && !self.reads.is_changed_by(body) {
             return Ok(false);
         }
-        let Some(first) = self.state(policies, self.synced)? else { return Ok(true) };
+        let Some(first) = self.state(policies, self.synced, Accuracy::View)? else { return Ok(true) };
         let mut held = assertions(&first.whole, hidden)?;
         let is_forgotten =
             |datom: &&Datom| self.present.schema().attribute(datom.a).is_some_and(|a| a.no_history);
@@ -181,7 +190,7 @@ impl FeedReader {
         }));
         let entities = affected(&self.reads, &first.whole, body)?;
         for t in [self.synced, T(body.t.0 - 1)] {
-            let Some(old) = self.state(policies, t)? else { return Ok(true) };
+            let Some(old) = self.state(policies, t, Accuracy::View)? else { return Ok(true) };
             if !old.verdicts.shown(held.clone())?.is_empty()
                 || changes_verdicts((&old, new), &entities, &first.whole, body)?
             {
@@ -204,13 +213,20 @@ impl FeedReader {
         Ok(!new.verdicts.shown(asserted)?.is_empty())
     }
 
-    /// True if `datom` changes a function of the policy, or gives its name to another one.
+    /// True if `datom` changes a function of the policy, or the meaning of a name that the policy may use.
     fn redefines(&self, datom: &Datom) -> bool {
-        self.functions.iter().any(|name| match (datom.a, &datom.v) {
-            (attr::FN, _) => self.present.schema().entid(name) == Some(datom.e),
-            (attr::IDENT, Value::Keyword(ident)) => datom.added && ident == name,
+        match (datom.a, &datom.v) {
+            (attr::FN, _) => {
+                self.functions.iter().any(|name| self.present.schema().entid(name) == Some(datom.e))
+            }
+            (attr::IDENT, Value::Keyword(name)) if datom.added => {
+                let claims = self.actor.claims.iter().map(|(_, claim)| claim);
+                self.functions.contains(name)
+                    || self.read.iter().chain(claims).any(|form| mentions(form, name))
+            }
+            (attr::IDENT, _) => self.reads.names,
             _ => false,
-        })
+        }
     }
 
     /// True if the consumer holds one of `facts`, which have become hidden through a change to another entity.
@@ -226,7 +242,7 @@ impl FeedReader {
         }
         by_t.remove(&T(t.0 - 1));
         for (received, facts) in by_t {
-            let Some(then) = self.state(policies, received)? else { return Ok(true) };
+            let Some(then) = self.state(policies, received, Accuracy::View)? else { return Ok(true) };
             if !then.verdicts.shown(facts)?.is_empty() {
                 return Ok(true);
             }
@@ -235,28 +251,27 @@ impl FeedReader {
     }
 
     /// The state at `t`; `None` if it is no longer stored, or the policy could not be evaluated then.
-    fn state(&mut self, policies: &Policies, t: T) -> Result<Option<PastState>, Error> {
-        let state = match self.states.iter().position(|(known, _)| *known == t) {
+    fn state(&mut self, policies: &Policies, t: T, accuracy: Accuracy) -> Result<Option<PastState>, Error> {
+        let state = match self.states.iter().position(|(known, _)| *known == (t, accuracy)) {
             Some(at) => self.states.remove(at).1,
             None => {
-                let state = self.new_state(policies, t).map(Some);
+                let state = self.new_state(policies, t, accuracy).map(Some);
                 state.or_else(|error| if is_transient(&error) { Err(error) } else { Ok(None) })?
             }
         };
-        self.states.insert(0, (t, state.clone()));
+        self.states.insert(0, ((t, accuracy), state.clone()));
         self.states.truncate(KEPT_STATES);
         Ok(state)
     }
 
-    fn new_state(&self, policies: &Policies, t: T) -> Result<PastState, Error> {
-        if t >= self.start || !self.has_history {
+    fn new_state(&self, policies: &Policies, t: T, accuracy: Accuracy) -> Result<PastState, Error> {
+        if accuracy == Accuracy::Exact || !self.has_history {
             let whole = self.present.at(t)?;
             return Ok(PastState {
                 verdicts: policies.restrict(&self.present, &whole, &self.read, &self.actor)?,
                 whole,
             });
         }
-        // Nothing is sent under these verdicts, so a view with the current schema suffices, which is much cheaper.
         let whole = self.present.as_of(t).acting(&self.actor);
         let bind = |predicate| {
             policies.compiled(predicate, &self.present)?.bind(States::of(&whole), Some(&self.actor))
@@ -271,6 +286,11 @@ impl Reads {
     fn is_changed_by(&self, body: &TxBody) -> bool {
         body.datoms.iter().any(|datom| includes(&self.attributes, datom.a))
     }
+}
+
+fn mentions(form: &Edn, name: &Keyword) -> bool {
+    let parts = form.as_seq().or(form.as_set()).unwrap_or_default();
+    form.as_keyword() == Some(name) || parts.iter().any(|part| mentions(part, name))
 }
 
 fn includes(attributes: &[Option<AttrId>], a: AttrId) -> bool {

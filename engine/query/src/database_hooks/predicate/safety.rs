@@ -37,6 +37,8 @@ pub(in crate::database_hooks) struct Reads {
     pub attributes: Vec<Option<AttrId>>,
     /// those of them that it reads of other entities than that of the datom
     pub of_others: Vec<Option<AttrId>>,
+    /// whether it holds names in variables, so that a rename can change its result
+    pub names: bool,
 }
 
 impl Safety {
@@ -51,7 +53,7 @@ impl Safety {
         };
         let (call, flow) = analyzed(call.clone())?;
         let mut guards = Guards::default();
-        let claims = ClaimTypes::of(&flow, &mut guards);
+        let claims = ClaimTypes::of(&flow, present.schema(), &mut guards);
         let (guarded, renames) = (guards.apply(&call), Renames::of(present, &call, &flow)?);
         let mut replacements = Vec::new();
         if renames.namings.is_empty() {
@@ -60,7 +62,7 @@ impl Safety {
             let (call, flow) = analyzed(guarded.unwrap_or(call))?;
             for naming in &renames.namings {
                 let names = Some(Datum::from_edn(&naming.form())?);
-                replacements.push(CallQuery { names, ..naming.apply(&call, &flow) });
+                replacements.push(CallQuery { names, ..naming.apply(&call, &flow, present.schema()) });
             }
         }
         Ok((Safety { flow, claims, renames }, replacements))
@@ -87,7 +89,7 @@ impl Safety {
         all.extend(self.renames.reassigned(written).map(|name| {
             format!(
                 "the name {name} has passed to another entity since the function was defined, so the predicate is \
-                 false; correct the argument, or confirm it by changing the function, such as its :doc"
+                 false; correct the argument, or confirm it by changing each function of the policy, such as its :doc"
             )
         }));
         all

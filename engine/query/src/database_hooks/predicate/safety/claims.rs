@@ -4,9 +4,9 @@
 //! needs a match, but grants access under a negation and in a comparison. If the right type is known in advance, the
 //! claim is checked once per request. Otherwise the clause gets a guard.
 
-use annals_db::{Actor, Db, Value, ValueType};
+use annals_db::{Actor, AttrId, Attribute, Db, Schema, Value, ValueType};
 
-use super::flow::{Atom, CallResult, Flow, Form, Site, Values, is_identity};
+use super::flow::{Atom, CallResult, Flow, Form, Site, Values, is_identity, slot_types};
 use super::guards::{Guard, Guards};
 use crate::functions::Function;
 use crate::functions::policies::{are_comparable, are_comparable_types, keys};
@@ -14,7 +14,11 @@ use crate::syntax::ast::{Binding, VarId};
 use crate::values::datum::{Datum, show};
 
 /// The uses of the claims of one predicate.
-pub(super) struct ClaimTypes(Vec<Requirement>);
+pub(super) struct ClaimTypes {
+    requirements: Vec<Requirement>,
+    /// the claims whose type matters, but cannot be checked
+    unchecked: Vec<VarId>,
+}
 
 /// One use of a fixed variable that is computed from a claim.
 struct Requirement {
@@ -35,6 +39,8 @@ enum Expected {
     Keyed(Operand),
     /// A key of the sets or maps in this fixed variable.
     KeyOf(VarId),
+    /// A tuple whose slots have the types of this attribute.
+    Tuple(AttrId),
     Collection,
     Boolean,
     /// Anything that is not a boolean written as a string.
@@ -58,22 +64,24 @@ pub(super) enum Relation {
 
 struct Collector<'a> {
     flow: &'a Flow,
+    schema: &'a Schema,
     guards: &'a mut Guards,
-    requirements: Vec<Requirement>,
+    types: ClaimTypes,
 }
 
 impl ClaimTypes {
     /// Collects the requirements of `flow`, and adds the guards for those that depend on stored values.
-    pub(super) fn of(flow: &Flow, guards: &mut Guards) -> ClaimTypes {
-        let mut collector = Collector { flow, guards, requirements: Vec::new() };
+    pub(super) fn of(flow: &Flow, schema: &Schema, guards: &mut Guards) -> ClaimTypes {
+        let types = ClaimTypes { requirements: Vec::new(), unchecked: Vec::new() };
+        let mut collector = Collector { flow, schema, guards, types };
         flow.atoms.iter().for_each(|atom| collector.atom(atom));
         flow.results.iter().for_each(|result| collector.tests(result));
-        ClaimTypes(collector.requirements)
+        collector.types
     }
 
     /// False if a claim has a type with which it could wrongly grant access.
     pub(super) fn admit(&self, flow: &Flow, db: &Db, actor: Option<&Actor>, inputs: &[Datum]) -> bool {
-        let mut critical = self.0.iter().filter(|requirement| requirement.is_critical).peekable();
+        let mut critical = self.requirements.iter().filter(|requirement| requirement.is_critical).peekable();
         critical.peek().is_none() || {
             let values = flow.values(actor, inputs);
             critical.all(|requirement| requirement.mismatch(db, &values).is_none())
@@ -90,7 +98,14 @@ impl ClaimTypes {
                 (flow.var(requirement.var).describe(), requirement.expected.describe(values));
             Some(format!("{name} must be {expected}, but the claim gives it {}, so {effect}", show(value)))
         };
-        self.0.iter().filter_map(message).collect()
+        let unchecked = self.unchecked.iter().map(|var| {
+            format!(
+                "the type of {} cannot be checked, because it is compared with the values of any attribute; select \
+                 the attribute next to the comparison",
+                flow.var(*var).describe()
+            )
+        });
+        self.requirements.iter().filter_map(message).chain(unchecked).collect()
     }
 }
 
@@ -112,6 +127,11 @@ impl Expected {
                 let keys: Vec<Datum> = values.of(var).iter().filter_map(keys).flatten().collect();
                 is_like_any(value, &keys, Relation::Equality)
             }
+            (Expected::Tuple(a), Datum::Value(Value::Tuple(slots))) => {
+                let types = db.schema().attribute(a).map(|a| slot_types(db.schema(), a)).unwrap_or_default();
+                let mut pairs = slots.iter().zip(types).filter_map(|(slot, ty)| slot.as_ref().zip(ty));
+                pairs.all(|(slot, ty)| Relation::Equality.relates(slot.value_type(), ty))
+            }
             (Expected::Collection, _) => value.items().is_some(),
             (Expected::Condition, Datum::Value(Value::String(text))) => {
                 !["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word))
@@ -119,7 +139,7 @@ impl Expected {
             (Expected::Condition, _) | (Expected::Boolean, Datum::Nil | Datum::Value(Value::Boolean(_))) => {
                 true
             }
-            (Expected::Identifier | Expected::Boolean, _) => false,
+            (Expected::Identifier | Expected::Tuple(_) | Expected::Boolean, _) => false,
         }
     }
 
@@ -134,6 +154,7 @@ impl Expected {
             Expected::Keyed(Operand::Type(ty)) => format!("a set of values of the type {}", ty.name()),
             Expected::Keyed(_) => "a set of values like the one sought".to_owned(),
             Expected::KeyOf(var) => format!("of the same type as the keys of {}", like(values.of(var))),
+            Expected::Tuple(_) => "a tuple of the types that its attribute has".to_owned(),
             Expected::Collection => "a collection".to_owned(),
             Expected::Boolean | Expected::Condition => "a boolean".to_owned(),
         }
@@ -185,6 +206,11 @@ impl Collector<'_> {
                     Some(Operand::Type(ValueType::Ref)) => {
                         self.require(*v, Expected::Identifier, site.is_negative, site);
                     }
+                    Some(Operand::Type(ValueType::Tuple)) => {
+                        attribute.iter().for_each(|attribute| self.tuple(*v, attribute, site));
+                    }
+                    // A guard would turn the lookup into a scan.
+                    Some(Operand::Type(ValueType::String)) if self.arguments(*v, &["str"]).is_some() => {}
                     None if self.flow.var(*a).literal.is_none() => {}
                     _ => {
                         let like = (operand.unwrap_or(Operand::Unknown), Relation::Equality);
@@ -198,6 +224,31 @@ impl Collector<'_> {
             }
             Form::Opaque(_) => {}
         }
+    }
+
+    /// Adds the value that a pattern seeks in a tuple attribute.
+    fn tuple(&mut self, var: VarId, attribute: &Attribute, site: &Site) {
+        let Some(slots) = self.arguments(var, &["tuple", "vector"]) else {
+            self.require(var, Expected::Tuple(attribute.id), site.is_negative, site);
+            let like = (Operand::Type(ValueType::Tuple), Relation::Equality);
+            return self.compare(var, like, (site.is_negative, Guard::Result(0)), site);
+        };
+        for (slot, ty) in slots.into_iter().zip(slot_types(self.schema, attribute)) {
+            let like = Expected::Like(ty.map_or(Operand::Unknown, Operand::Type), Relation::Equality);
+            self.require(slot, like, site.is_negative, site);
+        }
+    }
+
+    /// The arguments of a call of one of `functions` that binds `var`.
+    fn arguments(&self, var: VarId, functions: &[&str]) -> Option<Vec<VarId>> {
+        self.flow.atoms.iter().find_map(|atom| match &atom.form {
+            Form::Call { function, args, result, .. }
+                if *result == Binding::Scalar(var) && functions.contains(&function.name()) =>
+            {
+                Some(args.clone())
+            }
+            _ => None,
+        })
     }
 
     fn call(&mut self, function: Function, args: &[VarId], is_predicate: bool, site: &Site) {
@@ -220,6 +271,8 @@ impl Collector<'_> {
                     if relation == Relation::Order || !is_any_value {
                         let how = if relation == Relation::Order { "order" } else { "equality" };
                         self.compare(*x, (operand(y), relation), (is_critical, Guard::Arguments(how)), site);
+                    } else if is_critical && flow.var(*x).is_claim {
+                        self.types.unchecked.push(*x);
                     }
                 }
             }
@@ -234,14 +287,18 @@ impl Collector<'_> {
                 let is_decided = keyed_is_fixed && flow.var(*key).is_fixed
                     || keyed_is_fixed && matches!(key_operand, Operand::Type(_));
                 let has_claim = flow.var(*keyed).is_claim || flow.var(*key).is_claim;
-                if if_false && has_claim && !is_decided && !flow.var(*key).is_any_value {
-                    self.guards.add(site, Guard::Arguments("key"));
+                if if_false && has_claim && !is_decided {
+                    match flow.var(*key).is_any_value && !site.is_attribute_named {
+                        true => self.types.unchecked.push(*keyed),
+                        false => self.guards.add(site, Guard::Arguments("key")),
+                    }
                 }
             }
-            ("get", [keyed, key, ..], _) => {
-                self.require(*keyed, Expected::Collection, site.is_negative, site);
+            ("get", [keyed, key, default @ ..], _) => {
+                let is_critical = site.is_negative || !default.is_empty();
+                self.require(*keyed, Expected::Collection, is_critical, site);
                 if self.flow.var(*keyed).is_fixed {
-                    self.require(*key, Expected::KeyOf(*keyed), site.is_negative, site);
+                    self.require(*key, Expected::KeyOf(*keyed), is_critical, site);
                 }
             }
             ("true?" | "false?", [flag], _) => self.require(*flag, Expected::Boolean, if_false, site),
@@ -297,7 +354,7 @@ impl Collector<'_> {
 
     fn require(&mut self, var: VarId, expected: Expected, is_critical: bool, site: &Site) {
         if self.flow.var(var).is_claim && self.flow.var(var).is_fixed {
-            self.requirements.push(Requirement {
+            self.types.requirements.push(Requirement {
                 var,
                 expected,
                 is_critical,

@@ -8,6 +8,7 @@ mod flatten;
 use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
+use annals_db::schema::TupleKind;
 use annals_db::{Actor, Attribute, Schema, Value, ValueType};
 use annals_edn::{Span, Symbol};
 
@@ -42,6 +43,8 @@ pub(super) struct Flow {
 pub(super) struct Variable {
     pub name: Option<Symbol>,
     pub literal: Option<Datum>,
+    /// the number of the literal's form
+    pub span: Span,
     /// the number of its occurrences in clauses
     pub uses: usize,
     /// the number of negations around each place that can bind it, and the type there if that is known
@@ -52,6 +55,8 @@ pub(super) struct Variable {
     pub is_claim: bool,
     /// it is a value of an attribute that is not known in advance
     pub is_any_value: bool,
+    /// it is the attribute of such a value, or that attribute's name
+    is_attribute: bool,
 }
 
 /// A pattern or a call, and its position.
@@ -91,7 +96,7 @@ pub(super) struct Site {
     pub depth: u32,
     /// it is in one of several branches
     pub is_alternative: bool,
-    /// a clause next to it, or around it, names the attribute of the datom
+    /// a clause next to it, or around it, selects the attribute of the datom
     pub is_attribute_named: bool,
     /// type tests, such as `string?`, that hold where the clause matters
     pub guards: Vec<(Function, VarId)>,
@@ -213,7 +218,7 @@ impl Flow {
 
     /// The facts that the predicate reads.
     pub(super) fn reads(&self, schema: &Schema) -> Reads {
-        let mut reads = Reads::default();
+        let mut reads = Reads { names: self.reads_names, ..Reads::default() };
         let named = |var: &VarId| match self.var(*var).literal.as_ref()?.value()? {
             Value::Keyword(ident) => schema.attribute_of(ident).map(|attribute| attribute.id),
             _ => None,
@@ -286,6 +291,19 @@ impl Flow {
                 return;
             }
         }
+    }
+}
+
+/// The type of each slot of a tuple attribute. A homogeneous one repeats its type.
+pub(super) fn slot_types(schema: &Schema, attribute: &Attribute) -> Vec<Option<ValueType>> {
+    const MAX_SLOTS: usize = 8;
+    match &attribute.tuple {
+        Some(TupleKind::Composite(members)) => {
+            members.iter().map(|a| schema.attribute(*a)?.value_type).collect()
+        }
+        Some(TupleKind::Heterogeneous(types)) => types.iter().copied().map(Some).collect(),
+        Some(TupleKind::Homogeneous(ty)) => vec![Some(*ty); MAX_SLOTS],
+        None => Vec::new(),
     }
 }
 

@@ -10,11 +10,11 @@
 use std::collections::BTreeMap;
 
 use annals_db::bootstrap::attr;
-use annals_db::{Batch, Columns, Datom, Db, EntityId, Keyword, Range, T, Value, ValueType};
+use annals_db::{Batch, Columns, Datom, Db, EntityId, Keyword, Range, Schema, T, Value, ValueType};
 use annals_edn::{Edn, Error, Node, Span};
 use rustc_hash::FxHashSet;
 
-use super::flow::{Flow, Form};
+use super::flow::{Flow, Form, slot_types};
 use super::rewrite::{Draft, call_clause, edit_clauses, visit};
 use crate::database_hooks::predicate::call::CallQuery;
 use crate::functions::Function;
@@ -92,18 +92,24 @@ impl Naming {
     }
 
     /// `call`, whose flow is `flow`, with the naming applied to its literals and to what its clauses find.
-    pub(super) fn apply(&self, call: &CallQuery, flow: &Flow) -> CallQuery {
-        let mut call = call.clone();
+    pub(super) fn apply(&self, call: &CallQuery, flow: &Flow, schema: &Schema) -> CallQuery {
+        let (mut call, mut identifiers) = (call.clone(), identifiers(flow));
         for form in [&mut call.query, &mut call.rules] {
             visit(form, &mut |form| {
+                let is_identifier = identifiers.contains(&form.span);
+                identifiers.extend(
+                    form.as_seq().filter(|_| is_identifier).into_iter().flatten().map(|part| part.span),
+                );
+                // A former name may belong to another entity by now.
                 if let Node::Keyword(name) = &mut form.node
                     && let Some(chosen) = self.0.get(name)
+                    && (!is_identifier || schema.entid(chosen) == schema.entid(name))
                 {
                     name.clone_from(chosen);
                 }
             });
         }
-        let (sources, map) = (self.sources(flow), self.form());
+        let (sources, map) = (self.sources(flow, schema), self.form());
         edit_clauses(&mut call, "name", &|span| sources.contains(&span), &|_, draft| {
             replace_names(draft, &map)
         });
@@ -111,7 +117,7 @@ impl Naming {
     }
 
     /// The clauses that can find a name.
-    fn sources(&self, flow: &Flow) -> FxHashSet<Span> {
+    fn sources(&self, flow: &Flow, schema: &Schema) -> FxHashSet<Span> {
         let mut passed: FxHashSet<VarId> = FxHashSet::default();
         for atom in &flow.atoms {
             match &atom.form {
@@ -127,7 +133,8 @@ impl Naming {
                 return false;
             };
             let is_name = |literal: &Datum| self.0.keys().any(|name| mentions(literal, name));
-            match (attribute.value_type, flow.var(*v)) {
+            let has_keywords = slot_types(schema, attribute).contains(&Some(ValueType::Keyword));
+            match (if has_keywords { Some(ValueType::Keyword) } else { attribute.value_type }, flow.var(*v)) {
                 (Some(ValueType::Keyword) | None, v) if v.literal.is_some() => v.literal.iter().any(is_name),
                 (Some(ValueType::Keyword), v) => v.name.is_some(),
                 (ty, _) => ty.is_none() && passed.contains(v),
@@ -136,6 +143,18 @@ impl Naming {
         let calls = flow.results.iter().filter(|result| result.binding.vars().next().is_some());
         patterns.map(|atom| atom.site.span).chain(calls.map(|result| result.site.span)).collect()
     }
+}
+
+/// The forms of the literals that are resolved to entities.
+fn identifiers(flow: &Flow) -> FxHashSet<Span> {
+    let resolved = flow.atoms.iter().flat_map(|atom| match &atom.form {
+        Form::Pattern { terms, attribute } if attribute.as_ref().is_some_and(|a| a.is_ref()) => &terms[..],
+        Form::Pattern { terms, .. } => &terms[..2],
+        Form::Call { function: Function::GetElse, args, .. } => &args[..3],
+        Form::Call { function, args, .. } if function.reads() => &args[..],
+        _ => &[],
+    });
+    resolved.map(|var| flow.var(*var).span).collect()
 }
 
 fn replace_names(draft: &mut Draft, naming: &Edn) {

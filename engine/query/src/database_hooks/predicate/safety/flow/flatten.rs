@@ -11,7 +11,7 @@ use super::{Atom, CallResult, Flow, Form, Site, Variable};
 use crate::database_hooks::predicate::call::{CallQuery, Given, Part};
 use crate::functions::Function;
 use crate::syntax::ast::{
-    Arg, Binding, Call, Clause, FindElem, Input, Pattern, Query, RuleCall, Term, VarId,
+    Arg, Binding, Call, Clause, FindElem, Input, Pattern, Query, RuleCall, Term, VarId, visit_vars,
 };
 use crate::syntax::check::{CheckedQuery, InputShape, check};
 use crate::syntax::parse::parse;
@@ -93,6 +93,7 @@ impl Flattener<'_> {
             self.flow.parts.push((*part, var));
             let variable = self.flow.var_mut(var);
             (variable.is_parameter, variable.is_any_value) = (true, *part == Part::V);
+            variable.is_attribute = *part == Part::A;
             variable.binders.push((
                 0,
                 match part {
@@ -126,27 +127,60 @@ impl Flattener<'_> {
 
     fn conjunction(&mut self, clauses: &[Clause], scope: &mut Scope<'_>, outer: &Site) {
         let mut site = outer.clone();
+        clauses.iter().for_each(|clause| self.note_attributes(clause, scope));
         for clause in clauses {
-            match clause {
-                Clause::Predicate(Call { function, args, .. }) if TYPE_TESTS.contains(&function.name()) => {
-                    site.guards.push((*function, self.arg(args[0], scope)));
-                }
-                Clause::Pattern(pattern) if matches!(pattern.v(), Term::Const(_)) => {
-                    let a = self.term(pattern.a(), scope);
-                    site.is_attribute_named |= self.attribute(a).is_some_and(|a| a.id == attr::IDENT);
-                }
-                Clause::Predicate(Call { function: Function::Equal, args, .. }) => {
-                    let is_name = |arg: &Arg| matches!(arg, Arg::Const(id) if scope.query.constant(*id).as_keyword().is_some());
-                    site.is_attribute_named |= args.iter().any(is_name);
-                }
-                _ => {}
+            if let Clause::Predicate(Call { function, args, .. }) = clause
+                && TYPE_TESTS.contains(&function.name())
+            {
+                site.guards.push((*function, self.arg(args[0], scope)));
             }
+            site.is_attribute_named |= self.selects_attribute(clause, scope);
         }
         for clause in clauses {
             if self.flow.atoms.len() <= MAX_ATOMS {
                 self.clause(clause, scope, Site { span: clause.span(), ..site.clone() });
             }
         }
+    }
+
+    /// Marks the variables that `clause` binds to an attribute or its name.
+    fn note_attributes(&mut self, clause: &Clause, scope: &mut Scope<'_>) {
+        let (of, var) = match clause {
+            Clause::Pattern(pattern) => match (pattern.e(), pattern.a(), pattern.v()) {
+                (_, Term::Var(a), _) => (None, a),
+                (Term::Var(e), Term::Const(_), Term::Var(v)) => (Some(e), v),
+                _ => return,
+            },
+            Clause::Function(call, Binding::Scalar(result)) => match call.vars().next() {
+                Some(arg) => (Some(arg), *result),
+                None => return,
+            },
+            _ => return,
+        };
+        if of.map(|of| self.var(of, scope)).is_none_or(|of| self.flow.var(of).is_attribute) {
+            let var = self.var(var, scope);
+            self.flow.var_mut(var).is_attribute = true;
+        }
+    }
+
+    /// True if `clause` can limit an attribute to a few. One that only excludes some, or reads a name, does not.
+    fn selects_attribute(&mut self, clause: &Clause, scope: &mut Scope<'_>) -> bool {
+        let mut vars = Vec::new();
+        match clause {
+            Clause::Not(_)
+            | Clause::Function(..)
+            | Clause::Predicate(Call { function: Function::NotEqual, .. }) => {}
+            Clause::Pattern(pattern) if !matches!(pattern.v(), Term::Const(_)) => {
+                // A parameter can hold the name.
+                let is_known =
+                    |var: &VarId| scope.vars.get(var).is_some_and(|var| self.flow.var(*var).is_fixed);
+                if let (Term::Var(e), Term::Var(v)) = (pattern.e(), pattern.v()) {
+                    vars.extend(is_known(&v).then_some(e));
+                }
+            }
+            _ => visit_vars(clause, &mut |var| vars.push(var)),
+        }
+        vars.into_iter().any(|var| scope.vars.get(&var).is_some_and(|var| self.flow.var(*var).is_attribute))
     }
 
     fn clause(&mut self, clause: &Clause, scope: &mut Scope<'_>, site: Site) {
@@ -344,6 +378,7 @@ impl Flattener<'_> {
                 self.declare(Variable {
                     is_fixed: literal.is_some(),
                     literal,
+                    span: scope.query.constant(id).span,
                     binders: vec![(0, None)],
                     ..Variable::default()
                 })
