@@ -13,6 +13,7 @@
 //! logs/<name>/priority              a writer's request that the others wait
 //! retired/<name>/<number>           the segments that only a replaced root needs, kept for a grace period
 //! catalog/<name>/<id>.<event>       a record that a database was created or deleted, or is being restored
+//! catalog/all.recorded              shows that the databases of the first release have got their records
 //! ```
 //!
 //! Layout: `format` encodes these files, and `log_files` and `catalog` access them. `log` reads and appends,
@@ -87,7 +88,7 @@ struct Shared {
     exists: AtomicBool,
     /// the logs as they were listed when the store was opened, which saves the first read of each a round trip
     hints: Mutex<HashMap<String, Listing>>,
-    /// the database that the newest root of each log had when it was last read in a search for twins
+    /// the database that each log had when it was last read in a search for twins
     incarnations: Mutex<HashMap<String, Incarnation>>,
     /// whether the backend's listings have been found fit for writers
     is_checked: AtomicBool,
@@ -195,7 +196,8 @@ impl Standalone {
     /// Reads the log of `name`, with everything that was acknowledged before the call. The database need not exist.
     ///
     /// # Errors
-    /// `DB_NAME`; `DIVERGED` if it is a copy of another log; errors from [`Log::refresh`].
+    /// `DB_NAME`; `DIVERGED` if it may be a copy of another log; `DATA_LOSS` if the catalog shows that it is out of date;
+    /// errors from [`Log::refresh`].
     pub fn log(&self, name: &str) -> Result<Log> {
         let (log, damage) = self.read_log(name)?;
         damage.map_or(Ok(log), Err)
@@ -212,9 +214,25 @@ impl Standalone {
     /// Reads a log as far as it is intact, and also returns why the rest cannot be read.
     fn read_log(&self, name: &str) -> Result<(Log, Option<Error>)> {
         let files = LogFiles::new(self.0.clone(), name)?;
-        let hint = self.0.hints.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
-        let (log, damage) = Log::read_intact(files, hint)?;
-        log.check_identity(damage.is_some())?;
+        let (read, records) = both(files.backend(), || self.read_files(&files, false), || files.records());
+        match read? {
+            (log, None) => files.missing_root(&records?, log.root().number).map(|damage| (log, damage)),
+            damaged => Ok(damaged),
+        }
+    }
+
+    /// Reads a log even if the catalog shows that it is out of date. If it `accepts_rename`, the absence of the log
+    /// whose name it has recorded is no error either.
+    fn log_as_found(&self, name: &str, accepts_rename: bool) -> Result<Log> {
+        let (log, damage) = self.read_files(&LogFiles::new(self.0.clone(), name)?, accepts_rename)?;
+        damage.map_or(Ok(log), Err)
+    }
+
+    fn read_files(&self, files: &LogFiles, accepts_rename: bool) -> Result<(Log, Option<Error>)> {
+        let hint = self.0.hints.lock().unwrap_or_else(PoisonError::into_inner).remove(files.name());
+        let (log, damage) = Log::read_intact(files.clone(), hint)?;
+        log.check_identity(damage.is_some(), accepts_rename)?;
+        let damage = damage.map(|error| repair::explain_lost_end(&log, error)).transpose()?;
         Ok((log, damage))
     }
 

@@ -36,7 +36,10 @@ pub async fn check(backup: &Location, reporter: &Reporter) -> Result<Verificatio
         result.read_roots(&store)?;
         if let Some(store) = standalone::open(&backup)? {
             let found = store.inspect()?;
-            result.problems.extend(found.problems.iter().map(with_hint));
+            // A log that is out of date has also been reported as an unreadable root.
+            let problems = found.problems.iter().map(with_hint).filter(|it| !result.problems.contains(it));
+            let problems: Vec<String> = problems.collect();
+            result.problems.extend(problems);
             (result.warnings, result.is_standalone) = (found.warnings, true);
         }
         let transfer = reporter.start_transfer();

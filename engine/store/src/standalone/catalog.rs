@@ -1,25 +1,30 @@
 //! Records of the databases that a store has had. They are outside `logs/`, so that the absence of a log is not
-//! mistaken for a deletion. A record is an empty file, and never decides the state of a database whose log exists.
+//! mistaken for a deletion. A record is an empty file. It can show that a log is out of date, but never changes the
+//! state that a log holds. It applies to one name, because a copy of a log has the same incarnation under another.
 //!
 //! ```text
 //! catalog/<name>/<incarnation>.created                 written after the entry that creates the database
 //! catalog/<name>/<incarnation>.indexed-<number>        written after that root, and removed after the next
 //! catalog/<name>/<incarnation>.deleted                 written before the entry that deletes it is collected
 //! catalog/<name>/<incarnation>.restoring-<position>    exists while a restore may still commit at that position
+//! catalog/all.recorded                                 written after the records of all databases that had none
 //! ```
 
 use std::collections::HashSet;
 use std::time::SystemTime;
 
 use annals_db::Incarnation;
+use annals_edn::Error;
 use bytes::Bytes;
 
 use super::format::RootFile;
-use super::log_files::{LogFiles, is_name};
+use super::log_files::{LOGS, LogFiles, is_name};
 use crate::Result;
 use crate::backend::shared::SharedBackend;
 
 pub(super) const CATALOG: &str = "catalog";
+/// No database has this name.
+pub(super) const ALL_RECORDED: &str = "catalog/all.recorded";
 
 /// One file of the catalog.
 #[derive(Clone, Debug)]
@@ -73,6 +78,32 @@ impl LogFiles {
         self.backend().remove(obsolete.map(|it| file(&it.name, it.incarnation, it.event)).collect())
     }
 
+    /// The error for a log that lacks a root in `records`, which are those of this name. Its newest root was `known`,
+    /// before or after they were read.
+    pub(super) fn missing_root(&self, records: &[Record], known: u64) -> Result<Option<Error>> {
+        let numbers = undeleted(records).filter_map(|record| match record.event {
+            Event::Indexed(number) => Some(number),
+            _ => None,
+        });
+        let recorded = numbers.max().unwrap_or(0);
+        // A root precedes its record, so only a listing that follows the records is proof.
+        if recorded <= known || recorded <= self.list()?.root() {
+            return Ok(None);
+        }
+        Ok(Some(self.lost(&self.root(recorded), "missing").hint(format!(
+            "{LOGS}/{} is older than the rest of the store: put its newest files back; to continue from the older \
+             state and give up the later transactions, run 'annals --store STORE gc --delete-unowned'",
+            self.name()
+        ))))
+    }
+
+    /// Removes the records of the roots that the log lacks.
+    pub(super) fn forget_missing_roots(&self) -> Result<()> {
+        let records = self.records()?;
+        let newest = self.list()?.root();
+        self.remove_records(records, |event| matches!(event, Event::Indexed(number) if number > newest))
+    }
+
     /// The records of this name.
     pub(super) fn records(&self) -> Result<Vec<Record>> {
         let files = self.backend().write_times(&format!("{CATALOG}/{}", self.name()))?;
@@ -107,16 +138,28 @@ pub(super) fn read(backend: &dyn SharedBackend) -> Result<Vec<Record>> {
     Ok(files.iter().filter_map(|(file, written)| Record::parse(file, *written)).collect())
 }
 
-/// The databases whose deletion is recorded.
-pub(super) fn deleted(records: &[Record]) -> HashSet<Incarnation> {
-    records.iter().filter(|record| record.event == Event::Deleted).map(|record| record.incarnation).collect()
+/// The databases that are deleted under every name that has had them, according to `records` and to the `deletions`
+/// in logs.
+pub(super) fn deleted(records: &[Record], deletions: &[(String, Incarnation)]) -> HashSet<Incarnation> {
+    let logged: HashSet<_> =
+        deletions.iter().map(|(name, incarnation)| (name.as_str(), *incarnation)).collect();
+    let mut deleted: HashSet<_> = recorded_deletions(records).union(&logged).map(|(_, it)| *it).collect();
+    for record in undeleted(records).filter(|it| !logged.contains(&(it.name.as_str(), it.incarnation))) {
+        deleted.remove(&record.incarnation);
+    }
+    deleted
 }
 
-/// The records that show a database to exist, because its deletion is not recorded.
+/// The records that show a database to exist, because its deletion is not recorded under their name.
 pub(super) fn undeleted(records: &[Record]) -> impl Iterator<Item = &Record> {
-    let deleted = deleted(records);
+    let deleted = recorded_deletions(records);
     let existing = records.iter().filter(|record| matches!(record.event, Event::Created | Event::Indexed(_)));
-    existing.filter(move |record| !deleted.contains(&record.incarnation))
+    existing.filter(move |record| !deleted.contains(&(record.name.as_str(), record.incarnation)))
+}
+
+fn recorded_deletions(records: &[Record]) -> HashSet<(&str, Incarnation)> {
+    let deletions = records.iter().filter(|record| record.event == Event::Deleted);
+    deletions.map(|record| (record.name.as_str(), record.incarnation)).collect()
 }
 
 fn file(name: &str, incarnation: Incarnation, event: Event) -> String {

@@ -68,11 +68,14 @@ impl Standalone {
         first_error(self.conflict_copies()?)?;
         // The order matters. A job that wrote a listed segment extends a root that is read afterwards, or an older one.
         // A new root then takes the number that the job needs, unless the job has already published.
-        let mut survey = Survey::take(self)?;
+        let mut survey = Survey::take(self, settings.deletes_unowned)?;
         let mut logs = std::mem::take(&mut survey.logs);
         // A new root would take the number of the one that is missing.
         logs.retain(|name, _| settings.deletes_unowned || !survey.is_behind(name));
         if !settings.dry_run {
+            if settings.deletes_unowned && survey.unreadable.is_empty() {
+                self.forget_losses(&survey)?;
+            }
             // This comes first, because the new indexes may need the space.
             self.remove_leftovers(&mut survey, logs.keys(), settings.grace)?;
         }
@@ -84,8 +87,6 @@ impl Standalone {
         needed.extend(survey.restores.iter().flat_map(|(_, segments)| segments));
         if !settings.deletes_unowned {
             first_error(survey.missing.values().cloned().chain(survey.losses(&self.0.location)))?;
-        } else if !settings.dry_run {
-            self.forget_losses(&survey)?;
         }
         self.sweep(&survey, &needed, settings)
     }
@@ -127,7 +128,7 @@ impl Standalone {
     /// Indexes a log, and returns the segments of its newest root and of those that were replaced within the grace
     /// period. The survey found its last entry at position `last`.
     fn needed_by(&self, name: &str, last: u64, settings: Settings) -> Result<HashSet<Hash>> {
-        let (mut log, grace) = (self.log(name)?, settings.grace);
+        let (mut log, grace) = (self.log_as_found(name, settings.deletes_unowned)?, settings.grace);
         if log.position() < last {
             return Err(log.files().lost(&log.files().entry(last), "missing"));
         }
@@ -150,14 +151,16 @@ impl Standalone {
         Ok(needed)
     }
 
-    /// Removes the records that show files of logs to be missing.
+    /// Removes the records that show files of logs to be missing, and the lists of retired segments of missing logs.
     fn forget_losses(&self, survey: &Survey) -> Result<()> {
-        for name in survey.missing.keys().chain(survey.rolled_back.keys()) {
-            let (files, is_missing) =
-                (LogFiles::new(self.0.clone(), name)?, survey.missing.contains_key(name));
+        for name in survey.rolled_back.keys() {
+            LogFiles::new(self.0.clone(), name)?.forget_missing_roots()?;
+        }
+        for name in survey.missing.keys() {
+            let files = LogFiles::new(self.0.clone(), name)?;
+            files.backend().remove(retired(&files, |_| true)?.into_iter().map(|(file, _)| file).collect())?;
             files.remove_records(files.records()?, |event| {
-                matches!(event, catalog::Event::Indexed(_))
-                    || (is_missing && event == catalog::Event::Created)
+                matches!(event, catalog::Event::Indexed(_) | catalog::Event::Created)
             })?;
         }
         Ok(())
@@ -207,7 +210,10 @@ pub(super) fn remove_replaced(files: &LogFiles, newest: &RootFile, listing: &Lis
             let Some(index) = &root.index else { return Ok(Vec::new()) };
             let mut needed = reachable(files, newest.index.as_ref())?;
             for twin in files.twins(index.incarnation, root.origin.as_deref())? {
-                needed.extend(reachable(files, Some(&twin))?);
+                if twin.is_absent {
+                    return Ok(Vec::new());
+                }
+                needed.extend(reachable(files, twin.index.as_ref())?);
             }
             Ok(reachable(files, Some(index))?.difference(&needed).copied().collect())
         });

@@ -9,14 +9,25 @@ use std::sync::PoisonError;
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 
+use super::catalog;
 use super::format::Index;
 use super::log::Log;
 use super::log_files::{LOGS, LogFiles, is_gone, is_name};
 use crate::Result;
 
+/// Another name that has the same database.
+pub(super) struct Twin {
+    pub(super) files: LogFiles,
+    /// its newest index of that database
+    pub(super) index: Option<Index>,
+    /// whether only the catalog shows it, so that the segments which it needs are unknown
+    pub(super) is_absent: bool,
+}
+
 impl Log {
-    /// Rejects the log of another name. `is_damaged` is true if only a part of it could be read.
-    pub(super) fn check_identity(&self, is_damaged: bool) -> Result<()> {
+    /// Rejects the log of another name. `is_damaged` is true if only a part of it could be read. A copy whose original
+    /// is absent looks like a renamed log, and is rejected unless the caller `accepts_rename`.
+    pub(super) fn check_identity(&self, is_damaged: bool, accepts_rename: bool) -> Result<()> {
         let files = self.files();
         let (origin, incarnation) = if self.position() > 0 {
             (self.origin().map(str::to_owned), self.incarnation())
@@ -30,15 +41,35 @@ impl Log {
         }
         files.check_exact_name()?;
         let Some(origin) = origin else { return Ok(()) };
-        // Otherwise the directory was renamed.
-        if Log::read_intact(files.of(&origin)?, None)?.0.incarnation() == incarnation {
-            let (store, name) = (&files.store.location, files.name());
-            let message = format!("{store}: {LOGS}/{name} is a copy of the log of database '{origin}'");
-            return Err(Error::new(Code::Diverged, message)
-                .with("database", name)
-                .hint("move it out of the store; 'annals --store LOCATION fork' copies a database"));
+        let (store, name, original) = (&files.store.location, files.name(), files.of(&origin)?);
+        let diverged =
+            |message, hint| Err(Error::new(Code::Diverged, message).with("database", name).hint(hint));
+        let (log, damage) = Log::read_intact(original.clone(), None)?;
+        if log.incarnation() == incarnation {
+            return diverged(
+                format!("{store}: {LOGS}/{name} is a copy of the log of database '{origin}'"),
+                "move it out of the store; 'annals --store LOCATION fork' copies a database".to_owned(),
+            );
         }
-        Ok(())
+        let is_renamed = match (damage, accepts_rename) {
+            (Some(_), _) => accepts_rename && original.list_all()?.is_empty(),
+            (None, true) => true,
+            (None, false) => {
+                catalog::undeleted(&original.records()?).all(|it| Some(it.incarnation) != incarnation)
+            }
+        };
+        if is_renamed {
+            return Ok(());
+        }
+        diverged(
+            format!(
+                "{store}: {LOGS}/{name} may be a copy of the log of database '{origin}', which is missing or damaged"
+            ),
+            format!(
+                "put {LOGS}/{origin} back and move the copy out of the store; if the directory was renamed, run \
+                 'annals --store STORE gc --delete-unowned', which keeps the database as '{name}'"
+            ),
+        )
     }
 }
 
@@ -71,25 +102,47 @@ impl LogFiles {
         Ok(())
     }
 
-    /// The newest indexes of the other logs that hold the database `incarnation`, whose recorded name here is `origin`.
-    pub(super) fn twins(&self, incarnation: Incarnation, origin: Option<&str>) -> Result<Vec<Index>> {
+    /// The other names that have the database `incarnation`, whose recorded name here is `origin`.
+    pub(super) fn twins(&self, incarnation: Incarnation, origin: Option<&str>) -> Result<Vec<Twin>> {
         let mut twins = Vec::new();
         if origin == Some(self.name()) {
             return Ok(twins);
         }
         let known = || self.store.incarnations.lock().unwrap_or_else(PoisonError::into_inner);
-        for name in self.backend().folders(LOGS)? {
+        let records = catalog::read(self.backend())?;
+        let recorded = catalog::undeleted(&records).filter(|record| record.incarnation == incarnation);
+        let recorded: Vec<String> = recorded.map(|record| record.name.clone()).collect();
+        let mut names = self.backend().folders(LOGS)?;
+        names.extend(recorded.iter().cloned());
+        for name in names {
             let is_unrelated = known().get(&name).is_some_and(|other| *other != incarnation);
             if name == self.name() || !is_name(&name) || is_unrelated {
                 continue;
             }
-            let index = match self.of(&name)?.newest_root() {
-                Err(error) if is_gone(&error) => None,
-                root => root?.index,
-            };
-            known().extend(index.as_ref().map(|index| (name, index.incarnation)));
-            twins.extend(index.filter(|index| index.incarnation == incarnation));
+            let files = self.of(&name)?;
+            let (index, held) = files.contents()?;
+            let index = index.filter(|index| index.incarnation == incarnation);
+            let is_absent = held.is_none() && recorded.contains(&name) && files.list_all()?.is_empty();
+            if index.is_some() || held == Some(incarnation) || is_absent {
+                twins.push(Twin { files, index, is_absent });
+            } else {
+                known().extend(held.map(|held| (name, held)));
+            }
         }
         Ok(twins)
+    }
+
+    /// The newest index of this log and its newest database, as far as they are readable.
+    pub(super) fn contents(&self) -> Result<(Option<Index>, Option<Incarnation>)> {
+        let index = match self.newest_root() {
+            Err(error) if is_gone(&error) => None,
+            root => root?.index,
+        };
+        let head = match Log::read_intact(self.clone(), None) {
+            Err(error) if is_gone(&error) => None,
+            read => read?.0.incarnation(),
+        };
+        let held = head.or(index.as_ref().map(|index| index.incarnation));
+        Ok((index, held))
     }
 }

@@ -84,10 +84,11 @@ impl Standalone {
     /// The newest index of `name`, which is found without reading a segment; `None` if it has none.
     ///
     /// # Errors
-    /// `DB_NAME`; `DATA_LOSS` if the root file is corrupt; backend errors.
+    /// `DB_NAME`; `DATA_LOSS` if the newest root file is missing or corrupt; backend errors.
     pub fn stored_index(&self, name: &str) -> Result<Option<StoredIndex>> {
         let files = LogFiles::new(self.0.clone(), name)?;
         let RootFile { number, position, index, origin } = files.newest_root()?;
+        files.missing_root(&files.records()?, number)?.map_or(Ok(()), Err)?;
         let successor = Successor { files, number: number + 1, position, origin, deletions: Vec::new() };
         Ok(index.map(|Index { incarnation, root, .. }| StoredIndex { incarnation, root, successor }))
     }
@@ -194,9 +195,11 @@ impl Successor {
     fn prepare(&self, index: Option<Index>) -> Result<RootFile> {
         let files = &self.files;
         for Deletion { incarnation, origin, .. } in &self.deletions {
-            if files.twins(*incarnation, origin.as_deref())?.is_empty() {
-                files.record(*incarnation, catalog::Event::Deleted)?;
+            // Their records keep this one from standing for the deletion of their databases.
+            for twin in files.twins(*incarnation, origin.as_deref())? {
+                twin.files.record(*incarnation, catalog::Event::Created)?;
             }
+            files.record(*incarnation, catalog::Event::Deleted)?;
         }
         let origin = match &index {
             Some(index) if files.twins(index.incarnation, self.origin.as_deref())?.is_empty() => {

@@ -138,12 +138,9 @@ impl Log {
     ///
     /// # Errors
     /// `CONFIG` if the location is in use or cannot fence writers; `DB_NAME` if another name differs only in case;
-    /// `UNKNOWN_OUTCOME`; errors from [`Log::refresh`].
+    /// `DATA_LOSS` if the log of this name may be missing; `UNKNOWN_OUTCOME`; errors from [`Log::refresh`].
     pub fn create(&mut self, options: Options) -> Result<bool> {
         self.prepare_creation()?;
-        if self.tip.position == 0 {
-            Standalone(self.files.store.clone()).expect_no_unrecorded_loss()?;
-        }
         let incarnation = Incarnation(Uuid::now_v7().as_u128());
         let entry = Entry::Create(incarnation, options, Some(self.files.name().to_owned()));
         for _ in 0..MAX_ATTEMPTS {
@@ -233,11 +230,14 @@ impl Log {
 
     /// Creates the store if necessary, and checks that this name can have a new database.
     fn prepare_creation(&mut self) -> Result<()> {
-        Standalone(self.files.store.clone()).make()?;
-        if self.tip.position == 0 {
-            self.files.check_distinct_name()?;
+        let store = Standalone(self.files.store.clone());
+        store.make()?;
+        if self.tip.position > 0 {
+            return Ok(());
         }
-        self.expect_no_lost_log()
+        self.files.check_distinct_name()?;
+        self.expect_no_lost_log()?;
+        store.expect_no_unrecorded_loss()
     }
 
     /// Creates the entry after the tip. Returns [`Appended::Unknown`] whenever a root covers its position.

@@ -6,12 +6,14 @@
 use annals_db::layout::Position;
 use annals_db::segment::{Hash, Segment};
 use annals_db::{Lineage, T};
+use annals_edn::Error;
 use bytes::Bytes;
 
 use super::Standalone;
 use super::format::{Batch, Entry};
 use super::log::Log;
 use super::log_files::{LogFiles, is_gone};
+use super::survey::Survey;
 use crate::Result;
 use crate::store::Store;
 use crate::walk::Walk;
@@ -33,6 +35,7 @@ impl Standalone {
     /// # Errors
     /// Backend errors, and errors from reading `backup`.
     pub fn repair(&self, backup: &Store) -> Result<()> {
+        let mut rewritten = Vec::new();
         for name in self.names()? {
             let files = LogFiles::new(self.0.clone(), &name)?;
             if let Some(index) = files.newest_root().ok().and_then(|root| root.index) {
@@ -47,10 +50,39 @@ impl Standalone {
                     let text = String::from_utf8_lossy(&entry.encode(*position)).into_owned();
                     replace(&files, &files.entry(*position), &text)?;
                 }
+                // The entries that a lost root covered leave such a gap.
+                if log.position() == log.root().position && gap.next.is_some() {
+                    rewritten.push(files.clone());
+                }
             }
         }
-        Ok(())
+        self.forget_replaced_roots(&rewritten)
     }
+
+    /// Removes the records of the lost roots of the `rewritten` logs that have all transactions of every index.
+    fn forget_replaced_roots(&self, rewritten: &[LogFiles]) -> Result<()> {
+        if rewritten.is_empty() {
+            return Ok(());
+        }
+        let survey = Survey::take(self, false)?;
+        let is_whole = |name: &str| survey.rolled_back.contains_key(name) && !survey.has_later_index(name);
+        rewritten.iter().filter(|files| is_whole(files.name())).try_for_each(LogFiles::forget_missing_roots)
+    }
+}
+
+/// Adds to the `error` of a log whose last entries are all corrupt how it can continue without them. A repair cannot
+/// decide that: an entry holds any number of transactions, so nothing shows that a backup has all of them.
+pub(super) fn explain_lost_end(log: &Log, error: Error) -> Result<Error> {
+    if Gap::after(log)?.is_none_or(|gap| gap.next.is_some()) {
+        return Ok(error);
+    }
+    let hint = format!(
+        "{}; no intact entry follows, so to continue under this name and give up any transactions that a repair \
+         has not restored, stop all processes and delete {} and the entries after it",
+        error.hint_text().unwrap_or_default(),
+        log.files().entry(log.position() + 1)
+    );
+    Ok(error.hint(hint))
 }
 
 impl Gap {

@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use annals_db::segment::{Hash, Segment};
 use annals_db::{Incarnation, T};
 use annals_edn::{Code, Error};
+use bytes::Bytes;
 
-use super::catalog::{self, Event, Record};
+use super::catalog::{self, ALL_RECORDED, Event, Record};
 use super::collect::{reachable, retired};
 use super::log::Log;
 use super::log_files::{LOGS, LogFiles, is_gone};
@@ -52,6 +53,12 @@ pub(super) struct Survey {
     pub(super) unowned: BTreeMap<Option<Incarnation>, Vec<Hash>>,
     /// the last t of each database that a log holds, and the names of those logs
     live: BTreeMap<Incarnation, (T, Vec<String>)>,
+    /// the records of each name, read before its log
+    records: HashMap<String, Vec<Record>>,
+    /// the database of each unreadable log, if that is known
+    damaged: Vec<Option<Incarnation>>,
+    /// the deletions that no root covers, each with the name of its log
+    deletions: Vec<(String, Incarnation)>,
     deleted: HashSet<Incarnation>,
     retired: HashSet<Hash>,
 }
@@ -62,7 +69,7 @@ impl Standalone {
     /// # Errors
     /// Backend errors.
     pub fn inspect(&self) -> Result<Inspection> {
-        let survey = Survey::take(self)?;
+        let survey = Survey::take(self, false)?;
         let mut problems = self.conflict_copies()?;
         problems.extend(survey.losses(&self.0.location).chain(survey.twins()));
         problems.extend(self.empty_directories(&survey)?);
@@ -82,18 +89,25 @@ impl Standalone {
         Ok(Inspection { problems, warnings })
     }
 
-    /// Fails if a store without a catalog, as the first release wrote it, has the segments of a database without a log.
-    /// Nothing shows its name, which may be the one that is about to be created.
+    /// Fails if the store has the segments of a database with neither a log nor a record, as the first release wrote
+    /// none. Nothing shows its name, which may be the one that is about to be created. Once all segments are accounted
+    /// for, it records every database, so that the check is not needed again.
     pub(super) fn expect_no_unrecorded_loss(&self) -> Result<()> {
         let backend = &*self.0.backend;
-        if !catalog::read(backend)?.is_empty() || backend.segments()?.is_empty() {
+        if backend.contains(ALL_RECORDED)? {
             return Ok(());
         }
-        let survey = Survey::take(self)?;
-        let has_lost_log = survey.unowned.keys().flatten().any(|incarnation| !survey.is_live(*incarnation));
-        // The segments of an unreadable log are unowned too, but its name is known.
-        let loss = survey.losses(&self.0.location).next();
-        loss.filter(|_| has_lost_log && survey.unreadable.is_empty()).map_or(Ok(()), Err)
+        let survey = Survey::take(self, false)?;
+        if let Some(incarnation) = survey.nameless_database() {
+            return Err(survey.unowned_error(&self.0.location, Some(incarnation)));
+        }
+        if !survey.unowned.is_empty() || !survey.unreadable.is_empty() || survey.twins().next().is_some() {
+            return Ok(());
+        }
+        for (incarnation, (_, names)) in &survey.live {
+            LogFiles::new(self.0.clone(), &names[0])?.record(*incarnation, Event::Created)?;
+        }
+        backend.create_or_get(ALL_RECORDED, &Bytes::new()).map(drop)
     }
 
     /// The only trace of a lost log whose database has neither an index nor a record in the catalog.
@@ -112,23 +126,20 @@ impl Standalone {
 impl Survey {
     /// The order matters: whatever accounts for a listed segment was written before it, or before its predecessor was
     /// removed. The record of a restore precedes its entry, and an entry that deletes precedes its record.
-    pub(super) fn take(store: &Standalone) -> Result<Survey> {
+    /// See [`Log::check_identity`] for `accepts_renames`.
+    pub(super) fn take(store: &Standalone, accepts_renames: bool) -> Result<Survey> {
         let backend = &*store.0.backend;
         let mut survey = Survey { segments: backend.segments()?, ..Survey::default() };
-        let (records, mut roots) = (catalog::read(backend)?, HashMap::new());
-        for record in catalog::undeleted(&records) {
-            if let Event::Indexed(number) = record.event {
-                let newest = roots.entry(record.name.as_str()).or_insert(number);
-                *newest = number.max(*newest);
+        for record in catalog::read(backend)? {
+            if matches!(record.event, Event::Restoring(_)) {
+                survey.restores.push((record.clone(), HashSet::new()));
             }
+            survey.records.entry(record.name.clone()).or_default().push(record);
         }
         for name in store.names()? {
-            let root = roots.get(name.as_str()).copied().unwrap_or(0);
-            survey.add_log(store, name, root)?;
+            survey.add_log(store, name, accepts_renames)?;
         }
-        let restores = records.into_iter().filter(|record| matches!(record.event, Event::Restoring(_)));
-        survey.restores = restores.map(|record| (record, HashSet::new())).collect();
-        survey.deleted.extend(catalog::deleted(&catalog::read(backend)?));
+        survey.deleted = catalog::deleted(&catalog::read(backend)?, &survey.deletions);
         let listed = survey.segments.iter().map(|segment| segment.hash);
         let others: Vec<Hash> =
             listed.filter(|hash| !survey.in_use.contains(hash) && !survey.retired.contains(hash)).collect();
@@ -144,10 +155,15 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Whether the store has a later index than the log of `name`.
+    /// Whether the store has, or has had, a later index than the log of `name`.
     pub(super) fn is_behind(&self, name: &str) -> bool {
+        self.rolled_back.contains_key(name) || self.has_later_index(name)
+    }
+
+    /// Whether a root segment has transactions that the log of `name` lacks.
+    pub(super) fn has_later_index(&self, name: &str) -> bool {
         let mut logs = self.unowned.keys().flatten().filter_map(|incarnation| self.live.get(incarnation));
-        self.rolled_back.contains_key(name) || logs.any(|(_, names)| names.iter().any(|other| other == name))
+        logs.any(|(_, names)| names.iter().any(|other| other == name))
     }
 
     pub(super) fn is_live(&self, incarnation: Incarnation) -> bool {
@@ -156,21 +172,37 @@ impl Survey {
 
     /// One error for each missing root, and for the unowned segments of each database.
     pub(super) fn losses(&self, location: &str) -> impl Iterator<Item = Error> {
-        let unowned = self.unowned.iter().map(move |(incarnation, segments)| {
-            let cause = match incarnation.map(|incarnation| (incarnation, self.live.get(&incarnation))) {
-                Some((_, Some((t, names)))) => {
-                    format!("an index of '{}' is newer than its log, which ends at t {}", names[0], t.0)
-                }
-                Some((id, None)) => format!("no readable log has their database, {}", id.to_hex()),
-                None => "their headers are corrupt".to_owned(),
-            };
-            Error::new(Code::DataLoss, format!("{location} has {} unowned segments: {cause}", segments.len()))
-                .hint(format!(
-                    "put the missing files of {LOGS}/ back; to give that data up, run 'annals --store STORE gc \
-                     --delete-unowned'"
-                ))
-        });
+        let unowned = self.unowned.keys().map(move |incarnation| self.unowned_error(location, *incarnation));
         unowned.chain(self.rolled_back.values().cloned())
+    }
+
+    fn unowned_error(&self, location: &str, incarnation: Option<Incarnation>) -> Error {
+        let mut reason = "to give that data up";
+        let cause = match incarnation.map(|incarnation| (incarnation, self.live.get(&incarnation))) {
+            Some((_, Some((t, names)))) => {
+                format!("an index of '{}' is newer than its log, which ends at t {}", names[0], t.0)
+            }
+            Some((id, None)) => {
+                reason = "if an earlier release has deleted that database, or to give it up";
+                format!("no readable log has their database, {}", id.to_hex())
+            }
+            None => "their headers are corrupt".to_owned(),
+        };
+        let count = self.unowned.get(&incarnation).map_or(0, Vec::len);
+        Error::new(Code::DataLoss, format!("{location} has {count} unowned segments: {cause}")).hint(format!(
+            "put any missing files of {LOGS}/ back; {reason}, run 'annals --store STORE gc --delete-unowned'"
+        ))
+    }
+
+    /// A database with unowned segments whose name neither a log nor a record shows.
+    fn nameless_database(&self) -> Option<Incarnation> {
+        let recorded: HashSet<_> = self.records.values().flatten().map(|record| record.incarnation).collect();
+        let is_named = |it: &Incarnation| {
+            self.is_live(*it) || recorded.contains(it) || self.damaged.contains(&Some(*it))
+        };
+        // A log that is too damaged to show its database accounts for one.
+        let unidentified = self.damaged.iter().filter(|held| held.is_none()).count();
+        self.unowned.keys().flatten().copied().filter(|it| !is_named(it)).nth(unidentified)
     }
 
     fn twins(&self) -> impl Iterator<Item = Error> {
@@ -180,17 +212,20 @@ impl Survey {
         })
     }
 
-    fn add_log(&mut self, store: &Standalone, name: String, recorded_root: u64) -> Result<()> {
+    fn add_log(&mut self, store: &Standalone, name: String, accepts_rename: bool) -> Result<()> {
         let files = LogFiles::new(store.0.clone(), &name)?;
-        match store.log(&name).and_then(|log| self.add_readable(&log, recorded_root)) {
+        match store.log_as_found(&name, accepts_rename).and_then(|log| self.add_readable(&log)) {
             Ok(()) => {}
             Err(error) if is_remote(&error) => return Err(error),
+            // Its retired segments are unowned like its others, because nothing else would delete them.
             Err(error) if error.code() == Code::DataLoss && files.list_all()?.is_empty() => {
                 self.missing.insert(name, error);
+                return Ok(());
             }
             Err(error) => {
-                let root = files.newest_root().unwrap_or_default();
-                self.in_use.extend(reachable(&files, root.index.as_ref()).unwrap_or_default());
+                let (index, held) = files.contents().unwrap_or_default();
+                self.in_use.extend(reachable(&files, index.as_ref()).unwrap_or_default());
+                self.damaged.push(held);
                 self.unreadable.push(error);
             }
         }
@@ -198,12 +233,10 @@ impl Survey {
         Ok(())
     }
 
-    fn add_readable(&mut self, log: &Log, recorded_root: u64) -> Result<()> {
+    fn add_readable(&mut self, log: &Log) -> Result<()> {
         let name = log.files().name().to_owned();
-        if log.root().number < recorded_root {
-            let error = log.files().lost(&log.files().root(recorded_root), "missing").hint(
-                "put it back; to continue from the older state, run 'annals --store STORE gc --delete-unowned'",
-            );
+        let records = self.records.get(&name).map_or(&[][..], Vec::as_slice);
+        if let Some(error) = log.files().missing_root(records, log.root().number)? {
             self.rolled_back.insert(name.clone(), error);
         }
         if let Some(head) = log.head() {
@@ -216,7 +249,7 @@ impl Survey {
             *t = head.db.basis().max(*t);
             names.push(name.clone());
         }
-        self.deleted.extend(log.deletions().map(|deletion| deletion.incarnation));
+        self.deletions.extend(log.deletions().map(|deletion| (name.clone(), deletion.incarnation)));
         self.logs.insert(name, log.position());
         Ok(())
     }

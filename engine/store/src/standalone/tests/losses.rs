@@ -13,7 +13,7 @@ use super::hooked::Hooked;
 use super::{append, commit, entry, evaluate, files, index, note, notes, notes_in, open, shop};
 use crate::backend::Backend;
 use crate::backend::memory::Memory;
-use crate::standalone::format::RootFile;
+use crate::standalone::format::{Entry, RootFile};
 use crate::standalone::{Appended, Log, Standalone};
 use crate::{Collected, Result, Store, url_of};
 
@@ -40,12 +40,33 @@ fn indexed_shop() -> TempDir {
     dir
 }
 
-/// Removes what the first release did not write: the catalog, and the name in a root file.
+/// Removes what the first release did not write: the catalog, and the names in root files and entries.
 fn as_first_release(dir: &Path) {
     fs::remove_dir_all(dir.join("catalog")).unwrap();
-    let root = open(dir).log("shop").unwrap().root().clone();
-    let file = dir.join(format!("logs/shop/roots/{:020}", root.number));
-    fs::write(file, RootFile { origin: None, ..root }.encode()).unwrap();
+    for (path, bytes) in files(&dir.join("logs")) {
+        let number = path.file_name().unwrap().to_str().unwrap().parse().unwrap();
+        if let Some(Entry::Create(incarnation, options, _)) = Entry::decode(number, &bytes) {
+            fs::write(path, Entry::Create(incarnation, options, None).encode(number)).unwrap();
+        } else if let Some(root) = RootFile::decode(number, &bytes) {
+            fs::write(path, RootFile { origin: None, ..root }.encode()).unwrap();
+        }
+    }
+}
+
+fn create(dir: &Path, name: &str) -> Result<bool> {
+    open(dir).log(name)?.create(Options::default())
+}
+
+/// Runs `meanwhile` while `path` is elsewhere.
+fn without(path: &Path, meanwhile: impl FnOnce()) {
+    let elsewhere = tempfile::tempdir().unwrap();
+    fs::rename(path, elsewhere.path().join("moved")).unwrap();
+    meanwhile();
+    fs::rename(elsewhere.path().join("moved"), path).unwrap();
+}
+
+fn repair(dir: &TempDir, from: &TempDir) {
+    open(dir.path()).repair(&Store::open(&url_of(from.path())).unwrap()).unwrap();
 }
 
 fn collect(dir: &Path) -> Result<Collected> {
@@ -195,9 +216,6 @@ fn lost_entries_are_written_again_from_a_backup_that_has_their_transactions() {
     let mut log = shop(&open(whole.path()), &["a", "b", "c"]);
     let backup = copy_of(whole.path());
     ["d", "e"].iter().for_each(|text| commit(&mut log, &note(text)));
-    let repair = |dir: &TempDir, from: &TempDir| {
-        open(dir.path()).repair(&Store::open(&url_of(from.path())).unwrap()).unwrap();
-    };
     for lost in [&[1][..], &[4], &[1, 2, 3], &[2, 4, 5]] {
         let dir = copy_of(whole.path());
         fs::write(entry(&dir, lost[0]), "").unwrap();
@@ -240,7 +258,14 @@ fn a_copy_of_a_log_is_not_a_database_but_a_renamed_log_is() {
     assert_eq!(collect(dir.path()).unwrap_err().code(), Code::Diverged);
 
     fs::remove_dir_all(logs.join("shop")).unwrap();
+    let before = files(dir.path());
+    let error = open(dir.path()).log("old").err().unwrap();
+    assert!(error.message().contains("logs/old may be a copy of the log of database 'shop'"), "{error}");
+    assert_eq!(collect(dir.path()).unwrap_err().code(), Code::Diverged);
+    assert_eq!(open(dir.path()).collect_unowned(NOW, true).unwrap().removed, 0);
+    assert_eq!(files(dir.path()), before);
     open(dir.path()).collect_unowned(NOW, false).unwrap();
+    assert_eq!(open(dir.path()).log("old").unwrap().origin(), Some("old"));
     assert_eq!(open(dir.path()).names().unwrap(), ["old"]);
     assert_eq!(notes(&open(dir.path()).log("old").unwrap().head().unwrap().db), ["a"]);
 }
@@ -256,11 +281,164 @@ fn a_copy_of_a_log_of_the_first_release_never_retires_the_segments_of_the_origin
     commit(&mut twin, &note("b"));
     collect(dir.path()).unwrap();
     assert!(twin.delete().unwrap());
-    assert!(
-        files(&dir.path().join("catalog")).iter().all(|(path, _)| path.extension().unwrap() != "deleted")
-    );
     collect(dir.path()).unwrap();
     assert_eq!(notes_in(&open(dir.path())), ["a"]);
+}
+
+#[test]
+fn a_log_that_the_catalog_shows_to_be_old_opens_only_as_the_past() {
+    for is_remote in [false, true] {
+        let stored: Arc<Memory> = Arc::default();
+        let process = || Hooked::new(&stored, |_| Ok(())).open(is_remote).unwrap();
+        let mut log = shop(&process(), &["a"]);
+        let old = [1, 2, 3].map(|position| log.files().entry(position)).map(|it| (stored.content(&it), it));
+        commit(&mut log, &note("b"));
+        index(&mut log);
+        stored.remove(vec![log.files().root(1)]).unwrap();
+        old.into_iter().for_each(|(bytes, name)| stored.insert(name, &bytes.unwrap()));
+
+        for error in [process().log("shop").err(), process().stored_index("shop").err()] {
+            assert!(error.unwrap().message().ends_with("roots/00000000000000000001 is missing"));
+        }
+        assert_eq!(notes(&process().intact_head("shop").unwrap().unwrap().db), ["a"]);
+        process().collect_unowned(NOW, false).unwrap();
+        assert_eq!(notes_in(&process()), ["a"]);
+    }
+}
+
+#[test]
+fn the_name_of_an_absent_log_of_the_first_release_is_not_used_again() {
+    let (dir, backup) = (indexed_shop(), indexed_shop());
+    assert!(create(dir.path(), "toys").unwrap());
+    collect(dir.path()).unwrap();
+    as_first_release(dir.path());
+    let source = Store::open(&url_of(backup.path())).unwrap();
+    let root = open(backup.path()).stored_index("shop").unwrap().unwrap().root;
+    let is_rejected = || {
+        let restored = open(dir.path()).log("shop").and_then(|mut log| log.restore(&source, root, &|_| ()));
+        for error in [create(dir.path(), "shop"), restored, collect(dir.path()).map(|_| true)] {
+            assert_eq!(error.unwrap_err().code(), Code::DataLoss);
+        }
+    };
+    // The collection gives `toys` a record.
+    without(&dir.path().join("logs/shop"), || (0..2).for_each(|_| is_rejected()));
+    // This makes the search for unowned segments unnecessary.
+    assert!(create(dir.path(), "other").unwrap() && dir.path().join("catalog/all.recorded").exists());
+    without(&dir.path().join("logs/shop"), is_rejected);
+    assert_eq!(notes_in(&open(dir.path())), ["a"]);
+}
+
+#[test]
+fn a_damaged_log_of_the_first_release_explains_only_its_own_segments() {
+    let dir = indexed_shop();
+    assert!(create(dir.path(), "toys").unwrap());
+    collect(dir.path()).unwrap();
+    as_first_release(dir.path());
+    fs::write(files(&dir.path().join("logs/toys")).remove(0).0, "").unwrap();
+    without(&dir.path().join("logs/shop"), || {
+        assert_eq!(create(dir.path(), "shop").unwrap_err().code(), Code::DataLoss);
+    });
+    assert!(create(dir.path(), "rescued").unwrap());
+}
+
+#[test]
+fn the_leftovers_of_a_database_that_the_first_release_deleted_have_a_remedy() {
+    let dir = indexed_shop();
+    let segments = copy_of(&dir.path().join("seg"));
+    assert!(open(dir.path()).log("shop").unwrap().delete().unwrap());
+    collect(dir.path()).unwrap();
+    copy(segments.path(), &dir.path().join("seg"));
+    as_first_release(dir.path());
+    let error = create(dir.path(), "toys").unwrap_err();
+    assert!(error.hint_text().unwrap().contains("if an earlier release has deleted that database"));
+    assert_eq!(open(dir.path()).collect_unowned(None, false).unwrap().kept, 0);
+    assert!(create(dir.path(), "toys").unwrap());
+}
+
+#[test]
+fn the_deletion_of_a_copy_is_not_that_of_the_original() {
+    for is_indexed_first in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let logs = dir.path().join("logs");
+        shop(&open(dir.path()), &["a"]);
+        as_first_release(dir.path());
+        copy(&logs.join("shop"), &logs.join("twin"));
+        if is_indexed_first {
+            collect(dir.path()).unwrap();
+        }
+        assert!(open(dir.path()).log("twin").unwrap().delete().unwrap());
+        collect(dir.path()).unwrap();
+        for absent in [logs.clone(), logs.join("shop")] {
+            without(&absent, || assert_eq!(collect(dir.path()).unwrap_err().code(), Code::DataLoss));
+        }
+        assert_eq!(notes_in(&open(dir.path())), ["a"]);
+        assert!(open(dir.path()).log("shop").unwrap().delete().unwrap());
+        assert_eq!(collect(dir.path()).unwrap().kept, 0);
+    }
+}
+
+#[test]
+fn a_copy_does_not_retire_the_segments_of_an_absent_original() {
+    let dir = indexed_shop();
+    let logs = dir.path().join("logs");
+    as_first_release(dir.path());
+    copy(&logs.join("shop"), &logs.join("twin"));
+    collect(dir.path()).unwrap();
+    without(&logs.join("shop"), || {
+        assert!(open(dir.path()).log("twin").unwrap().delete().unwrap());
+        assert_eq!(collect(dir.path()).unwrap_err().code(), Code::DataLoss);
+    });
+    collect(dir.path()).unwrap();
+    assert_eq!(notes_in(&open(dir.path())), ["a"]);
+}
+
+#[test]
+fn giving_up_a_missing_log_also_deletes_its_retired_segments() {
+    let dir = indexed_shop();
+    commit(&mut open(dir.path()).log("shop").unwrap(), &note("b"));
+    open(dir.path()).collect(None, false).unwrap();
+    assert!(!files(&dir.path().join("retired")).is_empty());
+    fs::remove_dir_all(dir.path().join("logs/shop")).unwrap();
+    assert_eq!(open(dir.path()).collect_unowned(None, false).unwrap().kept, 0);
+    assert!(files(&dir.path().join("retired")).is_empty());
+    assert_eq!(problems(dir.path()), "");
+    assert!(create(dir.path(), "shop").unwrap());
+}
+
+#[test]
+fn a_repair_of_several_last_entries_leaves_their_removal_to_the_user() {
+    let dir = tempfile::tempdir().unwrap();
+    shop(&open(dir.path()), &["a", "b", "c"]);
+    let backup = copy_of(dir.path());
+    (3..=5).for_each(|position| fs::write(entry(&dir, position), "").unwrap());
+    repair(&dir, &backup);
+    let error = open(dir.path()).log("shop").err().unwrap();
+    let hint = error.hint_text().unwrap();
+    assert!(hint.contains("intact up to t 4"), "{hint}");
+    assert!(hint.ends_with("delete logs/shop/entries/00000000000000000004 and the entries after it"));
+    (4..=5).for_each(|position| fs::remove_file(entry(&dir, position)).unwrap());
+    assert_eq!(notes_in(&open(dir.path())), ["a", "b", "c"]);
+}
+
+#[test]
+fn a_repair_replaces_a_lost_root_unless_an_index_has_later_transactions() {
+    for has_later_index in [false, true] {
+        let dir = indexed_shop();
+        let (logs, mut log) = (dir.path().join("logs"), open(dir.path()).log("shop").unwrap());
+        commit(&mut log, &note("b"));
+        let backup = copy_of(dir.path());
+        if has_later_index {
+            commit(&mut log, &note("c"));
+            index(&mut log);
+            copy(&backup.path().join("logs"), &logs);
+        }
+        fs::remove_dir_all(logs.join("shop/roots")).unwrap();
+        repair(&dir, &backup);
+        assert_eq!(notes(&open(dir.path()).intact_head("shop").unwrap().unwrap().db), ["a", "b"]);
+        assert_eq!(open(dir.path()).log("shop").is_err(), has_later_index);
+        assert_eq!(problems(dir.path()).is_empty(), !has_later_index);
+        assert_eq!(collect(dir.path()).is_err(), has_later_index);
+    }
 }
 
 #[test]
