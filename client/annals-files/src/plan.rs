@@ -167,8 +167,26 @@ impl Plan {
     /// True if columns identify the entities.
     #[must_use]
     pub fn has_key(&self) -> bool {
-        let mut attributes = self.columns.iter().filter_map(|column| column.attribute.as_ref());
-        self.composite.is_some() || attributes.any(|attribute| attribute.unique == Some(Unique::Identity))
+        self.key_columns().next().is_some()
+    }
+
+    /// The columns that identify the entities, alone or together.
+    pub fn key_columns(&self) -> impl Iterator<Item = &Described> {
+        self.columns.iter().filter(|column| {
+            let is_key =
+                |own: &Attribute| own.unique == Some(Unique::Identity) || self.is_in_composite(&own.ident);
+            column.attribute.as_ref().is_some_and(is_key)
+        })
+    }
+
+    fn is_in_composite(&self, ident: &Keyword) -> bool {
+        self.composite.as_ref().is_some_and(|composite| composite.has_member(ident))
+    }
+
+    /// The current ident of an attribute of the plan, which may know it by a former one.
+    #[must_use]
+    pub fn current_ident<'a>(&'a self, ident: &'a Keyword) -> &'a Keyword {
+        self.schema.resolve(ident).map_or(ident, |attribute| &attribute.ident)
     }
 
     /// True if the plan has a column that a flag may mean by `name`.
@@ -226,7 +244,7 @@ impl Plan {
         if let Some(chosen) = &choices.namespace {
             return chosen.clone();
         }
-        let name = Some(slug(name)).filter(|name| !name.is_empty()).unwrap_or_else(|| "row".into());
+        let name = default_namespace(name);
         let names: Vec<String> = columns.iter().map(|(name, _)| folded(name)).collect();
         let mut fits: HashMap<&str, usize> = HashMap::new();
         for attribute in self.schema.iter() {
@@ -258,6 +276,12 @@ impl Plan {
         text.extend(self.composite_key().map(Keyword::as_str));
         text
     }
+}
+
+/// The namespace that is named after a file. `name` is the file name without its directory and extension.
+#[must_use]
+pub fn default_namespace(name: &str) -> String {
+    Some(slug(name)).filter(|name| !name.is_empty()).unwrap_or_else(|| "row".into())
 }
 
 fn fingerprint(fields: &Fields, text: &mut String) {

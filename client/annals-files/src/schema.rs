@@ -348,17 +348,22 @@ impl Schema {
     #[must_use]
     pub fn of(forms: &[Edn]) -> Schema {
         let mut schema = Schema::default();
+        schema.declare(forms);
+        schema
+    }
+
+    /// Adds the attributes that these maps describe.
+    pub fn declare(&mut self, forms: &[Edn]) {
         for (attribute, form) in forms.iter().filter_map(|form| Some((Attribute::of(form)?, form))) {
             let column =
                 form.get("db/doc").and_then(Edn::as_str).and_then(|doc| doc.strip_prefix(COLUMN_DOC));
-            schema.columns.extend(column.map(|column| (attribute.ident.clone(), column.to_owned())));
+            self.columns.extend(column.map(|column| (attribute.ident.clone(), column.to_owned())));
             if let Some(members) = form.get("db/tupleAttrs").and_then(Edn::as_seq) {
                 let members = members.iter().filter_map(Edn::as_keyword).cloned().collect();
-                schema.members.insert(attribute.ident.clone(), members);
+                self.members.insert(attribute.ident.clone(), members);
             }
-            schema.insert(attribute);
+            self.insert(attribute);
         }
-        schema
     }
 
     /// Records that the ident `former` still resolves to the attribute `current`.

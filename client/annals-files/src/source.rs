@@ -21,6 +21,7 @@ use std::sync::Arc;
 use annals_edn::reader::Forms;
 use annals_edn::{Code, Error};
 
+use crate::names::is_called;
 use crate::spelling::Decimal;
 use crate::text::{Decoded, decode};
 use crate::workbook::{self, Sheet};
@@ -180,10 +181,40 @@ impl Source {
         self.table.as_mut().is_some_and(|table| table.read_as_arrays(column))
     }
 
-    /// True for a table that begins as an export does.
+    /// Removes the formula guard from the cells of a table, even if its column names do not show that Annals wrote it.
+    pub fn remove_guards(&mut self) {
+        self.table.iter_mut().for_each(Table::remove_guards);
+    }
+
+    /// The records with a cell that looks guarded, but is read with its quotation marks.
+    pub fn kept_guards(&self) -> impl Iterator<Item = usize> {
+        (0..self.len())
+            .filter(|at| self.table.as_ref().is_some_and(|table| table.keeps_guard(self.piece(*at))))
+    }
+
+    /// True for a table that `annals export` wrote.
     #[must_use]
     pub fn is_export(&self) -> bool {
-        self.table.as_ref().is_some_and(|table| table.is_export)
+        self.table.as_ref().is_some_and(Table::is_export)
+    }
+
+    /// True for a table that begins as an export does, which settles its separator and its header.
+    #[must_use]
+    pub fn has_export_layout(&self) -> bool {
+        self.table.as_ref().is_some_and(|table| table.has_export_layout)
+    }
+
+    /// True if a flag may mean a column of the table by `name`, or a key at any depth of a JSON record.
+    #[must_use]
+    pub fn has_column(&self, name: &str) -> bool {
+        let mut records = self.records();
+        match self.format {
+            Format::Csv => self.columns().any(|column| is_called(column, name)),
+            Format::Edn => false,
+            Format::Json | Format::Ndjson => (0..self.len())
+                .filter_map(|at| records.read(at).ok().flatten())
+                .any(|record| has_key(&Datum::Record(record), name)),
+        }
     }
 
     /// Checks that the file has something to import. A blank file and the export of a database without entities pass.
@@ -320,6 +351,16 @@ impl Records<'_> {
             Some(table) => table.record(piece, &mut self.cells, &self.source.nulls).map(Some),
             None => json::record(piece),
         }
+    }
+}
+
+fn has_key(datum: &Datum, name: &str) -> bool {
+    match datum {
+        Datum::Record(record) => {
+            record.iter().any(|(key, inner)| is_called(key, name) || has_key(inner, name))
+        }
+        Datum::Many(items) => items.iter().flatten().any(|item| has_key(item, name)),
+        _ => false,
     }
 }
 

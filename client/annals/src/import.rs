@@ -17,6 +17,7 @@
 //! written to a file for correction ([`rejects_file`]).
 
 pub mod aliases;
+pub mod columns;
 pub mod describe;
 pub mod file;
 pub mod namespace;

@@ -50,6 +50,11 @@ impl Composite {
         Ok(composite)
     }
 
+    /// True for the attribute of a key column.
+    pub fn has_member(&self, ident: &Keyword) -> bool {
+        self.members.contains(ident)
+    }
+
     /// Adds the tuple to an entity map, because a transaction resolves only the identities that it states.
     pub fn identify(&self, mut entity: Edn) -> Edn {
         let slot = |member: &Keyword| entity.get(member.as_str()).cloned().unwrap_or_else(Edn::nil);

@@ -83,7 +83,9 @@ impl Plan {
         let value = match (value_type, datum) {
             (Type::Ref, _) => self.reference(field, datum)?,
             // Padding does not make a different key.
-            (Type::String, Datum::Cell(text)) if unique.is_some() => Some(Edn::string(text.trim())),
+            (Type::String, Datum::Cell(text)) if unique.is_some() || self.is_in_composite(ident) => {
+                Some(Edn::string(text.trim()))
+            }
             (simple, _) => simple.read(datum, field.spelling),
         };
         let value = match field.target {

@@ -239,7 +239,10 @@ fn only_tables_that_annals_wrote_lose_their_guards() {
         ("a/n,a/text\n", kept),
         ("a/n:long,text\n", kept),
         ("a/n:long,a/text:string\n", restored),
-        ("\u{feff}a/n,a/text\r\n", restored),
+        ("\u{feff}Date/Time,In/Out\r\n", kept),
+        ("\u{feff}db/id,a/text\r\n", restored),
+        ("(count ?e),(max ?text)\r\n", restored),
+        ("(n),(text?)\r\n", kept),
         ("?n,?text\r\n", restored),
     ];
     for (header, expected) in cases {

@@ -34,8 +34,8 @@ pub struct Table {
     encodings: Vec<CellEncoding>,
     /// It was converted from a sheet, so its cells have types.
     is_sheet: bool,
-    /// It begins with the byte order mark and the header of an export.
-    pub is_export: bool,
+    /// It begins with a byte order mark and a line of attribute names, as an export does.
+    pub has_export_layout: bool,
 }
 
 /// How the cells of a column encode their values.
@@ -105,7 +105,7 @@ impl Table {
             encodings: encodings(&names, exported.is_some()),
             names,
             is_sheet: lines.rows.is_some(),
-            is_export: exported.is_some(),
+            has_export_layout: exported.is_some(),
         };
         let mut rows = table.rows(lines, first)?;
         if reading.quotes.is_none() && !table.is_sheet && exported.is_none() {
@@ -120,6 +120,28 @@ impl Table {
         let exact = self.names().position(|name| name == column);
         let found = exact.or_else(|| self.names().position(|name| is_called(name, column)));
         found.map(|at| self.encodings[at] = CellEncoding::Array).is_some()
+    }
+
+    /// Reads all cells but arrays as Annals writes them.
+    pub fn remove_guards(&mut self) {
+        let plain = self.encodings.iter_mut().filter(|encoding| **encoding == CellEncoding::Plain);
+        plain.for_each(|encoding| *encoding = CellEncoding::Guarded);
+    }
+
+    /// True if `row` has a cell that looks guarded, but is read with its quotation marks.
+    pub fn keeps_guard(&self, row: &str) -> bool {
+        let mut cells = Vec::new();
+        let is_kept = |(cell, encoding): (&Cell<'_>, &CellEncoding)| {
+            *encoding == CellEncoding::Plain && cell::read(&cell.text) != cell.text
+        };
+        row.contains("\"\"\"")
+            && self.dialect.split(row, 0, &mut cells).is_ok()
+            && cells.iter().zip(&self.encodings).any(is_kept)
+    }
+
+    /// True if its layout and its column names are those of an export.
+    pub fn is_export(&self) -> bool {
+        self.has_export_layout && self.names().any(|name| is_exported(&Header::read(name)))
     }
 
     /// The column names.
@@ -242,12 +264,18 @@ impl Table {
     }
 }
 
+/// True for a column name that people do not write by chance, as they may write `In/Out`.
+fn is_exported(header: &Header<'_>) -> bool {
+    header.value_type.is_some() || header.is_ident || header.name.starts_with("db/")
+}
+
 /// Finds the columns that Annals wrote by their names, which survive a spreadsheet: an attribute with its type, the
-/// other attributes of such a table, and the variables of a query result.
-fn encodings(names: &[Arc<str>], is_export: bool) -> Vec<CellEncoding> {
+/// other attributes of such a table, and the variables and aggregates of a query result.
+fn encodings(names: &[Arc<str>], has_export_layout: bool) -> Vec<CellEncoding> {
     let headers: Vec<Header<'_>> = names.iter().map(|name| Header::read(name)).collect();
+    let is_export = has_export_layout && headers.iter().any(is_exported);
     let has_types = headers.iter().any(|header| header.is_attribute() && header.value_type.is_some());
-    let is_result = names.iter().any(|name| name.starts_with('?'))
+    let is_result = names.iter().any(|name| name.starts_with('?') || name.contains(" ?"))
         && names.iter().all(|name| name.starts_with(['?', '(']));
     let encoding = |header: &Header<'_>| {
         let is_guarded = is_result || (header.is_attribute() && (is_export || has_types));

@@ -101,6 +101,9 @@ pub struct ImportArguments {
     /// How quotes in a table are interpreted [default: double, unless that could merge rows]
     #[arg(long, value_enum)]
     pub quotes: Option<QuoteStyle>,
+    /// Remove the quotation marks that Annals puts around cells such as "=1+1" [default: in exports and query results]
+    #[arg(long)]
+    pub remove_guards: bool,
     /// The key that holds the records of a JSON document, such as results or data.items; '.' is the document itself
     #[arg(long, value_name = "PATH")]
     pub records: Option<String>,
@@ -176,6 +179,7 @@ impl ImportArguments {
             ("quotes", self.quotes.and_then(typed)),
             ("header", self.header.map(|line| line.to_string())),
             ("records", self.records.clone()),
+            ("remove-guards", self.remove_guards.then(String::new)),
         ];
         let once = once.into_iter().filter_map(|(option, value)| Some((option, value?)));
         let types = self.types.iter().map(|(column, value_type)| ("type", format!("{column}={value_type}")));

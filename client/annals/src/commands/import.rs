@@ -15,7 +15,8 @@ use indicatif::ProgressBar;
 use crate::args::ImportArguments;
 use crate::commands::{INDEX_WAIT, Outcome, is_standalone};
 use crate::export::schema;
-use crate::import::describe::{describe, effects, question};
+use crate::import::columns::Unmatched;
+use crate::import::describe::{describe, effects, notes, question};
 use crate::import::file::{ImportFile, about};
 use crate::import::prepare::{self, Part};
 use crate::import::rejections::Rejections;
@@ -44,27 +45,18 @@ struct Total {
 }
 
 pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportArguments) -> Outcome {
-    let (started, reading) = (Instant::now(), arguments.reading());
-    let mut total = Total::default();
+    let (started, mut total) = (Instant::now(), Total::default());
+    let (mut unmatched, mut undeclared) = (Unmatched::new(arguments), Vec::new());
     if !arguments.dry_run {
         on_interrupt(|| {
             note(format_args!("interrupted; records that were already sent will be committed; {RESUME_HINT}"))
         });
     }
     for (at, path) in arguments.files.iter().enumerate() {
-        let mut file = ImportFile::read(path, &reading)?;
-        file.read_as_arrays(&arguments.arrays);
-        if file.source.encoding_guessed {
-            let encoding = file.source.encoding;
-            note(format_args!(
-                "{}: detected the encoding {encoding}; --encoding overrides it",
-                path.display()
-            ));
-        }
-        for text in file.source.notes() {
-            note(format_args!("{}: {text}", path.display()));
-        }
-        examine(client, arguments, &mut file, &arguments.files[at + 1..]).await?;
+        let (mut file, later) = (ImportFile::open(path, arguments)?, &arguments.files[at + 1..]);
+        notes(&file).for_each(note);
+        unmatched.check(&file, later)?;
+        examine(client, arguments, &mut file, later, &mut undeclared).await?;
         total.bad += match arguments.dry_run {
             true => dry_run(&file)?,
             false => import(client, target, arguments, file, &mut total.tally).await.map_err(resumable)?,
@@ -83,21 +75,22 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
 }
 
 /// Plans the import of a file, checks it against the database, and shows it. Except in a dry run, it then asks for
-/// confirmation and prepares the schema. The `later` files follow it.
+/// confirmation and prepares the schema. The `later` files follow it. A dry run collects in `undeclared` the attributes
+/// that it would have declared.
 async fn examine(
     client: &Client,
     arguments: &ImportArguments,
     file: &mut ImportFile,
     later: &[PathBuf],
+    undeclared: &mut Vec<Edn>,
 ) -> Result<(), Error> {
     let (database, reading) = (&arguments.database, arguments.reading());
     client.sync(database, None, DEFAULT_TIMEOUT).await?;
     let known = schema::known(client, database, &Read::default()).await?;
-    let mut is_named = true;
     if file.source.format != Format::Edn {
-        let choices = runs::choices(client, arguments, file).await?;
-        is_named = choices.namespace.is_some();
-        let plan = plan(arguments, file, &known, &choices).map_err(|error| about(&file.path, &error))?;
+        let (choices, mut schema) = (runs::choices(client, arguments, file).await?, known.clone());
+        schema.declare(undeclared);
+        let plan = plan(arguments, file, &schema, &choices).map_err(|error| about(&file.path, &error))?;
         let description = describe(file, &plan);
         match arguments.dry_run {
             true => line(description)
@@ -107,28 +100,37 @@ async fn examine(
         file.follow(plan, &reading);
     }
     let (mut survey, aliases) = (Survey::of(client, database, file, &known).await?, aliases::read(file)?);
-    if !is_named {
-        namespace::check(client, arguments, file, &known, &survey).await?;
+    if arguments.namespace.is_none()
+        && let Err(error) = namespace::check(client, arguments, file, &known, &survey).await
+        && !runs::is_unfinished(client, database, file).await?
+    {
+        return Err(error);
     }
-    survey.check_references(file, later, &reading)?;
+    match survey.check_references(file, later, &reading) {
+        Err(error) if error.code() == Code::NotAnEntity && has_policy(client, database).await => {
+            note(format_args!("warning: {} or is hidden by your policy", error.message()));
+        }
+        checked => checked?,
+    }
     effects(file, &survey).for_each(note);
-    file.effects = survey.effects;
+    (file.effects, file.firsts) = (survey.effects, survey.firsts);
     if arguments.dry_run {
+        undeclared.extend(file.plan().map_or(survey.undeclared, |plan| plan.declared.clone()));
         return Ok(());
     }
     if let Some(what) = file.plan().and_then(question).filter(|_| !arguments.yes) {
         confirm(file, &what)?;
     }
     // An EDN file declares its attributes itself, but too late for their aliases.
-    let undeclared = if aliases.is_empty() { Vec::new() } else { survey.undeclared };
-    let declared = file.plan().map_or(undeclared, |plan| plan.declared.clone());
+    let early = if aliases.is_empty() { Vec::new() } else { survey.undeclared };
+    let declared = file.plan().map_or(early, |plan| plan.declared.clone());
     if !declared.is_empty() {
         client.transact(database, &Edn::vector(declared).to_string()).await?;
     }
     for alias in &aliases {
         aliases::restore(client, database, alias).await?;
     }
-    namespace::record(client, arguments, file).await
+    namespace::record(client, arguments, file, &known).await
 }
 
 /// Maps the columns of a file to attributes.
@@ -140,14 +142,19 @@ fn plan(
 ) -> Result<Plan, Error> {
     let plan = Plan::with_links(&file.source, &file.name(), known, choices, &arguments.links)?;
     precision::check(&file.source, &plan, choices)?;
-    let links = arguments.links.iter().map(|link| &link.column).filter(|column| !plan.has_column(column));
-    let mut unknown = links.chain(arguments.arrays.iter().filter(|column| !file.arrays().contains(column)));
-    // Of several files, only some may have the column.
-    match unknown.next().filter(|_| arguments.files.len() == 1 && plan.records > 0) {
-        Some(column) => Err(Error::new(Code::InvalidArgument, format!("the table has no column {column:?}"))
-            .hint("correct --ref or --array; --dry-run without them lists the columns")),
-        None => Ok(plan),
-    }
+    Ok(plan)
+}
+
+/// True if a row-level policy restricts what the caller reads in `database`. A grant without one lifts it, but the role
+/// of a certificate, which is listed without a name, does not.
+async fn has_policy(client: &Client, database: &str) -> bool {
+    let grants = client.who_am_i().await.map(|caller| caller.grants).unwrap_or_default();
+    let covers =
+        |name: &String| name.strip_suffix('*').map_or(name == database, |start| database.starts_with(start));
+    let grants =
+        grants.iter().filter(|grant| grant.databases.is_empty() || grant.databases.iter().any(covers));
+    let grants: Vec<_> = grants.filter(|grant| !grant.name.is_empty()).collect();
+    !grants.is_empty() && grants.iter().all(|grant| grant.policy.is_some())
 }
 
 /// Asks for confirmation. Fails without a terminal.
@@ -275,11 +282,14 @@ async fn send(
 
 fn summary(total: &Total, elapsed: Duration) -> String {
     let Total { tally, bad } = total;
-    let Tally { created, updated, merged, datoms, .. } = tally;
-    let (lines, seconds) = (created + updated + merged, elapsed.as_secs_f64());
+    let Tally { created, updated, merged, declared, datoms, .. } = tally;
+    let (lines, seconds) = (created + updated + merged + declared, elapsed.as_secs_f64());
     let mut text = format!(
         "{lines} lines, {datoms} datoms in {seconds:.1} s; {created} entities created, {updated} updated"
     );
+    if *declared > 0 {
+        text.push_str(&format!("; {declared} lines declared attributes"));
+    }
     if *merged > 0 {
         text.push_str(&format!("; {merged} lines were merged into an earlier one with the same key"));
     }

@@ -45,7 +45,7 @@ pub fn describe(file: &ImportFile, plan: &Plan) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING).set_header(["column", "attribute", "type", ""]);
     for column in &plan.columns {
-        table.add_row(row(column));
+        table.add_row(row(plan, column));
     }
     let key = match plan.composite_key() {
         Some(ident) => format!("\nthe composite {ident} identifies the entities"),
@@ -53,6 +53,24 @@ pub fn describe(file: &ImportFile, plan: &Plan) -> String {
         None => "\neach record is a new entity; use --key COLUMN to identify entities by a column".to_owned(),
     };
     format!("{text}\n{table}{key}")
+}
+
+/// What was detected, skipped or left as it is when the file was read, one line each.
+pub fn notes(file: &ImportFile) -> impl Iterator<Item = String> {
+    let source = &file.source;
+    let encoding = (source.encoding_guessed)
+        .then(|| format!("detected the encoding {}; --encoding overrides it", source.encoding));
+    let mut guarded = source.kept_guards();
+    let guards = guarded.next().map(|first| {
+        format!(
+            "{} rows have a cell in quotation marks, as Annals writes \"=1+1\" (first: line {}); the marks are \
+             kept, --remove-guards removes them",
+            1 + guarded.count(),
+            source.line(first)
+        )
+    });
+    let notes = encoding.into_iter().chain(source.notes().iter().cloned()).chain(guards);
+    notes.map(|text| format!("{}: {text}", file.path.display()))
 }
 
 /// One line for the records that update existing entities, and one for those that repeat a key.
@@ -99,7 +117,7 @@ fn sheet(name: &str, others: &[String]) -> String {
     text
 }
 
-fn row(column: &Described) -> [String; 4] {
+fn row(plan: &Plan, column: &Described) -> [String; 4] {
     let Some(attribute) = &column.attribute else {
         return [
             shown(&column.column),
@@ -121,7 +139,7 @@ fn row(column: &Described) -> [String; 4] {
         note if news.is_empty() => note.to_owned(),
         note => format!("{news}: {note}"),
     };
-    [shown(&column.column), attribute.ident.to_string(), value_type, note]
+    [shown(&column.column), plan.current_ident(&attribute.ident).to_string(), value_type, note]
 }
 
 /// Escapes a name from a file, so that it cannot inject terminal commands.

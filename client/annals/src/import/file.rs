@@ -1,6 +1,6 @@
 //! A file to import: its records as transaction data, and the transaction ids derived from its digest.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::Read;
 use std::ops::Range;
@@ -16,6 +16,7 @@ use super::plan::{self, Line};
 use super::rejects_file::original;
 use super::stages::{Stage, name_of};
 use super::survey::Effect;
+use crate::args::ImportArguments;
 
 /// The maximum file size. A file is held in memory while it is imported.
 pub const MAX_FILE_BYTES: u64 = 4 << 30;
@@ -32,8 +33,12 @@ pub struct ImportFile {
     pub run: u64,
     /// The columns that are read as arrays.
     arrays: Vec<String>,
+    /// The user has asked to remove formula guards.
+    removes_guards: bool,
     /// What each record does to the database, once that is known.
     pub effects: Vec<Effect>,
+    /// For each record that repeats a key, the first record with that key.
+    pub firsts: HashMap<usize, usize>,
     /// The digest of its bytes.
     content: [u8; 32],
     /// The digest of its bytes and of the options that interpret them.
@@ -47,13 +52,30 @@ impl ImportFile {
         let content = *blake3::hash(&bytes).as_bytes();
         let source = Source::read(path, bytes, reading).map_err(|error| about(path, &error))?;
         source.check_has_records().map_err(|error| about(path, &error))?;
-        let (path, arrays, effects) = (path.to_path_buf(), Vec::new(), Vec::new());
-        Ok(ImportFile { path, source, plan: None, run: 0, arrays, effects, content, digest: content })
+        Ok(ImportFile {
+            path: path.to_path_buf(),
+            source,
+            plan: None,
+            run: 0,
+            arrays: Vec::new(),
+            removes_guards: false,
+            effects: Vec::new(),
+            firsts: HashMap::new(),
+            content,
+            digest: content,
+        })
     }
 
-    /// Reads those of `columns` that the file has as arrays.
-    pub fn read_as_arrays(&mut self, columns: &[String]) {
-        self.arrays = columns.iter().filter(|column| self.source.read_as_arrays(column)).cloned().collect();
+    /// Reads the file, and applies the options of the command to its cells.
+    pub fn open(path: &Path, arguments: &ImportArguments) -> Result<ImportFile, Error> {
+        let mut file = ImportFile::read(path, &arguments.reading())?;
+        let arrays = arguments.arrays.iter().filter(|column| file.source.read_as_arrays(column));
+        file.arrays = arrays.cloned().collect();
+        if arguments.remove_guards {
+            file.source.remove_guards();
+            file.removes_guards = true;
+        }
+        Ok(file)
     }
 
     /// The columns that are read as arrays.
@@ -102,6 +124,9 @@ impl ImportFile {
         }
         if reading.quotes == Some(Quotes::None) {
             hasher.update(b"\0no quotes");
+        }
+        if self.removes_guards {
+            hasher.update(b"\0no guards");
         }
         for column in &self.arrays {
             hasher.update(b"\0array\0").update(column.as_bytes());
@@ -294,8 +319,6 @@ pub fn about(path: &Path, error: &Error) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashMap;
-
     use super::super::stages::Names;
     use super::*;
 

@@ -8,6 +8,7 @@
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Read, TxId};
 use annals_edn::{Code, Error, Keyword, is_name};
+use annals_files::plan::{Described, default_namespace};
 use annals_files::{Plan, Schema};
 
 use super::file::{ImportFile, id_of_parts, is_stream};
@@ -15,6 +16,17 @@ use super::survey::{Effect, Survey};
 use crate::args::ImportArguments;
 use crate::export::idents::rows;
 use crate::output::shell::word;
+
+/// Who has claimed a namespace, from the point of view of one part of a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Claim {
+    /// This part, or the file has no parts.
+    Own,
+    /// Only other parts.
+    Other,
+    /// No part. The namespace may still have entities, from a file without parts or from an earlier release.
+    Unclaimed,
+}
 
 /// Checks a plan whose namespace the user has not specified. `known` is the schema before the import.
 ///
@@ -27,58 +39,90 @@ pub async fn check(
     known: &Schema,
     survey: &Survey,
 ) -> Result<(), Error> {
-    let Some(plan) = file.plan() else { return Ok(()) };
+    let Some(plan) = file.plan().filter(|plan| !is_named_by_columns(plan)) else { return Ok(()) };
     let (database, namespace) = (&arguments.database, &plan.namespace);
-    let prefix = format!("{namespace}/");
-    if plan.columns.iter().any(|column| column.column.trim_start_matches(':').starts_with(&prefix)) {
-        return Ok(());
-    }
+    let claim = claim(client, arguments, file, plan).await?;
+    let is_guessed = *namespace != default_namespace(&file.name()) || claim != Claim::Own;
     let is_implicit = |key: &Keyword| key.namespace() == Some(namespace);
     let updates = survey.count(Effect::Updates).filter(|_| survey.updated_by.iter().any(is_implicit));
     let reason = match updates {
-        Some((_, count)) if !names_table(client, arguments, file, plan).await? => {
+        Some((_, count)) if is_guessed || is_stream(&file.path) => {
             format!("{count} records would update existing entities of :{namespace}/…")
         }
-        None if plan.adopted.is_some() && has_other_columns(client, database, plan, known).await? => {
+        None if claim == Claim::Other => {
+            format!("another sheet or record list was imported into :{namespace}/…")
+        }
+        None if is_guessed && has_other_columns(client, database, plan, known).await? => {
             format!("only some columns match the existing entities of :{namespace}/…")
         }
         _ => return Ok(()),
     };
+    let is_unused = |own: &String| known.idents(|_| true).iter().all(|ident| ident.namespace() != Some(own));
     let own = part(arguments, file).map_or_else(|| file.name(), str::to_owned).to_lowercase();
-    let own = Some(own).filter(|own| is_name(own) && own != namespace).unwrap_or_else(|| "NAME".to_owned());
+    let own = Some(own).filter(|own| is_name(own) && own != namespace && is_unused(own));
     let message = format!("{}: {reason}, which may be another table", file.path.display());
     Err(Error::new(Code::InvalidArgument, message).hint(format!(
         "--namespace {} imports it as a separate table, --namespace {} into that one",
-        word(&own),
+        word(own.as_deref().unwrap_or("NAME")),
         word(namespace)
     )))
 }
 
-/// Records that the selected sheet or record list, if there is one, belongs to the namespace of the plan.
+/// Records that the selected sheet or record list, if there is one, belongs to the namespace of the plan. A part that
+/// is only added to existing entities does not become their table, unless the user has specified the namespace.
 ///
 /// # Errors
-/// A transaction fails.
-pub async fn record(client: &Client, arguments: &ImportArguments, file: &ImportFile) -> Result<(), Error> {
+/// A request fails.
+pub async fn record(
+    client: &Client,
+    arguments: &ImportArguments,
+    file: &ImportFile,
+    known: &Schema,
+) -> Result<(), Error> {
     let (Some(plan), Some(part)) = (file.plan(), part(arguments, file)) else { return Ok(()) };
+    let database = &arguments.database;
+    if arguments.namespace.is_none()
+        && (!plan.columns.iter().any(|column| is_placed(plan, column))
+            || has_values(client, database, plan, known, |_| true).await?)
+    {
+        return Ok(());
+    }
     for part in [Some(part), None] {
-        client.transact_as(&arguments.database, "[]", mark(arguments, plan, part), DEFAULT_TIMEOUT).await?;
+        client.transact_as(database, "[]", mark(arguments, plan, part), DEFAULT_TIMEOUT).await?;
     }
     Ok(())
 }
 
-/// True if the namespace follows from the name of the file, and no other part of such a file has claimed it.
-async fn names_table(
+/// True if the columns of the key name their namespace, or if no column depends on the namespace.
+fn is_named_by_columns(plan: &Plan) -> bool {
+    (plan.has_key() && plan.key_columns().all(|column| is_qualified(plan, column)))
+        || !plan.columns.iter().any(|column| is_placed(plan, column))
+}
+
+/// True for a column whose name begins with the namespace of the plan.
+fn is_qualified(plan: &Plan, column: &Described) -> bool {
+    column.column.trim_start_matches(':').split_once('/').is_some_and(|(own, _)| own == plan.namespace)
+}
+
+/// True for a column that the plan has placed in its namespace.
+fn is_placed(plan: &Plan, column: &Described) -> bool {
+    let namespace = column.attribute.as_ref().and_then(|attribute| attribute.ident.namespace());
+    namespace == Some(&plan.namespace) && !is_qualified(plan, column)
+}
+
+async fn claim(
     client: &Client,
     arguments: &ImportArguments,
     file: &ImportFile,
     plan: &Plan,
-) -> Result<bool, Error> {
-    if plan.adopted.is_some() || is_stream(&file.path) {
-        return Ok(false);
-    }
-    let Some(part) = part(arguments, file) else { return Ok(true) };
+) -> Result<Claim, Error> {
+    let Some(part) = part(arguments, file) else { return Ok(Claim::Own) };
     let status = |part| client.transaction_status(&arguments.database, mark(arguments, plan, part));
-    Ok(status(None).await?.is_none() || status(Some(part)).await?.is_some())
+    Ok(match (status(Some(part)).await?, status(None).await?) {
+        (Some(_), _) => Claim::Own,
+        (None, Some(_)) => Claim::Other,
+        (None, None) => Claim::Unclaimed,
+    })
 }
 
 /// True if the file and the entities of the namespace each have a column that the other does not have. For a file with
@@ -96,12 +140,19 @@ async fn has_other_columns(
     }
     let is_absent =
         |ident: &Keyword| !plan.has_column(ident.name()) && attributes().all(|own| own.ident != *ident);
-    // The namespace differs if one of these attributes has a value.
-    let is_evidence = |ident: &&Keyword| {
-        ident.namespace() == Some(&plan.namespace) && ((has_key && has_new) || is_absent(ident))
-    };
+    has_values(client, database, plan, known, |ident| (has_key && has_new) || is_absent(ident)).await
+}
+
+/// True if one of the `wanted` attributes in the namespace of the plan has a value.
+async fn has_values(
+    client: &Client,
+    database: &str,
+    plan: &Plan,
+    known: &Schema,
+    wanted: impl Fn(&Keyword) -> bool,
+) -> Result<bool, Error> {
     let stored = known.iter().filter(|attribute| !attribute.composite).map(|attribute| &attribute.ident);
-    for ident in stored.filter(is_evidence) {
+    for ident in stored.filter(|ident| ident.namespace() == Some(&plan.namespace) && wanted(ident)) {
         let query = format!("[:find ?e :where [?e {ident}] :limit 1]");
         if !rows(client, database, &query, &[], &Read::default()).await?.is_empty() {
             return Ok(true);

@@ -42,6 +42,11 @@ impl Rejections {
         self.records.len()
     }
 
+    /// True if nothing of record `at` was imported.
+    pub fn has(&self, at: usize) -> bool {
+        self.records.get(&at) == Some(&false)
+    }
+
     /// Registers record `at` as rejected, or only its references if its entity `is_made`. Returns false if it was
     /// already registered. The span of `error`, if any, refers to the record.
     pub fn add(&mut self, file: &ImportFile, at: usize, error: Error, is_made: bool) -> bool {

@@ -93,7 +93,7 @@ fn write(
     }
     if let Some(header) = source.header() {
         // The line ending tells an export from other tables.
-        write!(out, "{header}{}", if source.is_export() { "\r\n" } else { "\n" })?;
+        write!(out, "{header}{}", if source.has_export_layout() { "\r\n" } else { "\n" })?;
     }
     let is_vector = source.format == Format::Edn && pieces.clone().any(|piece| piece.contains('\n'));
     if is_vector {
@@ -164,6 +164,9 @@ pub fn command(
         // A value that looks like an option must be attached with '='.
         let between = if value.starts_with('-') { '=' } else { ' ' };
         command.push_str(&format!(" {flag}{between}{}", word(&value)));
+    }
+    if arguments.remove_guards {
+        command.push_str(" --remove-guards");
     }
     command
 }

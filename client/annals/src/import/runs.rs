@@ -39,6 +39,15 @@ pub async fn choices(
     Ok(choices)
 }
 
+/// True if a run of this import has begun and not finished.
+///
+/// # Errors
+/// A request fails.
+pub async fn is_unfinished(client: &Client, database: &str, file: &ImportFile) -> Result<bool, Error> {
+    let begun = file.mark_id(database, ended(client, database, file).await?, BEGUN);
+    Ok(client.transaction_status(database, begun).await?.is_some())
+}
+
 /// Begins or resumes a run. After a finished run, a new one begins only with `--again` or if it cannot create
 /// duplicates. Otherwise the finished run is replayed, which retries its rejected records.
 ///

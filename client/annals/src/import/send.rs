@@ -6,15 +6,15 @@
 //! The records of a split batch are preceded by an empty transaction under the id of the batch. That fixes, for this
 //! run and any that resumes it, whether the batch is committed whole or record by record.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use annals_client::stream::MAX_IN_FLIGHT;
 use annals_client::{Client, Edn, Kind, Outcome, Read, Report, StreamOptions, TransactStream, TxId};
-use annals_edn::{Code, Error, Node, Span};
-use annals_files::Format;
+use annals_edn::{Code, Error, Node, Span, read_one};
 use annals_files::plan::LINK_HINT;
+use annals_files::{Format, cell};
 use indicatif::ProgressBar;
 
 use super::file::ImportFile;
@@ -35,6 +35,8 @@ pub struct Tally {
     pub updated: usize,
     /// Those that had the key of an earlier line.
     pub merged: usize,
+    /// Those that declared an attribute.
+    pub declared: usize,
     /// Lines that an earlier run had committed.
     pub skipped: usize,
     /// Datoms committed by this run.
@@ -47,6 +49,7 @@ impl Tally {
         self.created += other.created;
         self.updated += other.updated;
         self.merged += other.merged;
+        self.declared += other.declared;
         self.skipped += other.skipped;
         self.datoms += other.datoms;
     }
@@ -56,6 +59,7 @@ impl Tally {
             Effect::Creates => self.created += 1,
             Effect::Updates => self.updated += 1,
             Effect::Merges => self.merged += 1,
+            Effect::Declares => self.declared += 1,
         }
     }
 }
@@ -95,6 +99,8 @@ pub struct Sender<'a> {
     /// transaction is sent again.
     window: usize,
     tally: Tally,
+    /// The rejected lines in whose place a later line with the same key has been counted.
+    replaced: HashSet<usize>,
     /// The entity ids of the local names that this stage resolved.
     names: HashMap<String, u64>,
 }
@@ -110,9 +116,23 @@ impl<'a> Sender<'a> {
         bar: &'a ProgressBar,
     ) -> Sender<'a> {
         let stream = client.transact_stream(database, StreamOptions { datoms: false, timeout: TIMEOUT });
-        let (todo, sent) = (VecDeque::new(), VecDeque::new());
+        let (todo, sent, replaced) = (VecDeque::new(), VecDeque::new(), HashSet::new());
         let (window, tally, names) = (MAX_IN_FLIGHT, Tally::default(), HashMap::new());
-        Sender { client, database, file, stage, rejections, bar, stream, todo, sent, window, tally, names }
+        Sender {
+            client,
+            database,
+            file,
+            stage,
+            rejections,
+            bar,
+            stream,
+            todo,
+            sent,
+            window,
+            tally,
+            replaced,
+            names,
+        }
     }
 
     /// The counts so far.
@@ -180,7 +200,7 @@ impl<'a> Sender<'a> {
 
     fn transaction(&self, work: &Work) -> (TxId, String) {
         match work {
-            Work::Whole(batch) => (self.id_of(batch), text_of(batch)),
+            Work::Whole(batch) => (self.id_of(batch), text_of(batch.lines.iter().map(|line| &line.text))),
             Work::Split(batch) => (self.id_of(batch), "[]".to_owned()),
             Work::Line(batch, place) => {
                 let line = &batch.lines[*place];
@@ -220,10 +240,11 @@ impl<'a> Sender<'a> {
         };
         let lines = lines.iter().filter(|line| !line.is_rest);
         self.bar.inc(lines.clone().count() as u64);
+        let effects: Vec<Effect> = lines.map(|line| self.effect_of(line.at)).collect();
         if report.replayed {
-            self.tally.skipped += lines.count();
+            self.tally.skipped += effects.len();
         } else {
-            lines.for_each(|line| self.tally.count(self.file.effects[line.at]));
+            effects.into_iter().for_each(|effect| self.tally.count(effect));
             self.tally.datoms += report.datom_count;
         }
         if !matches!(self.stage, Stage::Whole) {
@@ -231,10 +252,37 @@ impl<'a> Sender<'a> {
         }
     }
 
+    /// The effect of a committed line. If the first line with its key was rejected, it has the effect of that one.
+    fn effect_of(&mut self, at: usize) -> Effect {
+        let first = self.file.firsts.get(&at).copied();
+        let replaced = first.filter(|first| self.rejections.has(*first) && self.replaced.insert(*first));
+        self.file.effects[replaced.unwrap_or(at)]
+    }
+
+    /// The report of `work`, whose id is in use, if an earlier release committed it with its own reading of the cells.
+    async fn committed_formerly(&self, work: &Work) -> Result<Option<Report>, Error> {
+        let (id, text) = self.transaction(work);
+        let former = match work {
+            _ if self.file.source.format != Format::Csv => return Ok(None),
+            Work::Whole(batch) => text_of(batch.lines.iter().map(|line| as_formerly_read(&line.text))),
+            Work::Split(_) => return Ok(None),
+            Work::Line(batch, place) => format!("[{}]", as_formerly_read(&batch.lines[*place].text)),
+        };
+        if former == text {
+            return Ok(None);
+        }
+        match self.client.transact_as(self.database, &former, id, TIMEOUT).await {
+            Err(error) if error.code() == Code::TransactionIdReused => Ok(None),
+            replayed => replayed.map(Some),
+        }
+    }
+
     /// Requeues a rejected batch line by line, followed by everything that was sent after it.
     async fn rejected_now(&mut self, work: Work, error: Error) -> Result<(), Error> {
         let is_known = error.code() == Code::TransactionIdReused;
+        let former = if is_known { self.committed_formerly(&work).await? } else { None };
         let continues = match &work {
+            _ if former.is_some() => true,
             // An earlier run sent it line by line.
             Work::Whole(_) => is_known || is_about_the_data(&error),
             Work::Split(_) => false,
@@ -248,6 +296,10 @@ impl<'a> Sender<'a> {
             debug_assert!(matches!(outcome, Outcome::NotApplied), "nothing behind a refusal is applied");
         }
         self.sent.drain(..).rev().for_each(|behind| self.todo.push_front(behind));
+        if let Some(report) = former {
+            self.committed_now(&work, report);
+            return Ok(());
+        }
         match work {
             Work::Whole(batch) | Work::Split(batch) => {
                 Work::lines_of(&batch).rev().for_each(|line| self.todo.push_front(line));
@@ -296,14 +348,31 @@ impl<'a> Sender<'a> {
     }
 }
 
-fn text_of(batch: &Batch) -> String {
+fn text_of(lines: impl Iterator<Item = impl AsRef<str>>) -> String {
     let mut text = String::from("[");
-    for line in &batch.lines {
-        text.push_str(&line.text);
+    for line in lines {
+        text.push_str(line.as_ref());
         text.push('\n');
     }
     text.push(']');
     text
+}
+
+/// The entity map of a row as earlier releases sent it. They trimmed every cell, and removed what looked like a guard.
+fn as_formerly_read(line: &str) -> String {
+    let Ok(Edn { node: Node::Map(mut entries), .. }) = read_one(line) else { return line.to_owned() };
+    for (_, value) in &mut entries {
+        let cells = match &mut value.node {
+            Node::List(items) => &mut items[..],
+            _ => std::slice::from_mut(value),
+        };
+        for value in cells {
+            if let Some(text) = value.as_str() {
+                *value = Edn::string(cell::read(text.trim()));
+            }
+        }
+    }
+    Edn::map(entries).to_string()
 }
 
 /// Adjusts the span to the text in the file, or removes it if a different text was sent.
@@ -326,9 +395,12 @@ fn read_otherwise(file: &ImportFile, work: &Work) -> Error {
     let place = format!("{}:{}", file.path.display(), file.source.line(at));
     Error::new(
         Code::TransactionIdReused,
-        format!("{place}: this record was imported before with different content"),
+        format!("{place}: records from here on were imported before, but are read differently now"),
     )
-    .hint("attributes that the file refers to have changed since then")
+    .hint(
+        "the schema or the version of annals has changed since then; import a copy of the file with only the records \
+         that the database does not have, because --again would duplicate those without a key",
+    )
 }
 
 /// Rewords an error about a reference in terms of the file format, with a hint that applies to imports.
@@ -377,6 +449,13 @@ fn is_plain(value: &Edn) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_row_can_be_repeated_as_earlier_releases_read_it() {
+        let row = r#"{:a/n 1.5 :a/text " a " :a/quote "\"@ann\"" :a/song "\"Heroes\"" :a/tags ("b " "c")}"#;
+        let former = r#"{:a/n 1.5 :a/text "a" :a/quote "@ann" :a/song "\"Heroes\"" :a/tags ("b" "c")}"#;
+        assert_eq!(as_formerly_read(row), former);
+    }
 
     #[test]
     fn who_writes_json_is_told_nothing_of_tempids() {

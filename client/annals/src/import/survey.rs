@@ -30,6 +30,8 @@ pub enum Effect {
     Updates,
     /// An earlier record has its key.
     Merges,
+    /// It declares an attribute.
+    Declares,
 }
 
 /// What an import of a file would do.
@@ -37,6 +39,8 @@ pub enum Effect {
 pub struct Survey {
     /// The effect of each record.
     pub effects: Vec<Effect>,
+    /// For each record that repeats a key, the first record with that key.
+    pub firsts: HashMap<usize, usize>,
     /// The keys that identify existing entities, as the file names them.
     pub updated_by: HashSet<Keyword>,
     /// The declarations in an EDN file of attributes that the database does not have.
@@ -51,8 +55,8 @@ struct Scan<'a> {
     known: &'a Schema,
     /// The attributes that the file or its plan declares.
     new: Schema,
-    /// The keys so far, as text.
-    seen: HashMap<Keyword, HashSet<String>>,
+    /// The keys so far, as text, each with its first record.
+    seen: HashMap<Keyword, HashMap<String, usize>>,
     /// The keys that the database may have, with their records.
     keys: BTreeMap<Keyword, Vec<(usize, Edn)>>,
     /// The ids to which the file gives facts.
@@ -141,7 +145,10 @@ impl<'a> Scan<'a> {
         let mut records = file.source.records();
         for at in 0..file.len() {
             let Ok(Some(form)) = file.entity(&mut records, at) else { continue };
-            scan.identify(at, &form);
+            match form.get("db/valueType") {
+                Some(_) => scan.survey.effects[at] = Effect::Declares,
+                None => scan.identify(at, &form),
+            }
             scan.entity(at, &form);
             let declared = form.get("db/valueType").and_then(|_| Attribute::of(&form));
             if let Some(attribute) = declared.filter(|new| scan.attribute(&new.ident).is_none()) {
@@ -169,8 +176,10 @@ impl<'a> Scan<'a> {
             if !is_key {
                 continue;
             }
-            if !self.seen.entry(ident.clone()).or_default().insert(value.to_string()) {
+            let first = *self.seen.entry(ident.clone()).or_default().entry(value.to_string()).or_insert(at);
+            if first != at {
                 self.survey.effects[at] = Effect::Merges;
+                self.survey.firsts.insert(at, first);
             }
             keys.extend(
                 (self.new.get(ident.as_str()).is_none() && !has_name(value)).then_some((ident, value)),

@@ -230,3 +230,22 @@ fn what_was_refused_for_want_of_schema_follows_once() {
     let count = folder.run(&["query", "shop", "[:find (count ?o) . :where [?o :order/item]]"], "");
     assert_eq!(ok(&count), "5\n");
 }
+
+#[test]
+fn under_a_policy_a_row_may_refer_to_a_hidden_entity() {
+    let folder = Folder::new("hidden-reference");
+    let _dev = folder.dev(&[]);
+    ok(&folder.run(&["db", "create", "docs"], ""));
+    let data = r#"[{:db/ident :doc/tenant :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
+         {:db/ident :doc/plan :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}]
+        [{:db/ident :doc/read? :db/fn {:params [?e ?tenant] :where [[?e :doc/tenant ?tenant]]}}]
+        [{:db/id 7 :doc/tenant "shared"}]"#;
+    ok(&folder.run(&["transact", "docs"], data));
+    let create = "access key create acme --role writer --database doc* --read-policy".split(' ');
+    let key = ok(&folder.run(&create.chain([r#"(doc/read? ?e "acme")"#]).collect::<Vec<_>>(), ""));
+    let file = write(&folder, "doc.csv", b"tenant,plan\nacme,7\n");
+    let mut import = folder.command(&["import".as_ref(), "docs".as_ref(), file.as_os_str()]);
+    let ended = import.env("ANNALS_ACCESS_KEY", key.trim()).output().expect("annals starts");
+    assert!(ok(&ended).contains("1 entities created"), "{}", errors(&ended));
+    assert!(errors(&ended).contains("hidden by your policy"), "{}", errors(&ended));
+}

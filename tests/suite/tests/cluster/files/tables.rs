@@ -183,3 +183,98 @@ fn a_column_follows_its_renamed_attribute() {
     );
     assert_eq!(store.query("[:find [?n ...] :where [_ :users/label ?n]]"), r#"["Anna" "Bob"]"#);
 }
+
+#[test]
+fn a_record_list_does_not_join_or_update_what_it_has_not_imported() {
+    let shop = |id: u8| {
+        format!(r#"{{"users": [{{"id": 1, "name": "Ann"}}], "items": [{{"id": {id}, "name": "Lamp"}}]}}"#)
+    };
+    let items = "--key id --records items";
+    let store = Store::new();
+    ok(&store.import("shop.json", &shop(2), "--key id --records users"));
+    assert_stops(&store.import("shop.json", &shop(2), items), "another sheet or record list");
+    let store = Store::new();
+    ok(&store.import("shop.json", r#"[{"id": 1, "name": "Ann"}]"#, "--key id"));
+    assert_stops(&store.import("shop.json", &shop(1), items), "--namespace items");
+    // Adding to a table does not give the right to update it.
+    ok(&store.import("shop.json", &shop(2), items));
+    assert_stops(&store.import("shop.json", &shop(1), items), "--namespace items");
+    assert_eq!(store.query("[:find [?n ...] :where [_ :shop/name ?n]]"), r#"["Ann" "Lamp"]"#);
+    ok(&store.import("shop.json", &shop(2), "--key id --records users --namespace shop"));
+    assert_reports(&store.import("shop.json", &shop(2), "--key id --records users"), "1 updated");
+}
+
+#[test]
+fn only_a_qualified_key_names_the_table() {
+    let store = Store::new();
+    ok(&store.import("users.csv", USERS, "--key id"));
+    let products = "id,name,email,created,users/owner\n1,Lamp,x,2025-01-02,y\n";
+    assert_stops(&store.import("products.csv", products, "--key id"), "--namespace products");
+    ok(&store.import("changes.csv", "users/id,name,email\n2,Bo,b@x.org\n", ""));
+    assert_eq!(store.query(USER_NAMES), r#"["Ann" "Bo"]"#);
+}
+
+#[test]
+fn a_former_namespace_is_not_offered_as_a_separate_table() {
+    let store = Store::new();
+    ok(&store.import("users.csv", "id,name\n1,Ann\n", "--key id"));
+    store.transact("[{:db/id :users/id :db/ident :staff/id} {:db/id :users/name :db/ident :staff/name}]");
+    let text = "id,name\n1,Zed\n";
+    assert_stops(&store.import("users.csv", text, "--key id"), "--namespace NAME imports it as a separate");
+    assert_reports(&store.import("users.csv", text, "--namespace users --dry-run"), ":staff/name");
+}
+
+#[test]
+fn a_namespace_that_was_guessed_before_is_still_a_guess() {
+    let store = Store::new();
+    ok(&store.import("users.csv", "id,name\n1,Ann\n", "--key id"));
+    let products = "id,name\n2,Lamp\n";
+    ok(&store.import("products.csv", products, "--key id"));
+    store.transact(r#"[{:users/id 2 :users/name "Bob"}]"#);
+    assert_stops(&store.import("products.csv", products, "--key id"), "--namespace products");
+    assert_eq!(store.query(USER_NAMES), r#"["Ann" "Bob"]"#);
+}
+
+#[test]
+fn cells_that_look_guarded_keep_their_quotes_unless_a_flag_removes_them() {
+    let store = Store::new();
+    let text = "\u{feff}Date/Time,In/Out\r\nx,\"\"\"@ann hi\"\"\"\r\n";
+    let kept = errors(&store.import("a.csv", text, ""));
+    assert!(kept.contains("(first: line 2)") && kept.contains("--remove-guards"), "{kept}");
+    assert!(!kept.contains("read as an export"), "{kept}");
+    assert_eq!(store.query("[:find ?v . :where [_ :In/Out ?v]]"), r#""\"@ann hi\"""#);
+    let removed = store.import("b.csv", "name,phone\r\nAnn,\"\"\"+49 30 1\"\"\"\r\n", "--remove-guards");
+    assert!(!errors(&removed).contains("--remove-guards"), "{}", errors(&removed));
+    assert_eq!(store.query("[:find ?v . :where [_ :b/phone ?v]]"), r#""+49 30 1""#);
+}
+
+#[test]
+fn flags_are_checked_against_all_files() {
+    let store = Store::new();
+    store.write("album.json", r#"[{"id": 1, "title": "First", "artist_id": 1}]"#);
+    let import = |options: &str| {
+        store.import("artist.csv", "id,name\n1,Ann\n", &format!("album.json --key id {options}"))
+    };
+    assert_stops(&import("--ref artsit_id=artist/id"), "no column \"artsit_id\"");
+    assert_stops(&import("--array tags"), "no column \"tags\"");
+    assert_reports(&import("--ref artist_id=artist/id --dry-run"), "[:artist/id 1]");
+    assert_reports(&import("--ref artist_id=artist/id"), "2 entities created, 0 updated");
+}
+
+#[test]
+fn padding_does_not_split_a_key_of_several_columns() {
+    let ended = Store::new().import("a.csv", "o,l,v\n\"a \",1,x\na,1,y\n", "--key o,l");
+    assert_reports(&ended, "1 entities created, 0 updated; 1 lines were merged");
+}
+
+#[test]
+fn the_summary_counts_the_entities_that_were_created() {
+    let store = Store::new();
+    ok(&store.import("artist.csv", "id\n1\n", "--key id"));
+    let ended =
+        store.import("album.csv", "id,artist_id\n1,9\n1,1\n1,1\n", "--key id --ref artist_id=artist/id");
+    let summary = String::from_utf8_lossy(&ended.stdout);
+    assert!(summary.contains("1 entities created, 0 updated; 1 lines were merged"), "{summary}");
+    let text = "{:db/ident :a/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}\n{:a/n 1}\n";
+    assert_reports(&store.import("a.edn", text, ""), "1 entities created, 0 updated; 1 lines declared");
+}
