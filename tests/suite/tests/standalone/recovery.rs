@@ -151,6 +151,23 @@ fn verify_fails_for_conflict_copies_and_missing_logs() {
 }
 
 #[test]
+fn a_log_that_is_out_of_date_is_neither_written_nor_copied_as_complete() {
+    let home = Home::new();
+    let old = [1, 2].map(|position| (home.entry(position), fs::read(home.entry(position)).unwrap()));
+    home.ok("--store data gc");
+    fs::remove_dir_all(home.path("data/logs/notes/roots")).unwrap();
+    old.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+    for command in ["transact notes tx.edn", "db delete notes", "backup notes backup", "fork notes fork"] {
+        home.fails(&format!("--store data {command}"), "roots/00000000000000000001 is missing");
+    }
+    home.fails("clone data clone", "roots/00000000000000000001 is missing");
+    assert_eq!(home.texts("data", "notes --as-of 1"), "a");
+    home.ok("--store data gc --delete-unowned");
+    home.write("data", "notes", &["c"]);
+    assert_eq!(home.texts("data", "notes"), "ac");
+}
+
+#[test]
 fn a_commit_after_one_from_the_future_gives_a_warning() {
     use annals_db::{Context, Limits, NoFunctions};
     use annals_store::standalone::{Config, Standalone};
