@@ -316,10 +316,10 @@ fn grants_and_revocations_come_back_in_a_new_cluster() {
         "many.json",
         json!({"format": 1, "grants": (0..2500).map(grant).collect::<Value>()}).to_string(),
     );
-    assert_eq!(
-        errors(&restored.output("access import many.json")),
-        "added 2500 entries; 0 already existed\n"
-    );
+    // Each of them lifts the policy of another grant, but only the first few warnings are shown.
+    let said = errors(&restored.output("access import many.json"));
+    assert!(said.starts_with("added 2500 entries; 0 already existed\nwarning: "), "{said}");
+    assert_eq!(said.lines().count(), 12, "{said}");
 }
 
 #[test]

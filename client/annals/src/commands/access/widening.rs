@@ -1,37 +1,50 @@
 //! Finds the changes of grants that give a principal more than the command asked for.
 
+use std::collections::{BTreeMap, HashSet};
+
 use annals_wire::v1::access_change::Change;
 use annals_wire::v1::{self, Grant};
 
+/// The maximum number of warnings of one command, which can change thousands of grants.
+const MAX_WARNINGS: usize = 10;
+
 /// A warning for each way in which applying `changes` to `before` lifts a restriction.
 pub fn warnings(before: &[Grant], changes: &[Change]) -> Vec<String> {
-    let mut after: Vec<&Grant> = before.iter().collect();
+    let mut after: BTreeMap<&str, &Grant> = before.iter().map(|grant| (grant.name.as_str(), grant)).collect();
     let (mut added, mut removed) = (Vec::new(), Vec::new());
     for change in changes {
-        let (name, new) = match change {
-            Change::CreateGrant(grant) | Change::ReplaceGrant(grant) => (&grant.name, Some(grant)),
-            Change::RemoveGrant(name) => (name, None),
+        let (old, new) = match change {
+            Change::CreateGrant(grant) | Change::ReplaceGrant(grant) => {
+                (after.insert(&grant.name, grant), Some(grant))
+            }
+            Change::RemoveGrant(name) => (after.remove(name.as_str()), None),
             _ => continue,
         };
-        let old = after.iter().position(|grant| grant.name == *name).map(|at| after.swap_remove(at));
-        after.extend(new);
         if old != new {
             added.extend(new);
             removed.extend(old.map(|old| (old, new)));
         }
     }
-    let mut warnings = Vec::new();
-    for (old, new) in removed {
-        warnings.extend(new.into_iter().flat_map(|new| dropped_restrictions(old, new)));
-        warnings.extend(unrestricted_certificate(old, &after));
-    }
-    for new in added {
-        let pairs = after.iter().flat_map(|other| [(new, *other), (*other, new)]);
-        for warning in pairs.filter_map(|(open, restricted)| lifted_policy(open, restricted)) {
-            if !warnings.contains(&warning) {
-                warnings.push(warning);
+    let (restricted, open): (Vec<&Grant>, Vec<&Grant>) =
+        after.values().partition(|grant| grant.policy.is_some());
+    let of_removed = removed.into_iter().flat_map(|(old, new)| {
+        let dropped = new.into_iter().flat_map(|new| dropped_restrictions(old, new));
+        dropped.chain(unrestricted_certificate(old, &restricted))
+    });
+    let is_added: HashSet<&str> = added.iter().map(|grant| grant.name.as_str()).collect();
+    let pairs = added.iter().flat_map(|new| -> Box<dyn Iterator<Item = (&Grant, &Grant)>> {
+        match new.policy {
+            None => Box::new(restricted.iter().map(|other| (*new, *other))),
+            Some(_) => {
+                let existing = open.iter().filter(|other| !is_added.contains(other.name.as_str()));
+                Box::new(existing.map(|other| (*other, *new)))
             }
         }
+    });
+    let of_added = pairs.filter_map(|(open, restricted)| lifted_policy(open, restricted));
+    let mut warnings: Vec<String> = of_removed.chain(of_added).take(MAX_WARNINGS + 1).collect();
+    if let Some(last) = warnings.get_mut(MAX_WARNINGS) {
+        *last = "further grants widen rights too; see 'annals access grant list'".to_owned();
     }
     warnings
 }
@@ -68,10 +81,9 @@ fn dropped_restrictions(old: &Grant, new: &Grant) -> Vec<String> {
 }
 
 /// The role in a certificate applies wherever no grant with a policy does.
-fn unrestricted_certificate(old: &Grant, after: &[&Grant]) -> Option<String> {
+fn unrestricted_certificate(old: &Grant, restricted: &[&Grant]) -> Option<String> {
     let name = old.principal.strip_prefix("cert:").filter(|_| old.policy.is_some())?;
-    let restricting =
-        || after.iter().filter(|grant| grant.principal == old.principal && grant.policy.is_some());
+    let restricting = || restricted.iter().filter(|grant| grant.principal == old.principal);
     let open: Vec<&str> =
         patterns(old).filter(|pattern| !restricting().any(|grant| covers(grant, pattern))).collect();
     let databases = if open == ["*"] { "all databases".to_owned() } else { open.join(", ") };
@@ -88,11 +100,9 @@ fn unrestricted_certificate(old: &Grant, after: &[&Grant]) -> Option<String> {
 fn lifted_policy(open: &Grant, restricted: &Grant) -> Option<String> {
     let overlap = |x: &str, y: &str| includes(x, y) || includes(y, x);
     // Conditions usually tell callers apart, unless those of the open grant are implied.
-    let is_implied = open.when.iter().all(|condition| restricted.when.contains(condition));
-    let is_lifted = open.policy.is_none()
-        && restricted.policy.is_some()
-        && overlap(&open.principal, &restricted.principal)
-        && (is_implied || !open.principal.ends_with('*'))
+    let is_implied = || open.when.iter().all(|condition| restricted.when.contains(condition));
+    let is_lifted = overlap(&open.principal, &restricted.principal)
+        && (!open.principal.ends_with('*') || is_implied())
         && patterns(open).any(|x| patterns(restricted).any(|y| overlap(x, y)));
     let principal = if open.principal.ends_with('*') { &restricted.principal } else { &open.principal };
     is_lifted.then(|| {
