@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_transport::auth::AccessControl;
+use annals_transport::telemetry::secrets::shown;
 use annals_transport::{JwtVerifiers, Tasks};
 
 use crate::Result;
@@ -161,7 +162,7 @@ fn read(path: &Path) -> Reading {
 fn parse(path: &Path, reading: &Reading) -> Result<Vec<Result<(String, String)>>> {
     let unreadable = |cause: &dyn std::fmt::Display| {
         // The setting may hold a pair instead of a path.
-        let path = Some(path.to_string_lossy()).filter(|text| reading.is_ok() || !text.contains(','));
+        let path = Some(shown(path)).filter(|text| reading.is_ok() || !text.contains(','));
         let path = path.as_deref().unwrap_or("the file that auth.pairs_file names");
         Error::new(Code::Config, format!("cannot read {path}: {cause}"))
             .with("field", "auth.pairs_file")
@@ -208,7 +209,9 @@ mod tests {
             parsed(b"\xff\xfea\0").unwrap_err().message(),
             "cannot read pairs.txt: it is encoded as UTF-16"
         );
-        let error = parse(Path::new("app,hunter2"), &Err(ErrorKind::NotFound)).unwrap_err();
-        assert!(!format!("{error:?}").contains("hunter2"));
+        for pair in ["app,hunter2", "app:hunter2"] {
+            let error = parse(Path::new(pair), &Err(ErrorKind::NotFound)).unwrap_err();
+            assert!(!format!("{error:?}").contains("hunter2"));
+        }
     }
 }

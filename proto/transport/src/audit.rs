@@ -14,6 +14,7 @@ use crate::auth::keys;
 use crate::context::{NotedChange, note};
 use crate::process::settings::Settings;
 pub use crate::telemetry::audit::{Audit, AuditLevel, LiveAudit};
+use crate::telemetry::secrets;
 
 /// The description of a change is cut off after this many characters.
 const MAX_CHANGE_CHARS: usize = 1 << 10;
@@ -69,8 +70,8 @@ pub fn note_effects(response: &v1::UpdateAccessResponse) {
 }
 
 fn fields(change: &Change) -> NotedChange {
-    let cut = |text: &str| text.chars().take(MAX_DETAIL_CHARS).collect::<String>();
-    let description = describe(change).chars().take(MAX_CHANGE_CHARS).collect();
+    let cut = |text: &str| excerpt(text, MAX_DETAIL_CHARS);
+    let description = excerpt(&describe(change), MAX_CHANGE_CHARS);
     let mut fields = NotedChange { change: description, ..NotedChange::default() };
     match change {
         Change::CreateKey(key) => fields.key_id = keys::is_id(&key.id).then(|| key.id.clone()),
@@ -85,6 +86,12 @@ fn fields(change: &Change) -> NotedChange {
         _ => {}
     }
     fields
+}
+
+/// The start of `text`, without any key. A change is noted before it is validated.
+fn excerpt(text: &str, max_chars: usize) -> String {
+    let start: String = text.chars().take(max_chars).collect();
+    if secrets::has_key(text) { secrets::without(&start, &start) } else { start }
 }
 
 fn describe(change: &Change) -> String {
@@ -110,4 +117,20 @@ fn describe_grant(grant: &v1::Grant) -> String {
     let conditions = if grant.when.is_empty() { "" } else { " with conditions" };
     let policy = if grant.policy.is_some() { " with a policy" } else { "" };
     format!("{} for {}{conditions}: {role} on {databases}{policy}", grant.name, grant.principal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_noted_change_has_no_key() {
+        let key = keys::generate("app", "key:app", 0).0;
+        let when = vec![v1::Claim { name: "a".to_owned(), edn: format!("{key:?}") }];
+        let grant =
+            v1::Grant { name: "g".to_owned(), principal: format!("key:{key}"), when, ..Default::default() };
+        let noted = fields(&Change::CreateGrant(grant));
+        assert!(noted.change.starts_with("create grant g for key:annals_(not shown)"), "{}", noted.change);
+        assert!(!format!("{} {:?}", noted.change, noted.when).contains(&key[24..]));
+    }
 }

@@ -23,8 +23,27 @@ const VARIABLES: [&str; 9] = ["?e", "?a", "?v", "?tx", "?added", "?principal", "
 /// Checks what can be checked without the current rules or a database.
 ///
 /// # Errors
-/// [`Code::InvalidArgument`], with the name of the key or the grant.
+/// [`Code::InvalidArgument`], with the name of the key or the grant, unless the change contains a secret.
 pub fn check_change(change: &v1::AccessChange) -> Result<(), Error> {
+    let checked = check_fields(change);
+    // An entry that is already named after a key must remain removable.
+    if checked.is_ok() && matches!(change.change, Some(Change::RevokeKey(_) | Change::RemoveGrant(_))) {
+        return Ok(());
+    }
+    // The debug format has every field.
+    check_no_key("change", &format!("{change:?}")).and(checked)
+}
+
+/// Names and claims are stored, listed and logged, so they must not be secret.
+fn check_no_key(what: &str, text: &str) -> Result<(), Error> {
+    if !keys::has_key(text) {
+        return Ok(());
+    }
+    Err(invalid(format!("the {what} contains an access key or a private key"))
+        .hint("refer to a key by its name, as in key:NAME; 'annals access key list' shows the names"))
+}
+
+fn check_fields(change: &v1::AccessChange) -> Result<(), Error> {
     match &change.change {
         Some(Change::CreateKey(key)) => check_key(key).map_err(|error| error.with("key", &key.name)),
         Some(Change::CreateGrant(grant) | Change::ReplaceGrant(grant)) => {
@@ -95,6 +114,7 @@ fn check_grant(grant: &v1::Grant) -> Result<(), Error> {
 
 /// Checks that grants can name `principal`.
 pub(super) fn check_principal(principal: &str) -> Result<(), Error> {
+    check_no_key("principal", principal)?;
     let has_subject = |(_, subject): (&str, &str)| (1..=MAX_NAME_BYTES).contains(&subject.len());
     match principal.split_once(':') {
         Some(("key", name)) => check_name("key", name).map_err(as_argument),

@@ -7,6 +7,8 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 pub(super) const PREFIX: &str = "annals_";
 const ID_DIGITS: usize = 16;
+/// A secret that is cut off after this many digits still counts as one.
+const MIN_SECRET_DIGITS: usize = 32;
 
 /// Generates a key for `principal` that does not expire. Returns the key itself, and the record that servers store.
 #[must_use]
@@ -30,6 +32,17 @@ pub fn random_secret() -> [u8; 32] {
     let mut bytes = [0; 32];
     SystemRandom::new().fill(&mut bytes).expect("the operating system provides random numbers");
     bytes
+}
+
+/// Whether `text` certainly contains a private key in PEM format, or an access key.
+#[must_use]
+pub fn has_key(text: &str) -> bool {
+    let digits = |text: &str| text.bytes().take_while(u8::is_ascii_hexdigit).count();
+    let is_access_key = |rest: &str| {
+        digits(rest) == ID_DIGITS
+            && rest[ID_DIGITS..].strip_prefix('_').is_some_and(|secret| digits(secret) >= MIN_SECRET_DIGITS)
+    };
+    text.contains("PRIVATE KEY-----") || text.split(PREFIX).skip(1).any(is_access_key)
 }
 
 pub(super) fn hash(key: &str) -> Digest {

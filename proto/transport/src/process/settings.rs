@@ -383,6 +383,11 @@ fn takes_pem(key: &str) -> bool {
     matches!(key.rsplit('.').next(), Some("ca" | "cert" | "key"))
 }
 
+/// Whether the setting `key` is a path or a URL.
+fn is_location(key: &str) -> bool {
+    matches!(key.rsplit(['.', '_']).next(), Some("store" | "dir" | "file" | "url" | "endpoint" | "issuer"))
+}
+
 /// Whether showing `toml`, the value of `key`, may reveal a key that its name does not suggest.
 fn may_reveal_key(key: &str, toml: &str) -> bool {
     match toml.parse::<toml::Value>() {
@@ -391,6 +396,8 @@ fn may_reveal_key(key: &str, toml: &str) -> bool {
         Ok(toml::Value::String(path)) if key.ends_with("_file") && path.contains([',', '"']) => {
             !Path::new(&path).exists()
         }
+        Ok(toml::Value::String(path)) if key.ends_with("pairs_file") => secrets::shown(&path) != path,
+        Ok(toml::Value::String(location)) if is_location(key) => secrets::location_may_have_key(&location),
         _ => may_have_key(toml),
     }
 }

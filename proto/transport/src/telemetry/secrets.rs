@@ -4,6 +4,8 @@
 
 use std::path::Path;
 
+pub use crate::auth::keys::has_key;
+
 /// What a message shows instead of a value that may be a key.
 pub(crate) const NOT_SHOWN: &str = "(not shown)";
 /// The start of a PEM block.
@@ -31,17 +33,6 @@ pub fn is_pem_text(value: &Path) -> bool {
     value.to_string_lossy().contains(PEM_BEGIN)
 }
 
-/// Whether `text` certainly contains a private key in PEM format, or an access key.
-#[must_use]
-pub fn has_key(text: &str) -> bool {
-    // An access key is `annals_ID_SECRET`.
-    let is_access_key = |rest: &str| {
-        let digits = rest.bytes().take_while(|byte| byte.is_ascii_hexdigit() || *byte == b'_');
-        digits.count() >= MIN_ENCODED_CHARS
-    };
-    text.contains("PRIVATE KEY-----") || text.split("annals_").skip(1).any(is_access_key)
-}
-
 /// Whether `text` contains a key, a JWT, or anything that resembles a key in base64 or hexadecimal digits.
 #[must_use]
 pub fn may_have_key(text: &str) -> bool {
@@ -51,6 +42,12 @@ pub fn may_have_key(text: &str) -> bool {
             && (!word.contains('/') || word.bytes().filter(u8::is_ascii_uppercase).count() * 5 >= word.len())
     };
     has_key(text) || words(text).any(|word| word.starts_with("eyJ") || is_encoded(word))
+}
+
+/// Like [`may_have_key`], for a path or a URL, a part of which can be a hash in hexadecimal digits.
+pub(crate) fn location_may_have_key(location: &str) -> bool {
+    let is_hash = |word: &str| word != location && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    has_key(location) || words(location).any(|word| !is_hash(word) && may_have_key(word))
 }
 
 /// `message` without the parts of `key` that it quotes, in whatever way it escapes line breaks.
@@ -82,6 +79,7 @@ mod tests {
             "/run/secrets/annals_key",
             "/Users/Alice/Documents/Projects/MyApp/Config/Certificates/key",
             "/cache/0123456789abcdef0123456789abcdef01234567/client.pem",
+            "/srv/annals_3f786850e387550fdab836ed7e6dc881de23001b/client.pem",
             "https://db.example:7071/",
             "[::1]:7071",
             r"C:\keys\client",

@@ -236,6 +236,29 @@ fn an_explanation_names_the_grants_that_do_not_apply() {
 }
 
 #[test]
+fn a_change_that_contains_a_key_is_rejected_without_quoting_it() {
+    let check = |change| check_change(&v1::AccessChange { change: Some(change) });
+    let (key, record) = keys::generate("app", "key:app", 0);
+    let valid = grant("key:app", Reader, &[], "");
+    for change in [
+        Change::CreateGrant(v1::Grant { principal: format!("key:{key}"), ..valid.clone() }),
+        Change::CreateGrant(v1::Grant { name: key.clone(), ..valid.clone() }),
+        Change::ReplaceGrant(v1::Grant { when: vec![claim("a", &format!("{key:?}"))], ..valid }),
+        Change::CreateKey(v1::AccessKey { name: key.clone(), ..record }),
+        Change::RevokeCertificate(v1::RevokedCertificate {
+            serial: "a".to_owned(),
+            note: key.clone(),
+            ..Default::default()
+        }),
+        Change::RemoveGrant(format!("{key} ")),
+    ] {
+        let error = format!("{:?}", check(change).unwrap_err());
+        assert!(error.contains("contains an access key") && !error.contains(&key[24..]), "{error}");
+    }
+    check(Change::RemoveGrant(key)).unwrap();
+}
+
+#[test]
 fn invalid_changes_are_rejected_with_their_cause() {
     let check = |change| check_change(&v1::AccessChange { change: Some(change) });
     let policy = |read| grant("jwt:*", Reader, &[], read);

@@ -131,7 +131,9 @@ fn passwords_are_not_shown() {
     let settings = of_text(text);
     assert_eq!(settings.lookup("store_secret_key").unwrap().unwrap().0, "\"(not shown)\"");
     assert_eq!(settings.lookup("store").unwrap().unwrap().0, "\"s3://host/x\"");
-    for text in ["store = 'https://host/x?sig=hunter2'", "pairs_file = 'me,hunter2'"] {
+    for text in
+        ["store = 'https://host/x?sig=hunter2'", "pairs_file = 'me,hunter2'", "pairs_file = 'me:hunter2'"]
+    {
         let shown = of_text(text).lookup(text.split(' ').next().unwrap()).unwrap().unwrap().0;
         assert!(!shown.contains("hunter2"), "{shown}");
     }
@@ -165,6 +167,17 @@ fn a_key_is_not_shown_in_any_setting() {
     let error =
         with(of_text(TEXT), &[("ANNALS_CLUSTER_ID", &pem)], &[]).unwrap().read::<Sample>().unwrap_err();
     assert_eq!(error.message(), "ANNALS_CLUSTER_ID: cluster_id contains a private key or an access key");
+}
+
+#[test]
+fn a_hash_in_a_location_is_not_a_key() {
+    let hash = "3f786850e387550fdab836ed7e6dc881de23001b";
+    for store in [format!("file:///srv/annals_{hash}"), format!("s3://b/ci-{hash}"), format!("/{hash}/a")] {
+        let settings = of_text(&format!("store = {store:?}"));
+        assert_eq!(settings.read::<BTreeMap<String, String>>().unwrap()["store"], store);
+        assert_eq!(settings.lookup("store").unwrap().unwrap().0, format!("{store:?}"));
+    }
+    assert_eq!(of_text(&format!("store = {hash:?}")).lookup("store").unwrap().unwrap().0, "\"(not shown)\"");
 }
 
 #[test]
