@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Error};
 use annals_peer::query::{Governor, QueryLimits};
 use annals_transport::Caller;
-use annals_transport::process::memory::{RequestMemory, set_limit};
+use annals_transport::process::memory::{RequestMemory, RunningRead, set_limit};
 use annals_transport::telemetry::metrics::Counter;
 use annals_wire::error::RETRY_AFTER_MS;
 
@@ -89,6 +89,7 @@ pub struct Slot {
     scheduler: Arc<Scheduler>,
     job: Job,
     has_responded: bool,
+    _read: RunningRead,
 }
 
 impl Scheduler {
@@ -113,7 +114,12 @@ impl Scheduler {
         let (_, quota) = job.scheduled.get_or_init(|| (self.clone(), self.quotas.of(job.principal())));
         let pressure = self.memory.pressure(job.started);
         self.admission.enter(job, quota, pressure).map_err(|reason| self.reject(reason))?;
-        let slot = Slot { scheduler: self.clone(), job: job.clone(), has_responded: false };
+        let slot = Slot {
+            scheduler: self.clone(),
+            job: job.clone(),
+            has_responded: false,
+            _read: RunningRead::start(),
+        };
         if job.state() != State::Queued {
             return Ok(slot);
         }
@@ -321,6 +327,10 @@ impl Governor for Job {
         let Some((scheduler, _)) = self.scheduled.get() else { return };
         let Some(has_used_turn) = cpu::look(self.id) else { return };
         self.usage.rows_scanned.fetch_max(rows_scanned, Relaxed);
+        if has_used_turn {
+            // A job that computes has parsed its request.
+            self.request_memory.release();
+        }
         if has_used_turn || self.usage.memory_bytes.load(Relaxed) > 0 {
             scheduler.relieve(self);
         }

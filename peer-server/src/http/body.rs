@@ -5,6 +5,7 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 use annals_transport::context::RequestContext;
 use annals_transport::front_end::Exchange;
+use annals_transport::process::memory::Held;
 use annals_wire::footprint::Footprint;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
@@ -26,7 +27,7 @@ static MEDIUM_PARSERS: Semaphore = Semaphore::const_new(2);
 static LARGE_PARSERS: Semaphore = Semaphore::const_new(1);
 
 /// Reads the body and passes it to `parse`, which should also translate it, so that its syntax tree is short-lived.
-/// First waits for the memory that `measure` estimates, which stays reserved until the exchange is dropped.
+/// First waits for the memory that `measure` estimates, which is then [`Held`] by the call.
 ///
 /// # Errors
 /// `MESSAGE_TOO_LARGE`; `OVERLOADED`; an error in receiving the body; the error of `parse`.
@@ -41,7 +42,7 @@ pub async fn parsed<T: Send + 'static>(
     }
     let footprint = process(body.clone(), move |body| measure(&body)).await?;
     let reservation = Arc::new(REQUESTS.reserve(footprint.peak_bytes()).await?);
-    exchange.hold(reservation.clone());
+    Held::current().hold(reservation.clone());
     let parse = move |body| {
         let _reservation = reservation;
         parse(body)

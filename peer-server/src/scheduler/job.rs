@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::query::Explanation;
+use annals_transport::process::memory::Held;
 use annals_transport::{Caller, Scope};
 use tokio::sync::Notify;
 
@@ -89,6 +90,8 @@ pub struct JobData {
     changed: Notify,
     planner: OnceLock<Planner>,
     final_plan: OnceLock<Explanation>,
+    /// The memory that is reserved for parsing the request.
+    pub(super) request_memory: Held,
     /// The scheduler and the principal's quota, from the time that the job is queued.
     pub(super) scheduled: OnceLock<(Arc<Scheduler>, Quota)>,
 }
@@ -109,6 +112,7 @@ impl Job {
             changed: Notify::new(),
             planner: OnceLock::new(),
             final_plan: OnceLock::new(),
+            request_memory: Held::current(),
             scheduled: OnceLock::new(),
         }))
     }

@@ -142,10 +142,11 @@ impl DbEngine {
         Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
     }
 
-    /// Waits for the memory that evaluating `request` takes. Its datoms are about as large as its forms.
+    /// Reserves the memory that evaluating `request` takes. Its datoms are about as large as its forms. Waiting here
+    /// would hold up the other transactions of its database.
     fn reserve(&self, request: &Request) -> Result<Reservation, Error> {
         let parsed = request.parsed_bytes();
-        EVALUATIONS.reserve_blocking(parsed + parsed.min(self.limits.datoms.saturating_mul(DATOM_BYTES)))
+        EVALUATIONS.try_reserve(parsed + parsed.min(self.limits.datoms.saturating_mul(DATOM_BYTES)))
     }
 
     /// Passes on the error of a write to the store, and has the next check of the store test a write.

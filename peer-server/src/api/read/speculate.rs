@@ -87,7 +87,8 @@ impl Speculator {
             let expanded = speculation.bodies.last().map_or(0, |body| body.datoms.len() * DATOM_BYTES);
             let parsed = text.map_or(0, |text| edn_bytes(text.as_bytes()));
             let datoms = parsed.min(self.limits.datoms.saturating_mul(DATOM_BYTES)).max(expanded);
-            let _reservation = EVALUATIONS.reserve_blocking(parsed + datoms)?;
+            let kept = speculation.bodies.iter().map(|body| body.datoms.len() * DATOM_BYTES).sum();
+            let _reservation = EVALUATIONS.reserve_blocking(parsed + datoms, kept)?;
             let decided =
                 tx_data(before, given).and_then(|tx_data| self.transact(before, &tx_data, now, false));
             let (after, body) = decided.map_err(|error| {

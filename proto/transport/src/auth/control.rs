@@ -4,7 +4,7 @@
 //! *edition*. A principal has the rights of one edition, and is renewed when it is next used under another. Requests
 //! take no lock, and their cost does not depend on the number of keys and grants.
 
-mod cache;
+pub(crate) mod cache;
 mod pairs;
 mod rules;
 mod verifiers;

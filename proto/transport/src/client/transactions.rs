@@ -36,6 +36,8 @@ const MAX_SHARED_BYTES: usize = 64 << 10;
 pub(crate) const MAX_PENDING: usize = 1024;
 /// The maximum number of transactions per message.
 const MAX_PER_MESSAGE: usize = 128;
+/// A message of several transactions is at most this large, so that the server can admit it at once.
+const MAX_MESSAGE_BYTES: usize = 64 << 10;
 /// A call accepts no new transactions after this time, so that load is rebalanced and the server can close the
 /// connection.
 const CALL_LIFETIME: Duration = Duration::from_secs(30);
@@ -304,8 +306,13 @@ impl Stream for Outbound {
             state.sender = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let most = state.queue.len().min(MAX_PER_MESSAGE);
-        let transactions = state.queue.drain(..most).collect();
+        let mut bytes = 0;
+        let fitting = state.queue.iter().take(MAX_PER_MESSAGE).take_while(|transaction| {
+            bytes += transaction.encoded_len();
+            bytes <= MAX_MESSAGE_BYTES
+        });
+        let count = fitting.count().max(1);
+        let transactions = state.queue.drain(..count).collect();
         Poll::Ready(Some(v1::TransactManyRequest { transactions }))
     }
 }
@@ -314,4 +321,23 @@ impl Stream for Outbound {
 fn ended(code: Code) -> Status {
     let message = "the call ended before the transaction received a response";
     to_status(&Error::new(code, message).hint("retry the transaction with the same id"))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio_stream::StreamExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_message_is_bounded_in_bytes() {
+        let transaction = |bytes: usize| {
+            let request = v1::TransactRequest { database: "d".repeat(bytes), ..Default::default() };
+            v1::NumberedTransaction { request: Some(request), ..Default::default() }
+        };
+        let queue = [MAX_SHARED_BYTES, 30_000, 30_000, 30_000, 10].map(transaction).into();
+        let messages = Outbound(Arc::new(Shared(Mutex::new(State { queue, ..State::default() }))));
+        let counts: Vec<usize> = messages.map(|message| message.transactions.len()).collect().await;
+        assert_eq!(counts, [1, 2, 2]);
+    }
 }

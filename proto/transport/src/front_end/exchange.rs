@@ -15,7 +15,6 @@ use super::{Head, HttpCall, Response, cause, with_status};
 use crate::audit::LiveAudit;
 use crate::auth::routes::Route;
 use crate::auth::{Caller, missing_caller};
-use crate::process::memory::Reservation;
 use crate::telemetry::audit::Record;
 
 /// A request that is authorized for its route. Its body has not been read.
@@ -27,21 +26,12 @@ pub struct Exchange {
     body: Mutex<Body>,
     /// The audit record of an unbounded request.
     record: Option<Record>,
-    /// The memory that is reserved for the parsed body.
-    reservation: Option<Arc<Reservation>>,
 }
 
 impl Exchange {
     pub(crate) fn new(call: Arc<HttpCall>, route: &'static Route, mut request: Request<Body>) -> Self {
         let record = request.extensions_mut().remove();
-        Self {
-            caller: call.caller(),
-            call,
-            route,
-            body: Mutex::new(request.into_body()),
-            record,
-            reservation: None,
-        }
+        Self { caller: call.caller(), call, route, body: Mutex::new(request.into_body()), record }
     }
 
     pub(crate) fn call(&self) -> Arc<HttpCall> {
@@ -90,11 +80,6 @@ impl Exchange {
         self.caller = Some(self.call.reroute(route)?);
         self.route = route;
         Ok(())
-    }
-
-    /// Keeps the reservation for the parsed body until the exchange is dropped.
-    pub fn hold(&mut self, reservation: Arc<Reservation>) {
-        self.reservation = Some(reservation);
     }
 
     /// Reads the whole body, which is charged to the connection until the call ends. It can be read only once.

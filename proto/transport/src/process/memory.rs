@@ -1,6 +1,7 @@
 //! The memory that this process occupies, as the kernel counts it against a limit, and the admission of requests
 //! by the memory that they will take.
 
+mod held;
 mod messages;
 mod requests;
 
@@ -8,8 +9,11 @@ use std::fs;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::auth::control::cache::limit_principal_cache;
+pub use held::Held;
+pub(crate) use held::holding;
 pub use messages::reserving;
-pub use requests::{RequestMemory, Reservation};
+pub use requests::{RequestMemory, Reservation, RunningRead};
 
 /// 0 until a server sets it.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
@@ -18,6 +22,7 @@ static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
 /// applies, because the resident size cannot be divided between them.
 pub fn set_limit(bytes: u64) {
     LIMIT_BYTES.fetch_max(bytes, Relaxed);
+    limit_principal_cache(limit());
 }
 
 /// The limit of the process in bytes, or `u64::MAX` if it has none.

@@ -12,12 +12,16 @@ use crate::auth::principal::{Fingerprint, Principal};
 
 const SETS: usize = 1 << 12;
 const WAYS: usize = 8;
-/// The maximum estimated size of all entries.
+/// The entries get the memory limit divided by this, up to a maximum.
+const SHARE: u64 = 64;
 const MAX_BYTES: isize = 64 << 20;
 /// The estimated size of a principal without claims and grants.
 const PRINCIPAL_BYTES: usize = 1 << 10;
 /// The estimated size of a claim value, or of a database in a grant, apart from its text.
 const ITEM_BYTES: usize = 96;
+
+/// The maximum estimated size of all entries of a cache.
+static CAPACITY_BYTES: AtomicIsize = AtomicIsize::new(MAX_BYTES);
 
 type Slot = ArcSwapOption<Entry>;
 
@@ -32,6 +36,11 @@ struct Entry {
     fingerprint: Fingerprint,
     principal: Arc<Principal>,
     bytes: isize,
+}
+
+/// Derives the capacity from the memory limit of the process.
+pub(crate) fn limit_principal_cache(limit_bytes: u64) {
+    CAPACITY_BYTES.store(isize::try_from(limit_bytes / SHARE).unwrap_or(MAX_BYTES).min(MAX_BYTES), Relaxed);
 }
 
 impl Cache {
@@ -57,7 +66,8 @@ impl Cache {
         let entry = Entry { fingerprint, principal: principal.clone(), bytes: size(principal) };
         self.replace(slot.unwrap_or_else(|| &ways[fastrand::usize(..WAYS)]), Some(entry));
         let (earlier, later) = slots.split_at(fastrand::usize(..slots.len()));
-        let evicted = later.iter().chain(earlier).take_while(|_| self.bytes.load(Relaxed) > MAX_BYTES);
+        let capacity = CAPACITY_BYTES.load(Relaxed);
+        let evicted = later.iter().chain(earlier).take_while(|_| self.bytes.load(Relaxed) > capacity);
         evicted.filter(|slot| slot.load().is_some()).for_each(|slot| self.replace(slot, None));
     }
 
@@ -93,6 +103,7 @@ mod tests {
 
     #[test]
     fn large_principals_are_evicted_to_stay_within_the_limit() {
+        limit_principal_cache(1 << 30);
         let cache = Cache::default();
         let mut principal =
             Principal::with_id("jwt:ann", Credential::None, [("n".into(), Edn::long(1))].into());
@@ -104,7 +115,7 @@ mod tests {
             cache.insert(&Arc::new(principal.clone()));
         }
         let kept = fingerprints.filter(|fingerprint| cache.get(*fingerprint).is_some()).count();
-        assert_eq!(kept.cast_signed(), MAX_BYTES / size(&principal));
+        assert_eq!(kept.cast_signed(), (16 << 20) / size(&principal));
         cache.clear();
         assert_eq!(cache.bytes.load(Relaxed), 0);
     }

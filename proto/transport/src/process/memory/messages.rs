@@ -1,8 +1,8 @@
 //! Holds back each gRPC request message until there is room to decode it.
 //!
-//! The reservation lasts until the response begins. In a stream, it lasts until the next message is requested.
+//! The reservation is then [`Held`] by the call. In a stream, it lasts until the next message is requested.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
 
 use annals_wire::footprint::MessageType;
 use annals_wire::to_status;
@@ -15,7 +15,9 @@ use http::Request;
 use tokio::task::spawn_blocking;
 use tonic::service::Routes;
 
-use super::{RequestMemory, Reservation};
+use super::{Held, RequestMemory, Reservation, holding};
+use crate::auth::Caller;
+use crate::auth::identity::Role;
 
 /// The size of the prefix of a message: a compression flag and a 32-bit length.
 const PREFIX_BYTES: usize = 5;
@@ -23,9 +25,8 @@ const PREFIX_BYTES: usize = 5;
 const SMALL_BYTES: usize = 1 << 10;
 /// A larger message is measured on another thread, so that it does not delay the calls on this one.
 const INLINE_BYTES: usize = 256 << 10;
-
-/// The reservation of a call's latest message.
-type Held = Mutex<Option<Arc<Reservation>>>;
+/// The method whose messages combine the transactions of several callers.
+const TRANSACT_MANY: &str = "/annals.v1.TransactService/TransactMany";
 
 /// Splits a request body into prefixes and messages.
 struct Messages {
@@ -38,27 +39,32 @@ struct Messages {
     memory: &'static RequestMemory,
     /// Covers the message that is being decoded.
     decoding: Option<Arc<Reservation>>,
-    /// Exists until the response begins.
-    held: Weak<Held>,
+    held: Held,
 }
 
 /// Makes the services that `routes` has so far reserve `memory` for their request messages.
 #[must_use]
 pub fn reserving(routes: Routes, memory: &'static RequestMemory) -> Routes {
-    let layer = from_fn(move |request: Request<Body>, next: Next| async move {
-        let Some(of) = MessageType::of_method(request.uri().path()) else { return next.run(request).await };
-        let held = Arc::new(Held::default());
+    let serve = move |request: Request<Body>, next: Next| async move {
+        let of = MessageType::of_method(request.uri().path()).filter(|_| !is_batch_of_node(&request));
+        let Some(of) = of else { return next.run(request).await };
         let request = request.map(|body| {
-            let (body, held) = (body.into_data_stream(), Arc::downgrade(&held));
+            let (body, held) = (body.into_data_stream(), Held::current());
             let messages =
                 Messages { body, unread: Bytes::new(), length: 0, of, memory, decoding: None, held };
             Body::from_stream(stream::try_unfold(messages, Messages::next))
         });
-        let response = next.run(request).await;
-        drop(held);
-        response
-    });
+        next.run(request).await
+    };
+    let layer = from_fn(move |request: Request<Body>, next: Next| holding(serve(request, next)));
     routes.into_axum_router().layer(layer).into()
+}
+
+/// Delaying or rejecting a peer server's batch would affect unrelated callers. The peer server bounds its size, and
+/// each of its transactions is still measured before it is evaluated.
+fn is_batch_of_node(request: &Request<Body>) -> bool {
+    let is_node = |caller: &Caller| caller.principal().has_everywhere(Role::Node);
+    request.uri().path() == TRANSACT_MANY && request.extensions().get().is_some_and(is_node)
 }
 
 impl Messages {
@@ -70,13 +76,14 @@ impl Messages {
         if length == 0 {
             self.length = part.last_chunk().map_or(0, |length| u32::from_be_bytes(*length) as usize);
         } else if length > SMALL_BYTES {
-            self.hold(None);
+            self.held.release();
             let (of, message) = (self.of, part.clone());
             let measure = move || of.footprint(&message).peak_bytes();
             let bytes = if length <= INLINE_BYTES { measure() } else { spawn_blocking(measure).await? };
             let reserved = self.memory.reserve(bytes).await;
-            self.decoding = Some(Arc::new(reserved.map_err(|error| to_status(&error))?));
-            self.hold(self.decoding.clone());
+            let reservation = Arc::new(reserved.map_err(|error| to_status(&error))?);
+            self.held.hold(reservation.clone());
+            self.decoding = Some(reservation);
         }
         Ok((!part.is_empty()).then_some((part, self)))
     }
@@ -103,12 +110,6 @@ impl Messages {
             }
         }
     }
-
-    fn hold(&self, reservation: Option<Arc<Reservation>>) {
-        if let Some(held) = self.held.upgrade() {
-            *held.lock().unwrap_or_else(PoisonError::into_inner) = reservation;
-        }
-    }
 }
 
 #[cfg(test)]
@@ -129,7 +130,7 @@ mod tests {
                 of: MessageType::named("QueryRequest").unwrap(),
                 memory: &MEMORY,
                 decoding: None,
-                held: Weak::new(),
+                held: Held::default(),
             };
             let parts: Vec<Bytes> = stream::try_unfold(messages, Messages::next).try_collect().await.unwrap();
             assert_eq!(parts.iter().map(Bytes::len).collect::<Vec<_>>(), [5, 3, 5, 5, 2000, 2], "{at}");

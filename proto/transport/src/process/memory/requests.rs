@@ -3,7 +3,11 @@
 //! A request reserves its estimated peak before it is parsed, and waits while the resident size and the reservations
 //! leave no room for that. Once it has reached its peak it releases the reservation, because the resident size covers
 //! what it keeps. Requests thus need no fixed share of the limit: they use what caches and reads leave.
+//!
+//! Waiting helps only while other work holds memory. A request that is alone is therefore admitted whatever is resident.
 
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -14,7 +18,8 @@ use super::{avoid_huge_pages, limit, release_free, resident};
 
 /// A request of up to this size needs no reservation.
 const FREE_BYTES: u64 = 256 << 10;
-/// The limit divided by this can be reserved whatever the resident size is, so that ordinary requests keep working.
+/// The limit divided by this can be reserved whatever is resident or reserved by larger requests, so that ordinary
+/// requests keep working.
 const GUARANTEED_SHARE: u64 = 64;
 /// The percentage of the limit that one request may need.
 const MAX_REQUEST_PERCENT: u64 = 75;
@@ -27,6 +32,9 @@ const BLOCKING_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_DELAY_MS: u64 = 1000;
 
+/// The number of instances of [`RunningRead`].
+static RUNNING_READS: AtomicUsize = AtomicUsize::new(0);
+
 /// The reservations for one stage of serving requests. A request that holds a reservation must make a further one from
 /// another instance, or requests could wait for each other.
 #[derive(Default)]
@@ -34,7 +42,10 @@ pub struct RequestMemory(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    reserved: u64,
+    /// The bytes that are reserved within the guaranteed share.
+    small: u64,
+    /// The bytes of all other reservations.
+    large: u64,
     /// When a waiting request last returned free pages to the kernel.
     released: Option<Instant>,
 }
@@ -44,13 +55,18 @@ struct State {
 pub struct Reservation {
     memory: &'static RequestMemory,
     bytes: u64,
+    is_small: bool,
 }
+
+/// Marks a read whose resident memory will be freed, so that it is worth waiting for, until this is dropped.
+#[must_use]
+pub struct RunningRead(());
 
 impl RequestMemory {
     /// Creates an instance without reservations.
     #[must_use]
     pub const fn new() -> RequestMemory {
-        RequestMemory(Mutex::new(State { reserved: 0, released: None }))
+        RequestMemory(Mutex::new(State { small: 0, large: 0, released: None }))
     }
 
     /// Waits until there is room for `bytes`.
@@ -60,49 +76,70 @@ impl RequestMemory {
     pub async fn reserve(&'static self, bytes: usize) -> Result<Reservation, Error> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            match self.attempt(bytes as u64, deadline)? {
+            match self.attempt(bytes as u64, 0, RUNNING_READS.load(Relaxed))? {
                 Some(reservation) => return Ok(reservation),
+                None if Instant::now() >= deadline => return Err(overloaded()),
                 None => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
 
-    /// Like [`RequestMemory::reserve`], but blocks the thread.
+    /// Like [`RequestMemory::reserve`], but blocks the thread of a running read, whose earlier steps keep `kept_bytes`.
     ///
     /// # Errors
     /// `MESSAGE_TOO_LARGE` if there never can be room; `OVERLOADED` after 5 seconds.
-    pub fn reserve_blocking(&'static self, bytes: usize) -> Result<Reservation, Error> {
+    pub fn reserve_blocking(&'static self, bytes: usize, kept_bytes: usize) -> Result<Reservation, Error> {
         let deadline = Instant::now() + BLOCKING_TIMEOUT;
         loop {
-            match self.attempt(bytes as u64, deadline)? {
+            let other_reads = RUNNING_READS.load(Relaxed).saturating_sub(1);
+            match self.attempt(bytes as u64, kept_bytes as u64, other_reads)? {
                 Some(reservation) => return Ok(reservation),
+                None if Instant::now() >= deadline => return Err(overloaded()),
                 None => std::thread::sleep(POLL_INTERVAL),
             }
         }
     }
 
-    fn attempt(&'static self, bytes: u64, deadline: Instant) -> Result<Option<Reservation>, Error> {
+    /// Reserves `bytes` without waiting. Reads do not count as other work.
+    ///
+    /// # Errors
+    /// `MESSAGE_TOO_LARGE` if there never can be room; `OVERLOADED` if other reservations leave none.
+    pub fn try_reserve(&'static self, bytes: usize) -> Result<Reservation, Error> {
+        self.attempt(bytes as u64, 0, 0)?.ok_or_else(overloaded)
+    }
+
+    fn attempt(
+        &'static self,
+        bytes: u64,
+        kept_bytes: u64,
+        reads: usize,
+    ) -> Result<Option<Reservation>, Error> {
         if bytes <= FREE_BYTES {
-            return Ok(Some(Reservation { memory: self, bytes: 0 }));
+            return Ok(Some(Reservation { memory: self, bytes: 0, is_small: true }));
         }
         let limit = limit();
         check_size(bytes, limit)?;
         let mut state = self.state();
         let resident = resident();
-        if resident.saturating_add(state.reserved).saturating_add(bytes) >= limit / 2 {
+        if resident.saturating_add(state.small + state.large).saturating_add(bytes) >= limit / 2 {
             avoid_huge_pages();
         }
-        if fits(bytes, state.reserved, resident, limit) {
-            state.reserved += bytes;
-            return Ok(Some(Reservation { memory: self, bytes }));
+        let fits = state.fits(bytes, resident, limit);
+        let is_alone = state.large == 0 && reads == 0;
+        if !fits && is_alone {
+            check_size(bytes.saturating_add(kept_bytes), limit)?;
         }
-        let now = Instant::now();
-        if state.released.is_none_or(|released| now - released >= 5 * POLL_INTERVAL) {
-            state.released = Some(now);
+        let reservation = (fits || is_alone).then(|| {
+            let is_small = state.is_guaranteed(bytes, limit);
+            *state.total(is_small) += bytes;
+            Reservation { memory: self, bytes, is_small }
+        });
+        if !fits && state.released.is_none_or(|released| released.elapsed() >= 5 * POLL_INTERVAL) {
+            state.released = Some(Instant::now());
             drop(state);
             release_free();
         }
-        if now < deadline { Ok(None) } else { Err(overloaded()) }
+        Ok(reservation)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -116,16 +153,40 @@ impl Drop for Reservation {
             release_free();
         }
         if self.bytes > 0 {
-            self.memory.state().reserved -= self.bytes;
+            *self.memory.state().total(self.is_small) -= self.bytes;
         }
     }
 }
 
-fn fits(bytes: u64, reserved: u64, resident: u64, limit: u64) -> bool {
-    let guaranteed = limit / GUARANTEED_SHARE;
-    let percent = if reserved <= guaranteed { SINGLE_PERCENT } else { CONCURRENT_PERCENT };
-    let wanted = reserved.saturating_add(bytes);
-    wanted <= guaranteed || resident.saturating_add(wanted) <= limit / 100 * percent
+impl State {
+    fn fits(&self, bytes: u64, resident: u64, limit: u64) -> bool {
+        let percent =
+            if self.large <= limit / GUARANTEED_SHARE { SINGLE_PERCENT } else { CONCURRENT_PERCENT };
+        let wanted = resident.saturating_add(self.small + self.large).saturating_add(bytes);
+        self.is_guaranteed(bytes, limit) || wanted <= limit / 100 * percent
+    }
+
+    fn is_guaranteed(&self, bytes: u64, limit: u64) -> bool {
+        self.small.saturating_add(bytes) <= limit / GUARANTEED_SHARE
+    }
+
+    fn total(&mut self, is_small: bool) -> &mut u64 {
+        if is_small { &mut self.small } else { &mut self.large }
+    }
+}
+
+impl RunningRead {
+    /// Counts a read that starts.
+    pub fn start() -> RunningRead {
+        RUNNING_READS.fetch_add(1, Relaxed);
+        RunningRead(())
+    }
+}
+
+impl Drop for RunningRead {
+    fn drop(&mut self) {
+        RUNNING_READS.fetch_sub(1, Relaxed);
+    }
 }
 
 fn check_size(bytes: u64, limit: u64) -> Result<(), Error> {
@@ -156,15 +217,16 @@ mod tests {
 
     #[test]
     fn a_request_is_admitted_into_what_is_neither_resident_nor_reserved() {
-        for (bytes, reserved, resident, expected) in [
-            (4000, 0, 2000, true),
-            (4200, 0, 2000, false),
-            (2000, 1000, 2000, true),
-            (2200, 1000, 2000, false),
-            (60, 40, 9000, true),
-            (60, 41, 9000, false),
+        for (bytes, small, large, resident, expected) in [
+            (4000, 0, 0, 2000, true),
+            (4200, 0, 0, 2000, false),
+            (2000, 0, 1000, 2000, true),
+            (2200, 0, 1000, 2000, false),
+            (60, 40, 5000, 9000, true),
+            (60, 41, 0, 9000, false),
         ] {
-            assert_eq!(fits(bytes, reserved, resident, 6400), expected, "{bytes} {reserved} {resident}");
+            let fits = State { small, large, released: None }.fits(bytes, resident, 6400);
+            assert_eq!(fits, expected, "{bytes} {small} {large} {resident}");
         }
     }
 

@@ -20,6 +20,7 @@ use tower::Service;
 
 use crate::auth::routes::Route;
 use crate::front_end::{Exchange, HttpCall, Response, caught};
+use crate::process::memory::holding;
 
 pin_project! {
     /// The response future of a service or a front end.
@@ -41,7 +42,7 @@ pub(super) fn dispatch(
         return Ok(Dispatched::Service { inner: router.clone().call(request) });
     };
     let exchange = Exchange::new(call.clone(), route, request);
-    Ok(Dispatched::FrontEnd { inner: caught(|| front_end.serve(exchange))? })
+    Ok(Dispatched::FrontEnd { inner: Box::pin(holding(caught(|| front_end.serve(exchange))?)) })
 }
 
 impl Future for Dispatched {

@@ -1,6 +1,9 @@
 //! The memory of parsed requests and of prepared queries counts towards `memory.limit`.
 
+use std::time::Duration;
+
 use annals_client::Code;
+use annals_client::activity::ServerCall;
 use annals_wire::{from_status, v1};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -110,6 +113,48 @@ async fn concurrent_large_requests_take_turns() {
         assert_eq!(status, StatusCode::OK, "{body}");
     }
     assert_peak_is_within_the_limit(&server);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_server_admits_a_request_whatever_is_resident() {
+    let folder = Folder::new("lone-request");
+    let (_server, web) = start(&folder).await;
+    // Each estimate is nearly three quarters of the limit, which does not fit next to what is resident.
+    let text = format!("[{}]", "a,".repeat(435_000));
+    for _ in 0..3 {
+        let body = json!({ "query": "[:find ?n . :in ?s :where [(count ?s) ?n]]", "inputs": [text] });
+        let (status, body) = web.query(&body).await;
+        assert_eq!(status, StatusCode::OK, "{body}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn running_reads_keep_no_reservation() {
+    let folder = Folder::new("running-reads");
+    let (_server, web) = start(&folder).await;
+    // The string might be EDN, so each request reserves more than a third of the limit.
+    let text = format!("[{}1]", "1,".repeat(330_000));
+    let endless = "[:find (count ?i) . :in ?s :where [(range 100000) [?i ...]]
+                    [(str \"1,1,x\" ?i) ?p] [(clojure.string/includes? ?s ?p)]]";
+    let mut responses = JoinSet::new();
+    for _ in 0..3 {
+        let (web, body) = (web.clone(), json!({ "query": endless, "inputs": [text] }));
+        responses.spawn(async move { web.query(&body).await });
+    }
+    let client = folder.client();
+    let all_running = async {
+        loop {
+            let reports = client.inspect(&ServerCall::ListQueries { id: None }).await.expect("reports");
+            if reports.into_iter().flat_map(|report| report.queries).count() == 3 {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        () = all_running => {}
+        response = responses.join_next() => panic!("a read ended before all had started: {response:?}"),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
