@@ -152,6 +152,7 @@ impl PeerServer {
         let credentials = Credentials::load(&complete)?;
         let reads = Reads::of(&config)?;
         config.memory.limit_column_caches();
+        annals_peer::query::limit_compiled_caches(config.memory.limit_bytes());
         let buffer_bytes = (config.memory.limit_bytes() / BUFFER_SHARE).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1);
         let mut limits = Limits::clients();
         limits.connections =

@@ -28,7 +28,7 @@ pub use database_hooks::functions::Datalog;
 pub use database_hooks::policy;
 pub use explain::{Actual, Explanation, Inner, Operator, Planned, Ran};
 pub use governor::Governor;
-pub use governor::weighted_cache::WeightedCache;
+pub use governor::weighted_cache::{WeightedCache, limit_compiled_caches};
 pub use prepared::Prepared;
 pub use prepared::answer::{self, Shaper, answer};
 pub use prepared::prepared_cell::{PreparedCell, PreparedWithNote};

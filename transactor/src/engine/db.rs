@@ -92,6 +92,7 @@ impl DbEngine {
         }
         let caches = config.caches();
         config.memory.limit_column_caches();
+        annals_query::limit_compiled_caches(config.memory.limit_bytes());
         memory::set_limit(config.memory.limit_bytes());
         engine.store = match (&config.store, &config.data_dir) {
             (Some(url), dir) => {

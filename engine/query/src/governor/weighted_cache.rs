@@ -6,6 +6,16 @@ use std::hash::Hash;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+/// Each cache of a process gets at most its memory limit divided by this.
+const SHARE: u64 = 64;
+
+static MAX_CAPACITY_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
+
+/// Fits the caches of compiled functions, policies and regular expressions into the memory limit of the process.
+pub fn limit_compiled_caches(memory_limit_bytes: u64) {
+    MAX_CAPACITY_BYTES.store(memory_limit_bytes / SHARE, Relaxed);
+}
+
 /// A map that evicts its least recently used entries when their total size exceeds its capacity. The most recently used
 /// entry stays, whatever its size.
 ///
@@ -53,9 +63,13 @@ impl<K: Eq + Hash, V> WeightedCache<K, V> {
             Some(replaced) => self.bytes = self.bytes - replaced.bytes + bytes,
             None => self.weigh_all(),
         }
-        if self.bytes > self.capacity_bytes {
+        if self.bytes > self.capacity() {
             self.evict();
         }
+    }
+
+    fn capacity(&self) -> usize {
+        self.capacity_bytes.min(usize::try_from(MAX_CAPACITY_BYTES.load(Relaxed)).unwrap_or(usize::MAX))
     }
 
     fn tick(&self) -> u64 {
@@ -78,7 +92,7 @@ impl<K: Eq + Hash, V> WeightedCache<K, V> {
         uses.pop();
         let mut evicted_through = 0;
         for (last_used, bytes) in uses {
-            if self.bytes <= self.capacity_bytes / 4 * 3 {
+            if self.bytes <= self.capacity() / 4 * 3 {
                 break;
             }
             (evicted_through, self.bytes) = (last_used, self.bytes - bytes);
