@@ -49,7 +49,9 @@ fn is_data(datom: &Datom) -> bool {
 }
 
 fn restricted(db: &Db, policy: &str) -> Db {
-    Policies::default().restrict(db, db, &read_all(policy).unwrap(), &actor("{}")).unwrap()
+    Policies::default()
+        .restrict(db, db, &read_all(policy).expect("it is EDN"), &actor("{}"))
+        .expect("it reads")
 }
 
 fn facts(db: &Db) -> HashSet<Fact> {
@@ -70,11 +72,12 @@ impl Consumer {
 
     /// Applies the transactions up to the basis of `db`, and returns what was sent.
     fn catch_up(&mut self, db: &Db) -> Vec<Datom> {
-        let (policies, read, mut sent) = (Policies::default(), read_all(self.policy).unwrap(), Vec::new());
-        let mut reader =
-            FeedReader::new(&policies, db.clone(), read, actor("{}"), (self.start, self.synced)).unwrap();
-        for body in db.log(T(self.through.0 + 1), T(u64::MAX), usize::MAX).unwrap() {
-            let (datoms, needs_resync) = reader.transaction(&policies, &body).unwrap();
+        let (policies, read, mut sent) =
+            (Policies::default(), read_all(self.policy).expect("it is EDN"), Vec::new());
+        let mut reader = FeedReader::new(&policies, db.clone(), read, actor("{}"), (self.start, self.synced))
+            .expect("it reads");
+        for body in db.log(T(self.through.0 + 1), T(u64::MAX), usize::MAX).expect("it reads") {
+            let (datoms, needs_resync) = reader.transaction(&policies, &body).expect("it reads");
             sent.extend(datoms.iter().filter(|datom| is_data(datom)).cloned());
             if body.t <= self.loaded {
                 continue;

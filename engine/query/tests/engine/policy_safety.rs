@@ -46,12 +46,13 @@ fn define(db: &Db, params: &str, body: &str) -> Db {
 }
 
 fn read(db: &Db, call: &str, claims: &str, query: &str) -> String {
-    let restricted = Policies::default().restrict(db, db, &read_all(call).unwrap(), &actor(claims));
+    let restricted =
+        Policies::default().restrict(db, db, &read_all(call).expect("it is EDN"), &actor(claims));
     restricted.map_or_else(|error| error.code().as_str().to_owned(), |db| outcome(&db, query))
 }
 
 fn warnings(db: &Db, call: &str, claims: &str) -> Vec<String> {
-    Policies::default().warnings(&read_one(call).unwrap(), db, &actor(claims))
+    Policies::default().warnings(&read_one(call).expect("it is EDN"), db, &actor(claims))
 }
 
 #[test]
@@ -416,7 +417,8 @@ const MANUAL: &str = include_str!("../../../../docs/policies.md");
 
 /// The database with every transaction of the manual's page.
 fn manual() -> Db {
-    let transactions = MANUAL.split("```clojure tx\n").skip(1).map(|rest| rest.split("```").next().unwrap());
+    let transactions =
+        MANUAL.split("```clojure tx\n").skip(1).map(|rest| rest.split("```").next().expect("a block ends"));
     transactions.fold(Db::empty(Incarnation(7), Options::default()), |db, text| commit(&db, text))
 }
 

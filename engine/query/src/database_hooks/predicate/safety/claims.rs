@@ -284,8 +284,7 @@ impl Collector<'_> {
                 if keyed_is_fixed {
                     self.require(*key, Expected::KeyOf(*keyed), if_false, site);
                 }
-                let is_decided = keyed_is_fixed && flow.var(*key).is_fixed
-                    || keyed_is_fixed && matches!(key_operand, Operand::Type(_));
+                let is_decided = keyed_is_fixed && !matches!(key_operand, Operand::Unknown);
                 let has_claim = flow.var(*keyed).is_claim || flow.var(*key).is_claim;
                 if if_false && has_claim && !is_decided {
                     match flow.var(*key).is_any_value && !site.is_attribute_named {
