@@ -216,7 +216,7 @@ impl Standalone {
         let files = LogFiles::new(self.0.clone(), name)?;
         let (read, records) = both(files.backend(), || self.read_files(&files, false), || files.records());
         match read? {
-            (log, None) => files.missing_root(&records?, log.root().number).map(|damage| (log, damage)),
+            (log, None) => log.out_of_date(&records?).map(|damage| (log, damage)),
             damaged => Ok(damaged),
         }
     }

@@ -42,7 +42,7 @@ pub async fn check(
     let Some(plan) = file.plan().filter(|plan| !is_named_by_columns(plan)) else { return Ok(()) };
     let (database, namespace) = (&arguments.database, &plan.namespace);
     let claim = claim(client, arguments, file, plan).await?;
-    let is_guessed = *namespace != default_namespace(&file.name()) || claim != Claim::Own;
+    let is_guessed = !is_spelled_by(namespace, &file.name()) || claim != Claim::Own;
     let is_implicit = |key: &Keyword| key.namespace() == Some(namespace);
     let updates = survey.count(Effect::Updates).filter(|_| survey.updated_by.iter().any(is_implicit));
     let reason = match updates {
@@ -91,6 +91,15 @@ pub async fn record(
         client.transact_as(database, "[]", mark(arguments, plan, part), DEFAULT_TIMEOUT).await?;
     }
     Ok(())
+}
+
+/// True if a file name gives `namespace` without losing anything that could tell two tables apart, as `c++` and `c#` do.
+fn is_spelled_by(namespace: &str, name: &str) -> bool {
+    let is_separator = |character: char| " _-.".contains(character);
+    namespace == default_namespace(name)
+        && !name.is_empty()
+        && name.trim_matches(is_separator) == name
+        && name.chars().all(|character| character.is_alphanumeric() || is_separator(character))
 }
 
 /// True if the columns of the key name their namespace, or if no column depends on the namespace.

@@ -14,10 +14,11 @@ use std::collections::HashSet;
 use std::time::SystemTime;
 
 use annals_db::Incarnation;
-use annals_edn::Error;
+use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use super::format::RootFile;
+use super::log::Log;
 use super::log_files::{LOGS, LogFiles, is_name};
 use crate::Result;
 use crate::backend::shared::SharedBackend;
@@ -109,6 +110,25 @@ impl LogFiles {
         let files = self.backend().write_times(&format!("{CATALOG}/{}", self.name()))?;
         let record = |(file, written)| Record::parse(&format!("{}/{file}", self.name()), written);
         Ok(files.into_iter().filter_map(record).collect())
+    }
+}
+
+impl Log {
+    /// The error for a log that lacks a root or a deletion in `records`, which are those of its name.
+    pub(super) fn out_of_date(&self, records: &[Record]) -> Result<Option<Error>> {
+        let is_deleted = |log: &Log| {
+            let live = log.head().map(|head| head.db.incarnation());
+            records.iter().any(|record| record.event == Event::Deleted && Some(record.incarnation) == live)
+        };
+        // A deletion precedes its record, so only a read that follows the records is proof.
+        if !is_deleted(self) || !is_deleted(&Log::read_intact(self.files().clone(), None)?.0) {
+            return self.files().missing_root(records, self.root().number);
+        }
+        let name = self.files().name();
+        let message = format!("{LOGS}/{name} is older than the deletion of its database");
+        Ok(Some(Error::new(Code::DataLoss, message).hint(
+            "put its newest files back; to undo the deletion, run 'annals --store STORE gc --delete-unowned'",
+        )))
     }
 }
 

@@ -154,7 +154,11 @@ impl Standalone {
     /// Removes the records that show files of logs to be missing, and the lists of retired segments of missing logs.
     fn forget_losses(&self, survey: &Survey) -> Result<()> {
         for name in survey.rolled_back.keys() {
-            LogFiles::new(self.0.clone(), name)?.forget_missing_roots()?;
+            let log = self.log_as_found(name, true)?;
+            log.files().forget_missing_roots()?;
+            if let Some(head) = log.head() {
+                log.files().remove_record(head.db.incarnation(), catalog::Event::Deleted)?;
+            }
         }
         for name in survey.missing.keys() {
             let files = LogFiles::new(self.0.clone(), name)?;

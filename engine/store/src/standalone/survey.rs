@@ -236,7 +236,7 @@ impl Survey {
     fn add_readable(&mut self, log: &Log) -> Result<()> {
         let name = log.files().name().to_owned();
         let records = self.records.get(&name).map_or(&[][..], Vec::as_slice);
-        if let Some(error) = log.files().missing_root(records, log.root().number)? {
+        if let Some(error) = log.out_of_date(records)? {
             self.rolled_back.insert(name.clone(), error);
         }
         if let Some(head) = log.head() {

@@ -498,3 +498,18 @@ fn names_that_differ_only_in_case_are_never_confused() {
     assert_eq!(notes_in(&store), ["a"]);
     assert!(store.inspect().unwrap().warnings[0].starts_with("'Shop' and 'shop' differ only in case"));
 }
+
+#[test]
+fn a_log_from_before_a_deletion_is_used_only_on_request_and_is_then_protected_again() {
+    let dir = indexed_shop();
+    let log = dir.path().join("logs/shop");
+    let saved = copy_of(&log);
+    assert!(open(dir.path()).log("shop").unwrap().delete().unwrap());
+    open(dir.path()).collect(Some(Duration::from_secs(3600)), false).unwrap();
+    fs::remove_dir_all(&log).unwrap();
+    copy(saved.path(), &log);
+    assert_eq!(open(dir.path()).log("shop").err().unwrap().code(), Code::DataLoss);
+    open(dir.path()).collect_unowned(NOW, false).unwrap();
+    without(&log, || assert!(collect(dir.path()).is_err()));
+    assert_eq!(notes_in(&open(dir.path())), ["a"]);
+}

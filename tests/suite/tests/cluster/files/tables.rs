@@ -278,3 +278,11 @@ fn the_summary_counts_the_entities_that_were_created() {
     let text = "{:db/ident :a/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}\n{:a/n 1}\n";
     assert_reports(&store.import("a.edn", text, ""), "1 entities created, 0 updated; 1 lines declared");
 }
+
+#[test]
+fn file_names_that_differ_only_in_punctuation_do_not_name_one_table() {
+    let store = Store::new();
+    ok(&store.import("A+.csv", "id,name\n1,Ann\n", "--key id"));
+    assert_stops(&store.import("A-.csv", "id,name\n1,Rex\n", "--key id"), "may be another table");
+    assert_eq!(store.query("[:find [?n ...] :where [_ :a/name ?n]]"), r#"["Ann"]"#);
+}
