@@ -25,7 +25,7 @@ use crate::plan::result_order::wanted_order;
 use crate::plan::search::{self, SeededChoices};
 use crate::plan::statistics::Statistics;
 use crate::plan::steps::Plan;
-use crate::prepared::nested_queries::{NestedCell, NestedQueryRunner};
+use crate::prepared::nested_queries::{NestedCell, NestedQuery, NestedQueryRunner};
 use crate::prepared::plan_cache::PlanCaches;
 use crate::result::rows::{Position, Rows, RowsStart};
 use crate::result::shape::ShapedPlan;
@@ -135,8 +135,8 @@ impl Prepared {
 
     /// The estimated memory of the query, with the plans and nested queries that its runs have cached so far.
     pub(crate) fn bytes(&self) -> usize {
-        // A nested query may also be prepared in its batched form.
-        self.fixed_bytes + self.plans.bytes() + self.fallback_plans.bytes() + 2 * self.nested.bytes()
+        let nested = self.nested.bytes_with_notes(NestedQuery::bytes);
+        self.fixed_bytes + self.plans.bytes() + self.fallback_plans.bytes() + nested
     }
 
     /// Lets the query use the idle cores of `resources` if that is faster, and their disk if it runs out of memory.

@@ -55,6 +55,13 @@ pub(crate) struct NestedQuery {
     at_once: OnceLock<AtOnce>,
 }
 
+impl NestedQuery {
+    /// The estimated memory of the batched form, if that has been prepared.
+    pub(super) fn bytes(&self) -> usize {
+        self.at_once.get().map_or(0, AtOnce::bytes)
+    }
+}
+
 /// Runs nested queries under the cancellation flag and the limits of the outer query.
 pub(crate) struct NestedQueryRunner<'a> {
     ctx: QueryCtx<'a>,

@@ -36,8 +36,13 @@ impl<Note> PreparedCell<Note> {
 
     /// The estimated memory of the cached queries and their plans, in bytes. It grows as they run.
     pub fn bytes(&self) -> usize {
+        self.bytes_with_notes(|_| 0)
+    }
+
+    /// Like [`PreparedCell::bytes`], for notes whose memory `note_bytes` estimates.
+    pub(super) fn bytes_with_notes(&self, note_bytes: fn(&Note) -> usize) -> usize {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.iter().map(|known| known.prepared.bytes()).sum()
+        kept.iter().map(|known| known.prepared.bytes() + note_bytes(&known.note)).sum()
     }
 
     /// Returns a cached query that fits `args` and whose note satisfies `holds`. If there is none, calls `prepare` and

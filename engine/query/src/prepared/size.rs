@@ -74,6 +74,7 @@ mod tests {
     use annals_edn::read_one;
 
     use crate::prepared::Prepared;
+    use crate::run::budget::QueryCtx;
     use crate::values::argument::Argument;
 
     #[test]
@@ -92,5 +93,17 @@ mod tests {
         assert!(prepare(&constant, &[Argument::Form(read_one("1").unwrap())]).bytes() > long.len());
         let given = read_one(&format!("[[(rule ?x) [(ground \"{long}\") ?x]]]")).unwrap();
         assert!(prepare(rules, &[Argument::Form(given)]).bytes() > long.len());
+    }
+
+    #[test]
+    fn each_level_of_nested_queries_counts_once() {
+        let innermost = "[:find ?x . :in ?x]".to_owned();
+        let query = (0..12)
+            .fold(innermost, |inner, _| format!("[:find ?x . :in ?y :where [(q (quote {inner}) ?y) ?x]]"));
+        let args = [Argument::Form(read_one("1").unwrap())];
+        let prepared = Prepared::new(&read_one(&query).unwrap(), &args).unwrap();
+        let before = prepared.bytes();
+        assert!(prepared.run(&args, QueryCtx::default()).unwrap().next().unwrap().is_some());
+        assert!(before < prepared.bytes() && prepared.bytes() < 1 << 20, "{before} {}", prepared.bytes());
     }
 }

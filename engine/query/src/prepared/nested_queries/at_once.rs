@@ -47,6 +47,11 @@ pub(crate) struct AnswerPart {
 }
 
 impl AtOnce {
+    /// The estimated memory of the query and its plans.
+    pub(super) fn bytes(&self) -> usize {
+        self.prepared.as_ref().map_or(0, Prepared::bytes)
+    }
+
     /// Prepares the batched form of `query`. `args` are the arguments of one row.
     pub(super) fn new(
         query: &Edn,
