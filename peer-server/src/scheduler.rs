@@ -171,6 +171,11 @@ impl Scheduler {
         self.memory.granted()
     }
 
+    /// Takes back the grant of a job that has freed its memory, before its [`Slot`] is dropped.
+    pub(crate) fn release_memory(&self, job: &Job) {
+        self.memory.release(job);
+    }
+
     /// The counter of the memory that subscriptions keep, which is not available to jobs.
     #[must_use]
     pub fn retained_bytes(&self) -> Arc<std::sync::atomic::AtomicUsize> {

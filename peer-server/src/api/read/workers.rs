@@ -100,9 +100,10 @@ impl Workers {
             let (tally, begun) = (workers.tally(), Instant::now());
             tally.resumed.add(u64::from(delivery.rows_before > 0));
             let mut sender = ChunkSender::new(delivery, limit, job, slot, first);
-            // Dropped after the response is sent.
+            // Dropped after the response is sent, unless that is an error.
             let mut producer = None;
             let ended = start().and_then(|started| sender.send_all(producer.insert(started).as_mut(), begun));
+            producer.take_if(|_| ended.is_err());
             // The metrics come first, so that a client that has the whole result sees it counted.
             tally.results.add(begun.elapsed());
             sender.end(workers.record(job, ended));
@@ -147,6 +148,10 @@ impl Workers {
 
     /// Records the end of a job, and returns its outcome for the client.
     fn record<R>(&self, job: &Job, ended: Result<R>) -> Result<R> {
+        if ended.is_err() {
+            // The client's next request must not be rejected because of the memory of this one.
+            self.scheduler().release_memory(job);
+        }
         // Work that is cancelled may end early without an error.
         let ended = ended.and_then(|value| job.reason().cloned().map_or(Ok(value), Err));
         let ended = ended.map_err(|error| job.failure(error));
