@@ -16,7 +16,7 @@ const NODE_BYTES: usize = 384;
 const ALLOCATION_BYTES: usize = 32;
 /// What is compiled from a form takes up to this many times the memory of the form.
 const COPIES: usize = 3;
-/// The same, for each byte of a text that has yet to be parsed.
+/// The estimated memory of the compiled form per byte of unparsed text.
 pub(crate) const BYTES_PER_TEXT_BYTE: usize = 64;
 
 /// The memory of what is compiled from `form`.

@@ -2,7 +2,7 @@
 //!
 //! It may not, if a file system ignores case or if the directory of a log was copied. The entry that creates a database,
 //! and its roots, therefore record its name: its *origin*. Logs of earlier releases have none, so a copy of one cannot be
-//! told from the original. Such *twins* both open, and neither retires the segments of the other.
+//! distinguished from the original. Such *twins* both open, and neither retires the segments of the other.
 
 use std::sync::PoisonError;
 

@@ -63,7 +63,7 @@ fn footprint(operation: &Operation, is_edn: bool, body: &[u8]) -> Footprint {
     }
     let mut footprint = if is_edn { Footprint::of_edn(body) } else { json::footprint(body) };
     if is_edn {
-        // EDN is passed on as text.
+        // EDN is forwarded as text.
         footprint.message = body.len();
     }
     if operation.action == Action::Transact { footprint.forwarded() } else { footprint }

@@ -40,7 +40,7 @@ pub(crate) struct Noted {
     pub(crate) t: Option<u64>,
     /// The id in an access key that was rejected.
     pub(crate) key_id: Option<String>,
-    /// Whether that key was revoked, which the caller is not told.
+    /// Whether that key was revoked, which is not disclosed to the caller.
     pub(crate) is_revoked: bool,
     /// The query id or request id of the queries that the request cancels.
     pub(crate) query_id: Option<String>,

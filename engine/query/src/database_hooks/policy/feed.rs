@@ -6,7 +6,7 @@
 //!   retractions of what the caller could read just before it.
 //! - A *replayed* one is sent under the verdicts at the start of the feed, so it has nothing that a query would not show.
 //!
-//! If a consumer that applies these datoms could be left with other facts than it can read, it is told to resynchronize.
+//! If a consumer that applies these datoms could diverge from what it can read, the feed sends a resync mark.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -111,7 +111,7 @@ impl FeedReader {
         &self.present
     }
 
-    /// The last t at which the consumer has read the database itself, or has been told to.
+    /// The last t at which the consumer has read the database itself, or has received a resync mark.
     #[must_use]
     pub fn synced(&self) -> T {
         self.synced

@@ -31,9 +31,9 @@ const TRANSACT_MANY: &str = "/annals.v1.TransactService/TransactMany";
 /// Splits a request body into prefixes and messages.
 struct Messages {
     body: BodyDataStream,
-    /// What has been received and not passed on.
+    /// What has been received and not forwarded.
     unread: Bytes,
-    /// The length in the prefix that was passed on last, or 0 if a prefix is next.
+    /// The length in the prefix that was forwarded last, or 0 if a prefix is next.
     length: usize,
     of: MessageType,
     memory: &'static RequestMemory,
@@ -68,7 +68,7 @@ fn is_batch_of_node(request: &Request<Body>) -> bool {
 }
 
 impl Messages {
-    /// A prefix is passed on by itself, so that the decoder rejects an oversized message before it is buffered.
+    /// A prefix is forwarded by itself, so that the decoder rejects an oversized message before it is buffered.
     async fn next(mut self) -> Result<Option<(Bytes, Messages)>, BoxError> {
         self.decoding = None;
         let length = std::mem::take(&mut self.length);

@@ -30,7 +30,7 @@ struct Event {
     resync: bool,
 }
 
-/// Applies the feed, and reloads when it is told to.
+/// Applies the feed, and reloads at a resync mark.
 #[derive(Default)]
 pub struct Consumer {
     facts: Facts,
@@ -164,7 +164,7 @@ impl Consumer {
 fn next_event(response: &mut reqwest::Response, received: &mut String) -> Value {
     loop {
         let Some(end) = received.find('\n') else {
-            let chunk = call("the next event", response.chunk()).expect("the feed goes on");
+            let chunk = call("the next event", response.chunk()).expect("the feed is still open");
             received.push_str(str::from_utf8(&chunk).expect("all values are ASCII"));
             continue;
         };

@@ -148,7 +148,7 @@ impl<'a> Life<'a> {
         self.observe();
     }
 
-    /// Connects all observers anew. Those that exist resume their feeds.
+    /// Reconnects all observers. Those that exist resume their feeds.
     pub fn observe(&mut self) {
         let mut feeds = std::mem::take(&mut self.observers).into_iter().map(Observer::into_feed);
         let admin = Observer::new(Reader::Admin, self.site.admin.clone(), None, &self.database, feeds.next());

@@ -1,4 +1,4 @@
-//! The model of a database: a list of transactions, from which every view is computed anew.
+//! The model of a database: a list of transactions, from which every view is recomputed.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -120,7 +120,7 @@ impl Observer {
     fn compare_subscription(&mut self, schema: &Schema, visible: &Facts) {
         let text = |fact: &Fact| (fact.e, schema.name(fact.a).to_owned(), fact.v.clone());
         let expected: BTreeSet<_> = visible.iter().map(text).collect();
-        let mut snapshot = self.subscription.try_next().expect("the subscription goes on");
+        let mut snapshot = self.subscription.try_next().expect("the subscription is still open");
         loop {
             if let Some(snapshot) = snapshot {
                 assert!(
@@ -142,7 +142,7 @@ impl Observer {
                 self.assert_same("the subscription", &found, &expected);
                 panic!("the subscription of {:?} has no first result", self.reader);
             };
-            snapshot = Some(next.expect("the subscription goes on"));
+            snapshot = Some(next.expect("the subscription is still open"));
         }
     }
 

@@ -106,7 +106,7 @@ impl<'a> Site<'a> {
         call("a grant", self.admin.update_access(vec![grant]));
     }
 
-    /// Restarts the server, or opens the store anew.
+    /// Restarts the server, or reopens the store.
     pub fn restart(&mut self, kill: bool) {
         if let Some(server) = &mut self.server {
             let process = server.process.take().expect("it runs");

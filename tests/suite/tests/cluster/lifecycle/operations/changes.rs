@@ -60,7 +60,7 @@ pub fn toggle_index(life: &mut Life<'_>) -> Option<()> {
     toggle(life, ":db/index", |schema, a| &mut schema.attributes[a].indexed)
 }
 
-/// Defines the functions and the spec anew, which frees the former names in them, and may hide another attribute.
+/// Redefines the functions and the spec, which frees the former names in them, and may hide another attribute.
 pub fn redefine(life: &mut Life<'_>) -> Option<()> {
     let mut schema = Schema::clone(&life.model.schema());
     if life.one_in(2) {
