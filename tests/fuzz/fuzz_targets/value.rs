@@ -1,8 +1,8 @@
-//! The target `value` of tests/suite/tests/fuzz/targets.rs for libFuzzer.
+//! The target `value` of tests/suite/tests/checks/fuzz/targets.rs for libFuzzer.
 #![no_main]
 #![allow(dead_code)]
 
-#[path = "../../suite/tests/fuzz/targets.rs"]
+#[path = "../../suite/tests/checks/fuzz/targets.rs"]
 mod targets;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| targets::value(bytes));

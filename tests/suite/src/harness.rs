@@ -21,7 +21,7 @@ fn build_annals() -> PathBuf {
     let directory = output.file_name().expect("the directory of a profile");
     let mut cargo = Command::new(env!("CARGO"));
     // Selecting a test of the workspace enables the same features as `cargo test --workspace`, so nothing else is rebuilt.
-    cargo.args(["build", "--quiet", "--workspace", "--bin", "annals", "--test", "tidy"]);
+    cargo.args(["build", "--quiet", "--workspace", "--bin", "annals", "--test", "checks"]);
     cargo.arg("--profile").arg(if directory == "debug" { "dev".as_ref() } else { directory });
     cargo.arg("--target-dir").arg(output.parent().expect("the target directory"));
     // Cargo sets these for the test. Some build scripts would run again if they saw them.

@@ -4,6 +4,7 @@
 
 mod compatibility;
 mod drafts;
+mod generated;
 mod history;
 mod model;
 mod records;

@@ -1,6 +1,5 @@
 //! `annals access` and Datomic's peer server flags, as a new user types them; and the Rust client's credentials.
 
-#[path = "access_commands/tokens.rs"]
 mod tokens;
 
 use std::io::{BufRead, BufReader};

@@ -1,6 +1,5 @@
 //! `annals import` and `annals export` with files as users and spreadsheets save them.
 
-#[path = "files/tables.rs"]
 mod tables;
 
 use std::path::PathBuf;

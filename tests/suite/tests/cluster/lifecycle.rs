@@ -6,19 +6,12 @@
 //!
 //! `ANNALS_LIFECYCLE_SEEDS` is a number of seeds, or a range such as `40..41`.
 
-#[path = "lifecycle/feed.rs"]
 mod feed;
-#[path = "lifecycle/life.rs"]
 mod life;
-#[path = "lifecycle/model.rs"]
 mod model;
-#[path = "lifecycle/observer.rs"]
 mod observer;
-#[path = "lifecycle/operations.rs"]
 mod operations;
-#[path = "lifecycle/schema.rs"]
 mod schema;
-#[path = "lifecycle/site.rs"]
 mod site;
 
 use std::ops::Range;

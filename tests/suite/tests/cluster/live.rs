@@ -1,26 +1,15 @@
 //! Live queries with real servers. `ANNALS_LIVE_ROUNDS` and `ANNALS_LIVE_SEED` control the randomized tests.
 
-#[path = "live/access.rs"]
 mod access;
-#[path = "live/commands.rs"]
 mod commands;
-#[path = "live/failures.rs"]
 mod failures;
-#[path = "live/frozen.rs"]
 mod frozen;
-#[path = "live/library.rs"]
 mod library;
-#[path = "live/limits.rs"]
 mod limits;
-#[path = "live/policies.rs"]
 mod policies;
-#[path = "live/results.rs"]
 mod results;
-#[path = "live/resumption.rs"]
 mod resumption;
-#[path = "live/stream.rs"]
 mod stream;
-#[path = "live/transactions.rs"]
 mod transactions;
 
 use std::net::TcpListener;

@@ -1,6 +1,5 @@
 //! A peer server with little memory and a tiny cache: runaway queries, quotas and spilling.
 
-#[path = "overload/requests.rs"]
 mod requests;
 
 use std::fmt::Write;

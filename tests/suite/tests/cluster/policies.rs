@@ -1,6 +1,5 @@
 //! Row-level policies through the peer server's gRPC API.
 
-#[path = "policies/twins.rs"]
 mod twins;
 
 use std::time::{Duration, Instant};

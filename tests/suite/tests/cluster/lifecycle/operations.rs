@@ -1,10 +1,7 @@
 //! The operations of a life, and how often each is chosen.
 
-#[path = "operations/changes.rs"]
 mod changes;
-#[path = "operations/storage.rs"]
 mod storage;
-#[path = "operations/writes.rs"]
 mod writes;
 
 use super::life::Life;

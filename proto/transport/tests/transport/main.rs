@@ -1,0 +1,24 @@
+//! Transport tests, mostly over loopback sockets: authentication, authorization, limits and shutdown.
+
+#![allow(clippy::unwrap_used)]
+
+mod audit;
+mod buffered_requests;
+mod calls;
+mod configuration_page;
+mod connecting;
+mod credentials;
+mod drain;
+mod front_ends;
+mod health;
+mod jwt;
+mod metrics_page;
+mod misbehaving;
+mod old_paths;
+mod raw;
+mod roles;
+mod segments;
+mod stand;
+mod tls;
+mod transactions;
+mod writer;

@@ -1,0 +1,75 @@
+//! Runs the short form of `annals-faults`, and checks the test names in docs/faults.md.
+
+mod checker;
+
+use std::path::Path;
+use std::process::Command;
+
+use annals_faults::{namespace, scenario};
+use annals_suite::harness::{annals, skip_test};
+
+#[test]
+fn clients_see_one_machine_while_a_cluster_fails_in_many_ways() {
+    if let Some(reason) = namespace::refused() {
+        return skip_test(&reason);
+    }
+    let mut faults = Command::new(env!("CARGO_BIN_EXE_annals-faults"));
+    let status = faults.env("ANNALS", annals()).args(["--seed", "1", "short"]).status();
+    assert!(status.expect("it is built").success(), "see above");
+}
+
+/// As in a container with a low limit of tasks.
+#[test]
+fn a_server_without_threads_says_so() {
+    let group = Path::new("/sys/fs/cgroup/pids").join(format!("annals-start-{}", std::process::id()));
+    if let Err(error) = std::fs::create_dir(&group) {
+        skip_test(&format!("cannot create {}: {error}", group.display()));
+        return;
+    }
+    std::fs::write(group.join("pids.max"), "6").expect("the group is ours");
+    let started = Command::new("sh")
+        .args(["-c", "echo $$ > \"$0\"/cgroup.procs && exec \"$1\" dev --listen 127.0.0.1:0"])
+        .args([group.as_path(), annals()])
+        .output();
+    let _ = std::fs::remove_dir(&group);
+    let started = started.expect("there is a shell");
+    let said = String::from_utf8_lossy(&started.stderr);
+    assert_eq!(started.status.code(), Some(12), "{said}");
+    assert!(said.contains("this process can start only 4 threads") && said.contains("pids.max"), "{said}");
+}
+
+/// Every Rust source below `folder`, in one text.
+fn sources(folder: &Path) -> String {
+    let mut all = String::new();
+    for entry in std::fs::read_dir(folder).expect("a folder of the repository").flatten() {
+        let path = entry.path();
+        if path.is_dir() {
+            all += &sources(&path);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            all += &std::fs::read_to_string(path).expect("a source file is readable");
+        }
+    }
+    all
+}
+
+#[test]
+fn the_tables_of_faults_name_tests_that_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let text = std::fs::read_to_string(root.join("docs/faults.md")).expect("the page is there");
+    let code: String = ["proto", "tests/faults/tests", "tests/suite", "transactor"]
+        .iter()
+        .map(|folder| sources(&root.join(folder)))
+        .collect();
+    let exists = |name: &str| {
+        scenario::ALL.iter().any(|scenario| scenario.name == name) || code.contains(&format!("fn {name}()"))
+    };
+    let mut named = 0;
+    for row in text.lines().filter(|line| line.starts_with("| ") && line.contains('`')) {
+        let tests = row.trim_end_matches(" |").rsplit(" | ").next().expect("a last column");
+        for name in tests.split('`').skip(1).step_by(2) {
+            assert!(exists(name), "there is no test {name}");
+            named += 1;
+        }
+    }
+    assert!(named > 20, "the tables name {named} tests");
+}

@@ -1,0 +1,53 @@
+//! End-to-end tests with real processes: `annals dev` and its components under crashes, partitions and invalid use.
+//!
+//! Every test starts its own servers on free ports in a temporary directory, and kills them when it ends.
+
+mod access_commands;
+mod activity;
+mod backups;
+mod bad_input;
+mod callers;
+mod causes;
+mod compatibility;
+mod conformance;
+mod contract;
+mod copies;
+mod dev_settings;
+mod durability;
+mod excisions;
+mod explaining;
+mod failover;
+mod files;
+mod finalizing;
+mod following;
+mod guides;
+mod imports;
+mod key_pairs;
+mod library;
+mod lifecycle;
+mod limits;
+mod live;
+mod load;
+mod old_programs;
+mod operations;
+mod outages;
+mod outputs;
+mod overload;
+mod partitions;
+mod policies;
+mod publishing;
+mod reindexing;
+mod repl;
+mod replicas;
+mod round_trips;
+mod sealed_tokens;
+mod server;
+mod speculation;
+mod standalone;
+mod storage;
+mod streams;
+mod upgrade;
+mod values;
+mod walks;
+mod wire;
+mod writing;

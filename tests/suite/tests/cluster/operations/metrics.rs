@@ -1,0 +1,201 @@
+//! Every defined metric changes in a small cluster under load, and every metric that a page, dashboard or alert names
+//! is defined.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use annals_transport::telemetry::metrics::definitions::all;
+use annals_wire::v1;
+use annals_wire::v1::live_service_client::LiveServiceClient;
+use annals_wire::v1::next_request::Request as Asked;
+use annals_wire::v1::query_service_client::QueryServiceClient;
+use tonic::Streaming;
+use tonic::codegen::tokio_stream;
+
+use crate::operations::live_streams::opening;
+use crate::operations::plant::{Cluster, PATIENCE};
+
+const MEMBERS: usize = 3;
+/// What stays at 0 while nothing goes wrong, nobody waits, and the store is no bucket (tests/buckets asks for those).
+const QUIET: &[&str] = &[
+    "annals_access_revision",
+    "annals_audit_dropped_total",
+    "annals_authentication_failures_total",
+    "annals_bucket_bytes_total",
+    "annals_bucket_requests_total",
+    "annals_bucket_retries_total",
+    "annals_bucket_seconds_total",
+    "annals_cache_evictions_total",
+    "annals_certificate_reloads_failed_total",
+    "annals_clients_cut_off_total",
+    "annals_connection_buffer_bytes",
+    "annals_index_jobs_failed_total",
+    "annals_live_rejected_total",
+    "annals_peer_lag_transactions",
+    "annals_queries_queued",
+    "annals_queries_rejected_total",
+    "annals_query_memory_bytes",
+    "annals_raft_follower_lag_entries",
+    "annals_transaction_queue_bytes",
+    "annals_transactions_slowed_seconds_total",
+];
+
+/// Takes in every sample of every process, by name without labels: the greatest value.
+fn add_samples(cluster: &Cluster, samples: &mut BTreeMap<String, f64>) {
+    for text in cluster.probes.iter().map(|port| scrape(*port)) {
+        for line in text.lines().filter(|line| !line.starts_with('#')) {
+            let (name, value) = line.rsplit_once(' ').expect("a name and a value");
+            let name = name.split('{').next().expect("a name").to_owned();
+            let value: f64 = value.parse().expect("a number");
+            let most = samples.entry(name).or_insert(0.0_f64);
+            *most = most.max(value);
+        }
+    }
+}
+
+fn scrape(port: u16) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the probe port");
+    stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n").expect("sent");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).expect("an answer");
+    let (head, body) = answer.split_once("\r\n\r\n").expect("a whole answer");
+    assert!(head.starts_with("HTTP/1.1 200") && head.contains("text/plain; version=0.0.4"), "{head}");
+    body.to_owned()
+}
+
+/// Writes, reads, reads in parts, and makes mistakes.
+async fn work(cluster: &Cluster) {
+    let client = cluster.client();
+    client.create_database("shop", v1::DatabaseOptions::default(), false).await.expect("made");
+    client.transact("shop", "[{:db/doc \"a shop\"}]").await.expect("committed");
+    client.transact("shop", "[[:db/add \"x\" :no/such 1]]").await.expect_err("no such attribute");
+    client.checkpoint("shop", PATIENCE).await.expect("an index");
+    // What no index covers.
+    let t = client.transact("shop", "[{:db/doc \"its till\"}]").await.expect("committed").t;
+    client.sync("shop", Some(t), PATIENCE).await.expect("the peer follows");
+
+    let mut queries = QueryServiceClient::new(cluster.channel(&cluster.admin, &cluster.endpoints().0));
+    let whole = v1::DatomsRequest {
+        database: Some(v1::DatabaseValue { name: "shop".into(), ..Default::default() }),
+        index: v1::IndexKind::Eavt.into(),
+        ..Default::default()
+    };
+    let mut datoms = queries.datoms(whole).await.expect("an answer").into_inner();
+    while datoms.message().await.expect("a part").is_some() {}
+    queries.datoms(v1::DatomsRequest::default()).await.expect_err("no database is named");
+    let mut request = v1::QueryRequest {
+        database: Some(v1::DatabaseValue { name: "shop".into(), ..Default::default() }),
+        query: "[:find ?e ?ident :where [?e :db/ident ?ident]]".into(),
+        options: Some(v1::StreamOptions { chunk_bytes: 1, ..Default::default() }),
+        ..Default::default()
+    };
+    let mut next = async |token: Option<bytes::Bytes>| {
+        request.options.get_or_insert_default().resume_token = token.unwrap_or_default();
+        let asked = v1::NextRequest { request: Some(Asked::Query(request.clone())) };
+        queries.next(asked).await.expect("a part").into_inner().chunk.map(|chunk| chunk.resume_token)
+    };
+    let first = next(None).await;
+    // The run behind the first part is kept, and gone when it is asked for again.
+    next(first.clone()).await;
+    next(first).await;
+}
+
+/// Opens a live stream with a resume token that cannot be used.
+async fn subscribe(cluster: &Cluster) -> Streaming<v1::LiveResponse> {
+    let query = v1::LiveQuery { query: "[:find ?doc :where [_ :db/doc ?doc]]".into(), inputs: Vec::new() };
+    let subject = Some(v1::subscription::Subject::Query(query));
+    let subscribe = vec![v1::Subscription { id: 1, subject, resume_token: "damaged".into() }];
+    let requests = tokio_stream::iter([v1::LiveRequest { subscribe, ..opening("shop") }]);
+    let mut live = LiveServiceClient::new(cluster.channel(&cluster.admin, &cluster.endpoints().0));
+    live.live(requests).await.expect("a stream").into_inner()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_metric_moves() {
+    let cluster = Cluster::start("metrics", MEMBERS).await;
+    work(&cluster).await;
+    let _live = subscribe(&cluster).await;
+    let defined: BTreeSet<&str> = all().map(|metric| metric.name).collect();
+    assert!(QUIET.iter().all(|name| defined.contains(name)), "{QUIET:?}");
+    let until = Instant::now() + PATIENCE;
+    let mut samples = BTreeMap::new();
+    // While members elect, some tell less.
+    loop {
+        add_samples(&cluster, &mut samples);
+        let told = |name: &str| samples.get(name).or_else(|| samples.get(&format!("{name}_count"))).copied();
+        let moves = |name: &str| told(name).is_some_and(|value| value > 0.0 || QUIET.contains(&name));
+        let still: Vec<&str> = all().map(|metric| metric.name).filter(|name| !moves(name)).collect();
+        if still.is_empty() {
+            break;
+        }
+        assert!(Instant::now() < until, "{still:?} stay at 0 or are not told");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(samples["annals_raft_voters"], MEMBERS as f64);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_writes_indexes_for_the_leader() {
+    let cluster = Cluster::start("followers", MEMBERS).await;
+    let client = cluster.client();
+    client.create_database("shop", v1::DatabaseOptions::default(), false).await.expect("made");
+    let told = |text: &str, name: &str| -> f64 {
+        let line = text.lines().find_map(|line| line.strip_prefix(name)).expect("a metric");
+        line.trim().parse().expect("a number")
+    };
+    let by_follower = |port: &u16| {
+        let text = scrape(*port);
+        told(&text, "annals_index_written_bytes_total") > 0.0
+            && told(&text, "annals_index_job_seconds_count") == 0.0
+            && told(&text, "annals_index_jobs_failed_total") == 0.0
+    };
+    let until = Instant::now() + PATIENCE;
+    // The first leader may not have heard of the others yet.
+    while !cluster.probes[..MEMBERS].iter().any(by_follower) {
+        assert!(Instant::now() < until, "leaders write all indexes themselves");
+        client.transact("shop", "[{:db/doc \"news\"}]").await.expect("committed");
+        client.checkpoint("shop", PATIENCE).await.expect("an index");
+    }
+    cluster.stop().await;
+}
+
+/// The words of `text` that look like a metric of ours.
+fn named(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    words.filter(|word| word.strip_prefix("annals_").is_some_and(|rest| !rest.is_empty()))
+}
+
+fn files(folder: &Path, found: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(folder).expect("the folder is there") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() { files(&path, found) } else { found.push(path) }
+    }
+}
+
+#[test]
+fn every_metric_that_is_named_is_defined() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    // Rust crates and pytest fixtures have the same prefix.
+    let others = [
+        "annals_client",
+        "annals_db",
+        "annals_peer",
+        "annals_query",
+        "annals_replica_native",
+        "annals_server",
+    ];
+    let mut found = Vec::new();
+    ["docs", "deploy"].iter().for_each(|folder| files(&root.join(folder), &mut found));
+    for file in found {
+        let Ok(text) = std::fs::read_to_string(&file) else { continue };
+        for name in named(&text).filter(|name| !others.contains(name)) {
+            let plain = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix));
+            let is_defined = all().any(|metric| metric.name == name || Some(metric.name) == plain);
+            assert!(is_defined, "{}: there is no metric {name}", file.display());
+        }
+    }
+}
