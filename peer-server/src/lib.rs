@@ -10,15 +10,18 @@
 //! Datomic's command-line flags; [`scheduler`] the sharing
 //! of threads, cores and memory; [`activity`] statistics and the slow-query log; [`forward`] the client of the
 //! transactors; [`api`] the operations; [`grpc`] the gRPC front end; [`http`](mod@crate::http) the HTTP front ends;
-//! `metrics`; [`server`] startup and shutdown; `compat` the paths of earlier releases.
+//! `metrics`; [`server`] startup and shutdown; `compat` the paths of earlier releases. `flags` and `http` need the
+//! default feature `http`, which an embedded database turns off.
 
 pub mod activity;
 pub mod api;
 mod compat;
 pub mod config;
+#[cfg(feature = "http")]
 pub mod flags;
 pub mod forward;
 pub mod grpc;
+#[cfg(feature = "http")]
 pub mod http;
 mod metrics;
 pub mod scheduler;

@@ -11,6 +11,7 @@ pub mod edn;
 pub mod escape;
 pub mod json;
 pub mod layout;
+#[cfg_attr(not(feature = "parquet"), path = "output/without_parquet.rs")]
 pub mod parquet;
 pub mod progress;
 pub mod shell;

@@ -121,6 +121,13 @@ impl Error {
         Self(Box::new(Inner { code, message: message.into(), span: None, hint: None, details: Vec::new() }))
     }
 
+    /// The error for `capability` in a build without the Cargo feature that provides it.
+    #[must_use]
+    pub fn missing_feature(feature: &str, capability: &str) -> Self {
+        Self::new(Code::Unsupported, format!("this build does not support {capability}"))
+            .hint(format!("build with the default features, or add the Cargo feature '{feature}'"))
+    }
+
     /// Sets the span of the invalid source text, unless the error already has a more precise one.
     #[must_use]
     pub fn at(mut self, span: Span) -> Self {

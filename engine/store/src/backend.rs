@@ -4,11 +4,13 @@
 //! [`remote`] runs and retries the requests of the last two. [`shared`] has the further operations that a standalone
 //! store needs, which [`memory`] implements too.
 
+#[cfg(feature = "cloud")]
 pub(crate) mod bucket;
 pub mod files;
 pub(crate) mod memory;
 pub(crate) mod remote;
 pub(crate) mod shared;
+#[cfg(feature = "cloud")]
 pub(crate) mod web;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -162,6 +164,12 @@ pub(crate) fn standalone_only(code: Code, location: impl Display) -> Error {
     Error::new(code, message).hint(
         "use another location; 'annals clone' makes a backup of this store, and 'annals restore' moves a database into a cluster",
     )
+}
+
+/// The error for a bucket or a web server in a build without them.
+#[cfg(not(feature = "cloud"))]
+pub(crate) fn without_cloud() -> Error {
+    Error::missing_feature("cloud", "stores in buckets or on web servers")
 }
 
 /// The hash of the segment that is stored under exactly this name.

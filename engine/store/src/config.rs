@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
 
 use bytesize::ByteSize;
 use serde::{Deserialize, Deserializer};
@@ -81,11 +83,20 @@ where
 
 /// The memory available to this process: the host's, or the limit of its cgroup if that is lower.
 fn memory() -> u64 {
-    let about = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let kib = about.lines().find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB"));
-    let host = kib.and_then(|kib| kib.parse::<u64>().ok()).map_or(2 << 30, |kib| kib << 10);
+    static HOST_BYTES: LazyLock<u64> = LazyLock::new(|| host_memory().unwrap_or(2 << 30));
+    let host = *HOST_BYTES;
     let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     cgroup_limit(Path::new("/sys/fs/cgroup"), &cgroups).map_or(host, |limit| limit.min(host))
+}
+
+fn host_memory() -> Option<u64> {
+    if cfg!(target_os = "macos") {
+        let output = Command::new("/usr/sbin/sysctl").args(["-n", "hw.memsize"]).output().ok()?;
+        return String::from_utf8_lossy(&output.stdout).trim().parse().ok();
+    }
+    let about = fs::read_to_string("/proc/meminfo").ok()?;
+    let kib = about.lines().find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB"))?;
+    kib.parse::<u64>().ok().map(|kib| kib << 10)
 }
 
 /// The lowest memory limit of a process's cgroup and its ancestors. `cgroups` is the content of `/proc/self/cgroup`.

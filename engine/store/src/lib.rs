@@ -30,6 +30,9 @@
 //! [`traffic`] counts requests, which `spans` adds to traces.
 //! `backup` has the parts that only backups use, and [`standalone`] is a store that processes write without a cluster.
 
+// Retries and the counters of requests are used only by the remote backends.
+#![cfg_attr(not(feature = "cloud"), allow(dead_code, unused_imports))]
+
 mod backend;
 mod backup;
 pub mod cache;

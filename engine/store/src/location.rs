@@ -227,9 +227,9 @@ fn bucket(provider: Provider, url: Url) -> Result<Address, String> {
         Err(format!("'{name}' is not a valid bucket name"))
     } else if url.port().is_some() || url.query().is_some() || !(allows_user || url.username().is_empty()) {
         Err("the endpoint, credentials and options belong in the environment, not in the URL".into())
-    } else if let Err(error) = object_store::path::Path::from_url_path(url.path()) {
-        Err(error.to_string())
     } else {
+        #[cfg(feature = "cloud")]
+        object_store::path::Path::from_url_path(url.path()).map_err(|error| error.to_string())?;
         Ok(Address::Bucket(provider, url))
     }
 }

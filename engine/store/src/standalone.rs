@@ -49,7 +49,6 @@ use log_files::{LOGS, Listing, LogFiles};
 pub use survey::Inspection;
 
 use crate::Result;
-use crate::backend::bucket::Bucket;
 use crate::backend::files::Files;
 use crate::backend::memory::Memory;
 use crate::backend::shared::SharedBackend;
@@ -120,7 +119,12 @@ impl Standalone {
         let location = Location::parse(url)?;
         let (backend, index_entries, grace_secs): (Arc<dyn SharedBackend>, _, _) = match &location.address {
             Address::Directory(dir) => (Arc::new(Files::standalone(dir)), 1_024, 600),
-            Address::Bucket(provider, url) => (Arc::new(Bucket::standalone(*provider, url)?), 64, 600),
+            #[cfg(feature = "cloud")]
+            Address::Bucket(provider, url) => {
+                (Arc::new(crate::backend::bucket::Bucket::standalone(*provider, url)?), 64, 600)
+            }
+            #[cfg(not(feature = "cloud"))]
+            Address::Bucket(..) => return Err(crate::backend::without_cloud()),
             Address::Memory => {
                 let memory = Memory::default();
                 memory.put_text(FORMAT_FILE, STANDALONE_FORMAT)?;

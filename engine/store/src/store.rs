@@ -13,11 +13,11 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
-use crate::backend::bucket::Bucket;
 use crate::backend::files::Files;
-use crate::backend::remote::{Timeouts, is_outage, is_remote};
-use crate::backend::web::Web;
+use crate::backend::remote::{is_outage, is_remote};
 use crate::backend::{self, Backend, Listed};
+#[cfg(feature = "cloud")]
+use crate::backend::{bucket::Bucket, remote::Timeouts, web::Web};
 use crate::cache::{self, CachedPort, Caches};
 use crate::collect::Claims;
 use crate::fill::fill;
@@ -478,7 +478,11 @@ fn place_of(url: &str, own: bool) -> Result<Arc<dyn Backend>> {
     Ok(match &location.address {
         Address::Directory(dir) if own => Arc::new(Files::open_copy(dir)?),
         Address::Directory(dir) => Arc::new(Files::open(dir)?),
+        #[cfg(feature = "cloud")]
         Address::Bucket(provider, url) => Arc::new(Bucket::open(*provider, url, own)?),
+        #[cfg(not(feature = "cloud"))]
+        Address::Bucket(..) | Address::Web(_) => return Err(crate::backend::without_cloud()),
+        #[cfg(feature = "cloud")]
         Address::Web(url) => Arc::new(Web::open(url, location.to_string(), Timeouts::default())?),
         Address::Memory => {
             return Err(Error::new(Code::Config, "'memory:' can only be a standalone store")

@@ -42,8 +42,17 @@ impl Web {
         Ok((server, Web { address: Some(address), ..web }))
     }
 
+    #[cfg(feature = "http")]
     pub(super) fn front_ends(&self, api: Arc<Api>) -> Result<FrontEnds> {
         FrontEnds::new(crate::http::front_ends(api, &self.http), &self.http.options(&self.auth))
+    }
+
+    #[cfg(not(feature = "http"))]
+    pub(super) fn front_ends(&self, _: Arc<Api>) -> Result<FrontEnds> {
+        match self.address {
+            Some(_) => Err(annals_edn::Error::missing_feature("http", "a web listener")),
+            None => FrontEnds::new(Vec::new(), &self.http.options(&self.auth)),
+        }
     }
 
     /// The URL at which this host reaches the web listener.

@@ -25,7 +25,7 @@ pub mod routes;
 mod scope;
 mod version;
 
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub(crate) use caller::missing_caller;
 pub use caller::{CALLER_HEADER, Caller};
 pub use changes::{check_change, serial_of};

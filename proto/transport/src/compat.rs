@@ -12,14 +12,14 @@ use crate::telemetry::metrics::{Durations, Report};
 pub use crate::auth::{access, identity};
 pub use crate::client::{connect, segments};
 pub use crate::process::{runtime, tasks};
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub use crate::server::{BufferedRequests as Inlet, health};
 pub use crate::telemetry::writer::NonBlockingWriter as Outlet;
 #[cfg(feature = "ca")]
 pub use crate::tls::authority;
 pub use crate::tls::certificate;
 
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 #[doc(hidden)]
 pub mod inlet {
     pub use crate::server::{Backlog, BufferedRequests as Inlet};
@@ -27,7 +27,7 @@ pub mod inlet {
 
 #[doc(hidden)]
 pub mod metrics {
-    #[cfg(feature = "server")]
+    #[cfg(feature = "listener")]
     pub use crate::telemetry::metrics::record_disk as tell_disk;
     pub use crate::telemetry::metrics::*;
     pub use crate::telemetry::metrics::{record_caches as tell_upkeep, record_storage as tell_storage};
@@ -50,7 +50,7 @@ pub mod settings {
 #[doc(hidden)]
 pub mod transactions {
     pub use crate::client::Transactions;
-    #[cfg(feature = "server")]
+    #[cfg(feature = "listener")]
     pub use crate::server::{Outcomes, outcomes};
 }
 
@@ -81,7 +81,7 @@ impl Settings {
     }
 }
 
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 #[doc(hidden)]
 impl health::Readiness {
     pub async fn lacks(&self, component: &'static str, reason: Option<String>) {

@@ -17,11 +17,11 @@ use pin_project_lite::pin_project;
 use tracing::Span;
 
 use notes::NOTES;
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub(crate) use notes::NotedChange;
 pub(crate) use notes::{Notes, Party, note, note_caller};
 pub use notes::{note_database, note_query, note_t};
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub(crate) use trace_parent::random;
 pub use trace_parent::{RequestId, TRACEPARENT_HEADER, TraceParent};
 #[doc(hidden)]
@@ -150,7 +150,7 @@ impl<F: Future> Future for Scoped<F> {
     }
 }
 
-#[cfg(feature = "server")]
+#[cfg(feature = "otlp")]
 fn span_id(span: &Span) -> Option<u64> {
     use opentelemetry::trace::TraceContextExt;
     use tracing_opentelemetry::OpenTelemetrySpanExt;
@@ -159,8 +159,8 @@ fn span_id(span: &Span) -> Option<u64> {
     Some(u64::from_be_bytes(id.to_bytes())).filter(|id| *id != 0)
 }
 
-/// Only a server has spans.
-#[cfg(not(feature = "server"))]
+/// Only a process that exports traces has spans.
+#[cfg(not(feature = "otlp"))]
 fn span_id(_: &Span) -> Option<u64> {
     None
 }

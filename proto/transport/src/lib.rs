@@ -18,27 +18,28 @@
 //! | [`server`] | The listener, its middleware and health checks |
 //!
 //! The default features `server` and `ca` enable the server half and the built-in CA. The thin client turns both off.
+//! `server` consists of `listener`, which is all that an embedded database needs, and `jwt` and `otlp`.
 
 // Some crate-private items of the lower layers are used only by the server.
-#![cfg_attr(not(feature = "server"), allow(dead_code))]
+#![cfg_attr(not(all(feature = "jwt", feature = "otlp")), allow(dead_code))]
 
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub mod audit;
 pub mod auth;
 pub mod client;
 mod compat;
 pub mod context;
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub mod front_end;
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub mod jwt;
 pub mod process;
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub mod server;
 pub mod telemetry;
 pub mod tls;
 
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub use audit::{Audit, AuditConfig};
 pub use auth::identity::{Identity, Principal, Role};
 pub use auth::{AccessControl, Caller, Scope};
@@ -48,22 +49,26 @@ pub use client::{Backoff, Connections, Transactions};
 #[doc(hidden)]
 pub use compat::*;
 pub use context::{RequestContext, RequestId, TraceParent};
-#[cfg(feature = "server")]
-pub use jwt::{JwtConfig, JwtIssuers, JwtVerifier, JwtVerifiers};
+#[cfg(feature = "jwt")]
+pub use jwt::JwtVerifier;
+#[cfg(feature = "listener")]
+pub use jwt::{JwtConfig, JwtIssuers, JwtVerifiers};
+#[cfg(any(feature = "ca", feature = "listener"))]
+pub use process::host::machine_name;
 pub use process::settings::Settings;
 pub use process::tasks::Tasks;
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub use server::health::{Readiness, State};
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub use server::{Backlog, BufferedRequests, Deadline, Handle, Limits, RemoteAddr, Server, timed};
 pub use telemetry::metrics::Metrics;
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub use telemetry::traces::TracingConfig;
 pub use telemetry::writer::NonBlockingWriter;
 #[cfg(feature = "ca")]
-pub use tls::authority::{Authority, machine_name};
+pub use tls::authority::Authority;
 pub use tls::{TlsFiles, TlsIdentity};
 pub use tokio_util::sync::CancellationToken;
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub use tonic::service::Routes;
 pub use tonic::transport::Channel;

@@ -4,13 +4,15 @@
 //! [`tasks`] supervises the tasks that a process depends on, `memory` measures its size, and `run` is the body of a
 //! server's `main`.
 
-#[cfg(feature = "server")]
+#[cfg(any(feature = "ca", feature = "listener"))]
+pub(crate) mod host;
+#[cfg(feature = "listener")]
 mod lifecycle;
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub mod memory;
 pub mod runtime;
 pub mod settings;
 pub mod tasks;
 
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub use lifecycle::{Signals, Stop, ended, run};

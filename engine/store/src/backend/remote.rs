@@ -208,6 +208,7 @@ impl Drop for Remote {
 }
 
 /// Installs the process-wide TLS provider that building an HTTP client requires.
+#[cfg(feature = "cloud")]
 pub(crate) fn install_crypto_provider() {
     // This fails only if one is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();

@@ -6,10 +6,12 @@ use std::path::PathBuf;
 
 use annals_edn::{Code, Error};
 use http::Uri;
+#[cfg(feature = "jwt")]
 use jsonwebtoken::Algorithm;
 use serde::Deserialize;
 
-use super::signatures::{self, ALGORITHMS};
+#[cfg(feature = "jwt")]
+use super::verifier::signatures::{self, ALGORITHMS};
 use crate::auth::issuer;
 use crate::process::settings::Settings;
 use crate::telemetry::https;
@@ -101,6 +103,12 @@ impl JwtIssuers {
         self.audience.iter().chain(&self.audiences).filter(|text| !text.is_empty()).cloned().collect()
     }
 
+    #[cfg(not(feature = "jwt"))]
+    fn allowed_algorithms(&self) -> Result<(), Error> {
+        Err(Error::missing_feature("jwt", "JWTs"))
+    }
+
+    #[cfg(feature = "jwt")]
     pub(super) fn allowed_algorithms(&self) -> Result<Vec<Algorithm>, Error> {
         let Some(names) = &self.algorithms else { return Ok(ALGORITHMS.to_vec()) };
         let parsed: Option<Vec<Algorithm>> = names.iter().map(|name| signatures::algorithm(name)).collect();

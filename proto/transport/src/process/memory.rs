@@ -31,13 +31,26 @@ pub fn limit() -> u64 {
     Some(LIMIT_BYTES.load(Relaxed)).filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
 }
 
-/// The resident bytes that the kernel cannot reclaim, which excludes mapped files. 0 if `/proc` is unavailable.
+/// The resident bytes that the kernel cannot reclaim, which excludes mapped files on Linux. 0 if the system does not
+/// report them.
 #[must_use]
 pub fn resident() -> u64 {
+    if cfg!(target_os = "macos") {
+        return resident_by_allocator();
+    }
     let statm = fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let mut pages = statm.split(' ').skip(1).map(|field| field.parse::<u64>().unwrap_or_default());
     let (resident, mapped) = (pages.next().unwrap_or_default(), pages.next().unwrap_or_default());
     resident.saturating_sub(mapped) * rustix::param::page_size() as u64
+}
+
+/// On macOS, mimalloc reports the resident size of the task.
+#[allow(unsafe_code)]
+fn resident_by_allocator() -> u64 {
+    let (mut bytes, none) = (0, std::ptr::null_mut());
+    // SAFETY: each argument is optional, and the one that is not null points to a local variable.
+    unsafe { libmimalloc_sys::mi_process_info(none, none, none, &raw mut bytes, none, none, none, none) };
+    bytes as u64
 }
 
 /// Stops the kernel from giving this process further huge pages. They are faster, but with them the resident size can

@@ -8,7 +8,7 @@
 
 mod counts;
 pub mod definitions;
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub(crate) mod process;
 
 use std::collections::HashMap;
@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 pub use counts::{Counter, Durations};
 use definitions::{Kind, Metric};
-#[cfg(feature = "server")]
+#[cfg(feature = "listener")]
 pub use process::record_disk;
 
 /// The maximum number of databases with their own series. The others appear only in totals.

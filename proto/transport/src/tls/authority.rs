@@ -20,6 +20,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use crate::auth::identity::{Identity, Subject};
+#[doc(hidden)]
+pub use crate::process::host::machine_name;
 use crate::telemetry::pem::Pem;
 use crate::tls::certificate::Facts;
 use crate::tls::{TlsFiles, TlsIdentity};
@@ -265,15 +267,6 @@ fn host_name(name: &str) -> Result<SanType, Error> {
     }
     let illegal = |_| Error::new(Code::Config, format!("invalid host name {name:?}")).with("host", name);
     Ok(SanType::DnsName(name.try_into().map_err(illegal)?))
-}
-
-/// The name of this host or container, if it is a valid host name.
-#[must_use]
-pub fn machine_name() -> Option<String> {
-    let text = fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::env::var("HOSTNAME")).ok()?;
-    let name = text.trim();
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
-    (!name.is_empty() && name.bytes().all(legal)).then(|| name.to_owned())
 }
 
 fn uri(identity: &Identity) -> Result<SanType, Error> {

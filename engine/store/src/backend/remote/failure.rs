@@ -111,6 +111,7 @@ impl Failure {
     }
 }
 
+#[cfg(feature = "cloud")]
 impl From<object_store::Error> for Failure {
     fn from(error: object_store::Error) -> Failure {
         use object_store::Error::{NotFound, NotImplemented, NotSupported};
@@ -128,6 +129,7 @@ impl From<object_store::Error> for Failure {
     }
 }
 
+#[cfg(feature = "cloud")]
 impl From<reqwest::Error> for Failure {
     fn from(error: reqwest::Error) -> Failure {
         let (status, is_redirect) = (error.status().map(|status| status.as_u16()), error.is_redirect());

@@ -29,7 +29,7 @@ fn record(report: &mut Report) {
     if let Some(bytes) = resident_bytes() {
         report.record(&MEMORY, &[], bytes);
     }
-    if let Ok(files) = fs::read_dir("/proc/self/fd") {
+    if let Ok(files) = fs::read_dir("/proc/self/fd").or_else(|_| fs::read_dir("/dev/fd")) {
         // The directory itself is open while it is read.
         report.record(&OPEN_FILES, &[], files.count().saturating_sub(1));
     }

@@ -11,11 +11,9 @@ use annals_wire::error::with_request_id;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, v1};
 use http::{Method, StatusCode, Version};
-use opentelemetry::trace::TraceContextExt;
 use tonic::{Code, Request, Status};
 use tracing::Span;
 use tracing::field::Empty;
-use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use crate::auth::identity::{Principal, Role};
 use crate::auth::routes::{self, Access, Lifetime, Route};
@@ -92,7 +90,7 @@ impl ServerSpan {
             record.route = Some(route);
         }
         if !self.context.span.is_none() {
-            self.context.span.context().span().update_name(format!("{method} {}", route.path));
+            super::otlp::rename(&self.context.span, format!("{method} {}", route.path));
         }
     }
 

@@ -10,9 +10,9 @@ use annals_edn::{Code, Error};
 use arc_swap::ArcSwapOption;
 use tokio::sync::Mutex;
 
-use super::issuers::JwtIssuers;
 use super::key_set::Key;
 use super::source::{self, Source};
+use crate::jwt::issuers::JwtIssuers;
 
 /// The minimum time between the loads that requests cause. Anyone can send a token with an unknown key.
 const MIN_DEMAND_INTERVAL: Duration = Duration::from_secs(5);

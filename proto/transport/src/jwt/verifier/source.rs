@@ -10,8 +10,8 @@ use annals_edn::{Code, Error};
 use http::Uri;
 use reqwest::redirect::{Attempt, Policy};
 
-use super::issuers::{JwtIssuers, is_loopback, secure_url};
 use super::key_set::{self, Key};
+use crate::jwt::issuers::{JwtIssuers, is_loopback, secure_url};
 use crate::telemetry::https::{self, Failure};
 
 /// The time limit for loading the keys, including discovery. A request with an unknown key waits this long at most.

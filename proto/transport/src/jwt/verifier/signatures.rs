@@ -9,7 +9,7 @@ use jsonwebtoken::{DecodingKey, DecodingKeyKind, signature};
 use ring::signature::{self as ring_signature, RsaPublicKeyComponents, UnparsedPublicKey};
 
 /// The supported algorithms.
-pub(super) const ALGORITHMS: [Algorithm; 9] = [RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA];
+pub(crate) const ALGORITHMS: [Algorithm; 9] = [RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA];
 
 static PROVIDER: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
@@ -23,7 +23,7 @@ struct Verifier {
 }
 
 /// The supported algorithm called `name`. `Ed25519` is `EdDSA` with the only supported curve.
-pub(super) fn algorithm(name: &str) -> Option<Algorithm> {
+pub(crate) fn algorithm(name: &str) -> Option<Algorithm> {
     let algorithm = if name == "Ed25519" { EdDSA } else { name.parse().ok()? };
     ALGORITHMS.contains(&algorithm).then_some(algorithm)
 }
