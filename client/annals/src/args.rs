@@ -11,6 +11,7 @@ mod certs;
 mod cluster;
 mod files;
 mod formats;
+pub mod help;
 mod repl;
 #[cfg(feature = "dev")]
 mod servers;
@@ -74,10 +75,10 @@ pub struct Arguments {
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Run a local development cluster with TLS
+    /// Run a database on this host for development, without any configuration
     #[cfg(feature = "dev")]
     Dev(DevArguments),
-    /// Run a single-process server for Datahike's clients, from Datahike's config.edn
+    /// Replace Datahike's HTTP server, using its config.edn; for other uses see 'dev'
     #[cfg(feature = "dev")]
     Server(DatahikeArguments),
     /// Run a transactor, a member of the Raft group that commits transactions

@@ -16,6 +16,7 @@ use std::process::ExitCode;
 
 use annals_transport::telemetry::secrets::may_have_key;
 use clap::Parser;
+use clap::error::ErrorKind::{DisplayHelp, DisplayHelpOnMissingArgumentOrSubcommand};
 
 use args::Arguments;
 
@@ -66,6 +67,13 @@ fn parse_arguments() -> Arguments {
 /// As `Arguments::parse`, but a usage error does not quote an argument that may be a key.
 fn parse_or_exit() -> Arguments {
     Arguments::try_parse().unwrap_or_else(|error| {
+        // Only help needs the groups of commands, so other runs do not spend time on them.
+        let error = match error.kind() {
+            DisplayHelp | DisplayHelpOnMissingArgumentOrSubcommand => {
+                args::help::grouped().try_get_matches().err().unwrap_or(error)
+            }
+            _ => error,
+        };
         if !error.use_stderr() || !may_have_key(&error.to_string()) {
             error.exit();
         }

@@ -12,6 +12,8 @@ use crate::intake::Phase;
 use crate::raft::Role;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Every member starts out not ready, so the reason is logged only if the start takes longer than this.
+const QUIET_STARTUP: Duration = Duration::from_secs(5);
 /// A follower without contact from a leader for this long is not ready. Elections take less time.
 const SILENCE: Duration = Duration::from_secs(3);
 /// The name of this component in probe responses.
@@ -38,6 +40,7 @@ impl<E: Engine> Watcher<E> {
     /// Keeps `readiness` and `ready` up to date. Runs until dropped.
     pub(crate) async fn run(mut self, readiness: Readiness, ready: watch::Sender<bool>) {
         let (mut known, mut status) = (Some(String::new()), self.group.parts().raft.status());
+        let (mut logged, started, mut was_ready) = (known.clone(), Instant::now(), false);
         loop {
             if let Err(fault) = self.group.sound() {
                 ready.send_replace(false);
@@ -45,11 +48,15 @@ impl<E: Engine> Watcher<E> {
                 return std::future::pending().await;
             }
             let problem = self.problem();
-            if problem != known {
+            was_ready |= problem.is_none();
+            if problem != logged && (was_ready || started.elapsed() > QUIET_STARTUP) {
                 match &problem {
                     Some(why) => tracing::info!("not ready: {why}"),
                     None => tracing::info!(node = self.group.parts().raft.number(), "ready"),
                 }
+                logged.clone_from(&problem);
+            }
+            if problem != known {
                 known.clone_from(&problem);
                 ready.send_replace(problem.is_none());
                 readiness.report_problem(PART, problem).await;

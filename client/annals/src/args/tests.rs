@@ -2,13 +2,14 @@
 
 use clap::CommandFactory;
 
-use super::Arguments;
+use super::{Arguments, help};
 
 const WIDTH: usize = 80;
 
 /// The root command and all its subcommands, as they are on a terminal of [`WIDTH`] columns.
 fn commands() -> Vec<clap::Command> {
-    let mut root = Arguments::command().term_width(WIDTH).disable_help_subcommand(true);
+    let root = Arguments::command().term_width(WIDTH).disable_help_subcommand(true);
+    let mut root = help::with_groups(root, clap::Command::new("annals").term_width(WIDTH));
     root.build();
     let (mut pending, mut all) = (vec![root], Vec::new());
     while let Some(command) = pending.pop() {
@@ -41,4 +42,20 @@ fn help_wraps_without_splitting_examples() {
         }
     }
     assert!(examples > 0);
+}
+
+#[test]
+fn help_lists_every_command_once_in_its_group() {
+    let mut root = help::grouped();
+    let text = root.render_help().to_string();
+    let commands = text.split_once("Options:").unwrap().0;
+    let listed = commands.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let mut listed: Vec<&str> = listed.filter(|name| !name.is_empty()).collect();
+    let grouped: Vec<&str> = help::GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
+    assert_eq!(listed, grouped);
+
+    let mut defined: Vec<&str> = root.get_subcommands().map(clap::Command::get_name).collect();
+    defined.sort_unstable();
+    listed.sort_unstable();
+    assert_eq!(listed, defined);
 }
