@@ -60,6 +60,10 @@ pub struct Api {
     pub draining: CancellationToken,
 }
 
+annals_peer::db::thread_safe! {
+    Api: id, endpoint, cluster_id, peer, forward, functions, plans, limits, workers, parked, live, draining
+}
+
 /// The timeout of a request, or `default` if `timeout_ms` is 0.
 fn timeout_or(timeout_ms: u32, default: Duration) -> Duration {
     if timeout_ms == 0 { default } else { Duration::from_millis(timeout_ms.into()) }

@@ -70,6 +70,10 @@ pub struct Peer {
     stores: Option<Stores>,
 }
 
+annals_db::thread_safe! {
+    Peer: databases, group, access, transactors, selection, connections, stop, tasks, task, stores
+}
+
 impl Peer {
     /// Starts the feed. Published roots are opened by `roots`. Returns at once; await [`Peer::ready`].
     ///

@@ -65,6 +65,10 @@ pub struct Db {
     recorder: Option<Arc<Recorder>>,
 }
 
+crate::thread_safe! {
+    Db: sources, filters, restriction, excisions, next_counter, last_instant, actor, recorder
+}
+
 impl Db {
     /// A database without transactions, at t 0.
     #[must_use]

@@ -35,6 +35,7 @@ mod scan;
 pub mod schema;
 pub mod segment;
 mod sources;
+mod thread_safe;
 pub mod transaction;
 pub mod tx;
 

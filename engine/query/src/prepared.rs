@@ -62,6 +62,10 @@ pub struct Prepared {
     fixed_bytes: usize,
 }
 
+annals_db::thread_safe! {
+    Prepared: checked, logic, shapes, stored, plans, fallback_plans, point, nested, resources, fixed_bytes
+}
+
 /// The properties of an argument that a prepared query depends on.
 #[derive(Clone, Debug, PartialEq)]
 enum ArgumentShape {

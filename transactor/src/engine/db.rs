@@ -60,6 +60,10 @@ pub struct DbEngine {
     policies: Policies,
 }
 
+annals_db::thread_safe! {
+    DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, policies
+}
+
 impl Default for DbEngine {
     fn default() -> Self {
         Self {

@@ -75,6 +75,10 @@ struct Inner {
     pause: Arc<RwLock<()>>,
 }
 
+annals_db::thread_safe! {
+    Inner: raft, id, config, channels, leadership, status, threads, data_dir, participation, changing, pause
+}
+
 /// The runtime of Raft and its related tasks.
 pub(crate) struct Threads {
     handle: Handle,

@@ -10,7 +10,7 @@ use super::{is_test, root, sources};
 const LAYERS: &[(&str, &str)] = &[
     (
         "engine/db",
-        "datoms < reads < transaction < schema < excision < attribute_columns < novelty < segment < layout < sources < \
+        "thread_safe < datoms < reads < transaction < schema < excision < attribute_columns < novelty < segment < layout < sources < \
          scan < database < identify < build < tx < components",
     ),
     (
