@@ -29,6 +29,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The upgrade test builds earlier releases.
+          fetch-depth: 0
       - name: Install Rust
         run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
       - uses: mamba-org/setup-micromamba@v2
@@ -42,22 +44,41 @@ jobs:
       - name: Allow the fault and deployment tests to create namespaces
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: tests/run ${{ matrix.tier != 'gate' && matrix.tier || '' }}
+        env:
+          ANNALS_STRICT: ${{ matrix.tier == 'full' && '1' || '0' }}
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
           name: logs-${{ matrix.tier }}
           path: target/logs
 
-  dependencies:
+  # The steps of the full tier that a change should not wait a night for.
+  dependencies-and-api:
     runs-on: ubuntu-24.04
-    timeout-minutes: 15
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0
+      - run: rustup toolchain install 1.95 --profile minimal --component clippy && rustup default 1.95
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: tests/run dependencies advisories
+      - run: tests/run dependencies advisories api features
         env:
           ANNALS_STRICT: "1"
+
+  macos:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: tests/run

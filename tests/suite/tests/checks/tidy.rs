@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use annals_suite::harness::skip_test;
 use serde_json::Value;
 
 mod layers;
@@ -56,6 +57,20 @@ const CLIENT_ABSENT: &[&str] = &[
     "tonic-reflection",
     "tracing-subscriber",
 ];
+
+/// What an application that embeds a database must not contain.
+const LIBRARY_ABSENT: &[&str] = &[
+    "annals-formats",
+    "clap",
+    "jsonwebtoken",
+    "mimalloc",
+    "opentelemetry",
+    "rcgen",
+    "utoipa-swagger-ui-vendored",
+];
+
+/// The dependencies of the features `cloud`, `jwt`, `otlp` and `parquet`.
+const OPTIONAL: &[&str] = &["jsonwebtoken", "object_store", "opentelemetry", "parquet", "reqwest"];
 
 const TOP_LEVEL: &[&str] = &[
     ".ci",
@@ -209,48 +224,59 @@ fn is_core(file: &Path) -> bool {
         .any(|part| path.contains(part))
 }
 
+/// Asserts that `package` is built without the crates in `absent`, when it is selected with `flags`.
+fn assert_absent(package: &str, flags: &[&str], absent: &[&str]) {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["tree", "-p", package, "-e", "normal", "--prefix", "none", "--locked"]).args(flags);
+    let tree = cargo.current_dir(root()).output().expect("cargo tree runs").stdout;
+    let tree = String::from_utf8_lossy(&tree);
+    assert!(tree.starts_with(package), "cargo tree printed {tree:?}");
+    let found: BTreeSet<&str> =
+        tree.lines().filter_map(|line| line.split(' ').next()).filter(|name| absent.contains(name)).collect();
+    assert!(found.is_empty(), "{package} {flags:?} contains {found:?}");
+}
+
 #[test]
 fn the_thin_client_has_no_engine() {
-    let below = Metadata::read().below("annals-client");
-    let tree = Command::new(env!("CARGO"))
-        .args(["tree", "-p", "annals-client", "-e", "normal", "--prefix", "none", "--locked"])
-        .current_dir(root())
-        .output()
-        .expect("cargo tree runs");
-    let tree = String::from_utf8_lossy(&tree.stdout).into_owned();
-    assert!(tree.starts_with("annals-client"), "cargo tree printed {tree:?}");
-    assert!(!below.is_empty());
-    for absent in CLIENT_ABSENT {
-        let held = tree.lines().any(|line| line.split_whitespace().next() == Some(absent));
-        assert!(!held, "annals-client contains {absent}");
-    }
+    assert_absent("annals-client", &[], CLIENT_ABSENT);
+}
+
+#[test]
+fn the_embedded_library_has_no_http_server() {
+    assert_absent("annalsdb", &[], LIBRARY_ABSENT);
+    assert_absent("annalsdb", &["--no-default-features"], OPTIONAL);
+}
+
+#[test]
+fn the_quick_start_omits_the_optional_features() {
+    assert_absent("annals", &["--no-default-features", "--features", "dev"], OPTIONAL);
 }
 
 #[test]
 fn the_top_level_holds_what_the_design_names() {
-    let listed = Command::new("git").args(["ls-files"]).current_dir(root()).output().expect("git runs");
-    let mut unknown = BTreeSet::new();
-    for line in String::from_utf8_lossy(&listed.stdout).lines() {
-        let first = line.split('/').next().unwrap_or(line);
-        if !TOP_LEVEL.contains(&first) {
-            unknown.insert(first.to_string());
-        }
+    let Ok(listed) = Command::new("git").args(["ls-files"]).current_dir(root()).output() else {
+        return skip_test("install Git");
+    };
+    if !listed.status.success() {
+        return skip_test("this is not a Git checkout");
     }
+    let listed = String::from_utf8_lossy(&listed.stdout);
+    let first_parts = listed.lines().filter_map(|line| line.split('/').next());
+    let unknown: BTreeSet<&str> = first_parts.filter(|first| !TOP_LEVEL.contains(first)).collect();
     assert!(unknown.is_empty(), "unexpected at the top level: {unknown:?}");
 }
 
 /// Every Rust file of the tree that people write.
 fn sources() -> Vec<PathBuf> {
-    let listed = Command::new("git")
-        .args(["ls-files", "--cached", "--others", "--exclude-standard", "*.rs"])
-        .current_dir(root())
-        .output()
-        .expect("git runs");
-    let files: Vec<PathBuf> = String::from_utf8_lossy(&listed.stdout)
-        .lines()
-        .map(|line| root().join(line))
-        .filter(|file| file.exists() && !file.to_string_lossy().contains("/generated/"))
-        .collect();
+    let (mut pending, mut files): (Vec<_>, Vec<_>) =
+        (TOP_LEVEL.iter().map(|name| root().join(name)).collect(), Vec::new());
+    while let Some(path) = pending.pop() {
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            files.push(path);
+        } else if ![".git", "generated", "node_modules", "target"].iter().any(|name| path.ends_with(name)) {
+            pending.extend(fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path()));
+        }
+    }
     assert!(files.len() > 20, "the source files were not found");
     files
 }
