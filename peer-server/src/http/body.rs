@@ -31,7 +31,7 @@ static LARGE_PARSERS: Semaphore = Semaphore::const_new(1);
 ///
 /// # Errors
 /// `MESSAGE_TOO_LARGE`; `OVERLOADED`; an error in receiving the body; the error of `parse`.
-pub async fn parsed<T: Send + 'static>(
+pub(crate) async fn parse_body<T: Send + 'static>(
     exchange: &mut Exchange,
     measure: impl FnOnce(&Bytes) -> Footprint + Send + 'static,
     parse: impl FnOnce(Bytes) -> Result<T> + Send + 'static,
@@ -48,6 +48,15 @@ pub async fn parsed<T: Send + 'static>(
         parse(body)
     };
     process(body, parse).await?
+}
+
+/// Reads the body and passes it to `parse` without reserving memory. Kept for programs of earlier releases.
+#[doc(hidden)]
+pub async fn parsed<T: Send + 'static>(
+    exchange: &mut Exchange,
+    parse: impl FnOnce(Bytes) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    process(exchange.body(BODY_BYTES).await?, parse).await?
 }
 
 /// Runs `work` on another thread if the body is large. The thread continues if the client disconnects.

@@ -37,7 +37,7 @@ use http::{Method, StatusCode};
 use self::database::{SYNC_TIMEOUT_MS, is_outage, latest, or_as_of, read_as_of};
 use self::reply::Reply;
 use self::request::{ENTRY, OPERATIONS, Request};
-use super::body::parsed;
+use super::body::parse_body;
 use super::buffering::whole;
 use super::{Shared, media};
 use crate::Result;
@@ -78,7 +78,7 @@ impl FrontEnd for Datomic {
             let head = exchange.head().clone();
             let encoding = encoding_of(&head).ok_or_else(not_transit)?;
             let measure = move |body: &Bytes| request::footprint(body, encoding);
-            let (route, request) = parsed(&mut exchange, measure, move |body| {
+            let (route, request) = parse_body(&mut exchange, measure, move |body| {
                 signature::check_body(&head, &body)?;
                 request::read(&body, encoding)
             })

@@ -15,7 +15,7 @@ use super::format::Format;
 use crate::Result;
 use crate::api::{Api, Prepared};
 use crate::http::Shared;
-use crate::http::body::parsed;
+use crate::http::body::parse_body;
 use crate::http::caching::Validator;
 
 /// A request for one function.
@@ -85,7 +85,7 @@ impl Call {
         };
         let (translated, encoded) = match self.encoded.take() {
             Some(encoded) => parse(encoded)?,
-            None => parsed(&mut self.exchange, measure, parse).await?,
+            None => parse_body(&mut self.exchange, measure, parse).await?,
         };
         self.encoded = Some(encoded);
         Ok(translated)

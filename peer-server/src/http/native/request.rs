@@ -27,7 +27,7 @@ use super::operations::{Action, EDN, JSON, Operation};
 use super::response::format::Format;
 use crate::Result;
 use crate::api::read::QUERY_BYTES;
-use crate::http::body::parsed;
+use crate::http::body::parse_body;
 use crate::http::media::{content_type, is_type};
 
 /// A request in the terms of the `api` layer.
@@ -54,7 +54,7 @@ pub(super) async fn translated<T: Send + 'static>(
     }
     let is_edn = is_type(&head, EDN);
     let measure = move |body: &Bytes| footprint(operation, is_edn, body);
-    parsed(exchange, measure, move |body| from_parts(&head, &body, operation, translate)).await
+    parse_body(exchange, measure, move |body| from_parts(&head, &body, operation, translate)).await
 }
 
 fn footprint(operation: &Operation, is_edn: bool, body: &[u8]) -> Footprint {
