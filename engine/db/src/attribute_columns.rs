@@ -8,7 +8,6 @@
 
 pub(crate) mod columns;
 pub(crate) mod ended_facts;
-pub(crate) mod entity_directory;
 pub(crate) mod row_order;
 pub(crate) mod window;
 

@@ -8,6 +8,7 @@ pub(crate) mod decimal;
 pub mod form;
 pub(crate) mod gallop;
 pub mod id;
+pub(crate) mod id_index;
 pub mod identity;
 pub mod lineage;
 pub mod order;

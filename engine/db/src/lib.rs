@@ -49,6 +49,7 @@ pub use database::{Actor, Db, Dense, Filter, Scan, VisibleAttribute};
 pub use datom::{Datom, DatomRef};
 pub use datoms::compact_sort::{CompactSort, IndirectSort};
 pub use datoms::decimal::{Decimal, DecimalColumn, nearest_double};
+pub use datoms::id_index::IdIndex;
 pub use datoms::identity::{Incarnation, Options, Point, View};
 pub use datoms::packed_column::PackedColumn;
 pub use id::{AttrId, EntityId, Partition, T};

@@ -8,13 +8,16 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use super::entity_directory::EntityDirectory;
 use super::window::LayerWindow;
 use crate::datoms::column::{Column, head};
 use crate::datoms::gallop::{gallop, seek};
+use crate::datoms::id_index::IdIndex;
 use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn::{self, Plain};
 use crate::datoms::value::ValueRef;
+
+/// Below this many lines, a search is as fast as a directory.
+const MIN_DIRECTORY_LINES: usize = 64;
 
 /// The lines of an AEVT or AVET run or fold, in index order.
 #[derive(Debug)]
@@ -47,7 +50,7 @@ pub(crate) struct AttributeValues {
     /// the first t at which the run retracts a fact of an older source; `u32::MAX` if it never does
     pub(crate) closes_from: u32,
     /// keyed by entity in AEVT, by reference in AVET
-    directory: Option<EntityDirectory>,
+    directory: Option<IdIndex>,
     /// in AEVT: no entity has two lines
     single: bool,
     /// for strings in AVET: the leading bytes, so that a search reads only strings with the same prefix
@@ -133,7 +136,7 @@ impl AttributeColumns {
         let rows = self.rows.as_ref().map_or(0, |rows| rows.len() * 4);
         let ended = self.ended.as_ref().map_or(0, |ended| ended.len() * 4);
         let of = |of: &AttributeValues| {
-            of.values.weight() + of.heads.len() * 8 + of.directory.as_ref().map_or(0, EntityDirectory::weight)
+            of.values.weight() + of.heads.len() * 8 + of.directory.as_ref().map_or(0, IdIndex::heap_bytes)
         };
         let values: usize = self.attributes.iter().map(of).sum();
         rows + ended + self.e.len() * 12 + values
@@ -194,8 +197,9 @@ impl AttributeValues {
     pub(crate) fn make_shortcuts(&mut self, e: &[u64], index: Index) {
         self.single = index == Index::Aevt && e[self.at.clone()].is_sorted_by(|x, y| x < y);
         self.directory = match (&self.values, index) {
-            (_, Index::Aevt) => EntityDirectory::new(&e[self.at.clone()]),
-            (Plain(Column::Ref(values)), Index::Avet) => EntityDirectory::new(values),
+            _ if self.at.len() < MIN_DIRECTORY_LINES => None,
+            (_, Index::Aevt) => IdIndex::of(&e[self.at.clone()]),
+            (Plain(Column::Ref(values)), Index::Avet) => IdIndex::of(values),
             _ => None,
         };
         if let (Plain(Column::String(texts)), Index::Avet) = (&self.values, index) {
@@ -225,7 +229,7 @@ impl AttributeValues {
     /// column.
     pub(crate) fn rows_of_word(&self, words: &[u64], word: u64) -> Range<usize> {
         if let Some(directory) = &self.directory {
-            let Range { start, end } = directory.lines(word);
+            let Range { start, end } = directory.rows(word);
             return start as usize..end as usize;
         }
         let first = words.partition_point(|other| *other < word);
@@ -240,19 +244,16 @@ impl AttributeValues {
         e[first..].starts_with(keys).then_some(first..first + keys.len())
     }
 
-    /// See [`EntityDirectory::find`]; `None` without a directory.
+    /// The lines of `words`, as found by [`IdIndex::find`]; `None` without a directory.
     pub(crate) fn find_directly(
         &self,
         words: &[u64],
         first: u32,
         numbers: &mut Vec<u32>,
     ) -> Option<Vec<u32>> {
-        let directory = self.directory.as_ref()?;
-        Some(if self.single {
-            directory.find::<1>(words, first, numbers)
-        } else {
-            directory.find::<8>(words, first, numbers)
-        })
+        let mut lines = Vec::new();
+        let range = self.directory.as_ref()?.find(words.iter().copied(), first, numbers, &mut lines);
+        Some(range.map_or(lines, Vec::from_iter))
     }
 
     /// Calls `hit` with the key index and the line (relative to the attribute's first) of every match. `keys` must be
@@ -267,7 +268,7 @@ impl AttributeValues {
         };
         let within = within(lines, keys);
         for (number, key) in (within.start as u32..).zip(&keys[within]) {
-            directory.lines(*key).for_each(|line| hit(number, line));
+            directory.rows(*key).for_each(|line| hit(number, line));
         }
     }
 
