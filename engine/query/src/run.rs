@@ -5,6 +5,7 @@
 //! [`row_steps`], [`exists`], [`union`], [`closure`] and [`fixpoint`]. [`resources`] are shared by all queries of a
 //! process. [`parallel`] distributes one query across cores, using [`shared_tables`].
 
+mod adjacency_lists;
 pub(crate) mod budget;
 pub(crate) mod closure;
 pub(crate) mod context;

@@ -19,6 +19,7 @@ use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::pace::BULK;
 use crate::plan::logical::AttributeTerm;
 use crate::plan::steps::{IntersectStep, LookupBy, LookupStep};
+use crate::run::adjacency_lists::Span;
 use crate::run::context::Execution;
 use crate::run::paced;
 use crate::run::pipeline::BatchOperator;
@@ -26,7 +27,7 @@ use crate::values::datum::{Datum, DatumColumn};
 use crate::values::identify;
 use crate::values::variable::{VarId, VarSet};
 
-use adjacency::{Adjacency, Edges, Span};
+use adjacency::{Adjacency, Edges};
 use sorted_ids::RepeatedList;
 
 /// In a column of ids: a value that is not an entity id, and so has no edges.

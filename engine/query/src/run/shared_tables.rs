@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
-use crate::run::intersection::adjacency::AdjacencyLists;
+use crate::run::intersection::adjacency::KeyedLists;
 use crate::run::join::JoinTable;
 use crate::run::lookup::strategy::SharedLookup;
 
@@ -18,7 +18,7 @@ pub(crate) struct SharedTables {
     /// the progress and the tables of large lookups
     pub lookups: BuiltOnce<SharedLookup>,
     /// reference attributes that are intersected, by attribute and direction
-    pub edges: BuiltOnce<AdjacencyLists, u64>,
+    pub edges: BuiltOnce<KeyedLists, u64>,
 }
 
 /// Tables by step number; `None` if the step's table could not be built.

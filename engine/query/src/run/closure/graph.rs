@@ -14,6 +14,7 @@ use crate::batches::key_table::{self, KeyTable};
 use crate::batches::pace::BULK;
 use crate::plan::logical::DataPattern;
 use crate::plan::steps::{ClosureStep, Edge, EdgeBody};
+use crate::run::adjacency_lists::AdjacencyLists;
 use crate::run::context::Execution;
 use crate::run::paced::GatheredRows;
 use crate::run::pipeline::{collect, positions};
@@ -43,9 +44,7 @@ pub(crate) struct Graph {
     /// its nodes
     pub nodes: NodeNumbers,
     direction: Direction,
-    /// the range of each node's neighbours in `targets`, once fetched
-    spans: Vec<Option<(u32, u32)>>,
-    targets: Vec<u32>,
+    lists: AdjacencyLists<u32>,
 }
 
 impl NodeNumbers {
@@ -82,14 +81,18 @@ impl NodeNumbers {
 impl Graph {
     /// Creates an empty graph.
     pub(crate) fn new(direction: Direction) -> Graph {
-        Graph { nodes: NodeNumbers::new(), direction, spans: Vec::new(), targets: Vec::new() }
+        Graph { nodes: NodeNumbers::new(), direction, lists: AdjacencyLists::default() }
     }
 
-    /// The neighbours of a node that has been fetched.
-    fn neighbours(&self, node: u32) -> &[u32] {
-        match self.spans.get(node as usize) {
-            Some(Some((start, end))) => &self.targets[*start as usize..*end as usize],
-            _ => &[],
+    /// Appends the neighbours of `node` that are not in the bitmap `seen` to `reached`, and adds them to the bitmap.
+    #[inline]
+    fn visit(&self, node: u32, seen: &mut [u64], reached: &mut Vec<u32>) {
+        for &target in self.lists.at(self.lists.span(node).unwrap_or_default()) {
+            let (word, bit) = (target as usize / 64, 1u64 << (target % 64));
+            if seen[word] & bit == 0 {
+                seen[word] |= bit;
+                reached.push(target);
+            }
         }
     }
 
@@ -107,15 +110,7 @@ impl Graph {
             self.fetch(run, step, &level)?;
             seen.resize(self.nodes.len() / 64 + 1, 0);
             let from = reached.len();
-            for node in &level {
-                for &target in self.neighbours(*node) {
-                    let (word, bit) = (target as usize / 64, 1u64 << (target % 64));
-                    if seen[word] & bit == 0 {
-                        seen[word] |= bit;
-                        reached.push(target);
-                    }
-                }
-            }
+            level.iter().for_each(|node| self.visit(*node, &mut seen, &mut reached));
             level = reached[from..].iter().copied().filter(|node| *node != start).collect();
         }
         Ok(reached)
@@ -128,9 +123,8 @@ impl Graph {
         step: &ClosureStep,
         level: &[u32],
     ) -> Result<(), Error> {
-        self.spans.resize(self.nodes.len(), None);
         let mut missing: Vec<u32> =
-            level.iter().copied().filter(|node| self.spans[*node as usize].is_none()).collect();
+            level.iter().copied().filter(|node| self.lists.span(*node).is_none()).collect();
         if missing.is_empty() {
             return Ok(());
         }
@@ -140,19 +134,11 @@ impl Graph {
             Edge::Attribute(pattern) => self.by_attribute(run, pattern, &missing)?,
             Edge::Body(body) => self.by_body(run, body, &missing)?,
         };
-        self.spans.resize(self.nodes.len(), None);
-        missing.iter().for_each(|node| self.spans[*node as usize] = Some((0, 0)));
-        let mut i = 0;
-        while i < sources.len() {
-            let start = self.targets.len() as u32;
-            let source = sources[i];
-            while i < sources.len() && sources[i] == source {
-                self.targets.push(targets[i]);
-                i += 1;
-            }
-            self.spans[source as usize] = Some((start, self.targets.len() as u32));
+        for node in missing.into_iter().rev() {
+            self.lists.open(node);
         }
-        run.budget.check_bytes(self.targets.len() * 4 + self.nodes.len() * 40)
+        self.lists.append(&sources, &targets, |node| node);
+        run.budget.check_bytes(self.lists.edges() * 4 + self.nodes.len() * 40)
     }
 
     /// Fetches edges with a batched lookup, grouped by source node.
@@ -210,34 +196,31 @@ impl Graph {
 /// Computes the whole closure for step `id` as two columns, sorted if the nodes are ids.
 pub(crate) fn whole(run: Execution<'_, '_>, step: &ClosureStep, id: usize) -> Result<DataFrame, Error> {
     let (rows, from, to) = edges(run, step)?;
-    let mut nodes = NodeNumbers::new();
-    number_in_order(&mut nodes, &from, &to, rows);
-    let sources = nodes.intern(&from, rows);
-    let targets = nodes.intern(&to, rows);
-    let adjacent = key_table::RowGroups::new(&sources, nodes.len(), &run.budget.pace())?;
-    let targets_of = |node: u32| adjacent.of(node).iter().map(|edge| targets[*edge as usize]);
-    let mut starts = sources.clone();
-    starts.sort_unstable();
-    starts.dedup();
+    let mut graph = Graph::new(Direction::Forward);
+    number_in_order(&mut graph.nodes, &from, &to, rows);
+    let mut sources = graph.nodes.intern(&from, rows);
+    let mut targets = graph.nodes.intern(&to, rows);
+    if !sources.is_sorted() {
+        let groups = key_table::RowGroups::new(&sources, graph.nodes.len(), &run.budget.pace())?;
+        let edges = (0..graph.nodes.len() as u32).flat_map(|node| groups.of(node));
+        (sources, targets) = edges.map(|edge| (sources[*edge as usize], targets[*edge as usize])).unzip();
+    }
+    graph.lists.append(&sources, &targets, |node| node);
+    sources.dedup();
+    let nodes = &graph.nodes;
     let (mut found, mut left, mut right) = (GatheredRows::default(), Vec::new(), Vec::new());
     let pairs = |left: &[u32], right: &[u32]| {
         let cols = [left, right].map(|rows| FrameColumn::Data(frame::gather(&nodes.values, rows)));
         DataFrame { rows: left.len(), cols: cols.into(), marks: Vec::new() }
     };
     let mut seen = vec![0u64; nodes.len() / 64 + 1];
-    for start in starts {
+    for start in sources {
         run.budget.check()?;
         let first = right.len();
         let mut next = first;
         let mut expand = Some(start);
         while let Some(node) = expand {
-            for target in targets_of(node) {
-                let (word, bit) = (target as usize / 64, 1u64 << (target % 64));
-                if seen[word] & bit == 0 {
-                    seen[word] |= bit;
-                    right.push(target);
-                }
-            }
+            graph.visit(node, &mut seen, &mut right);
             expand = right.get(next).copied();
             next += 1;
         }

@@ -14,6 +14,7 @@ use rustc_hash::FxHashMap;
 
 use super::{NO_ENTITY, sorted_ids};
 use crate::batches::int_map::IntMap;
+use crate::run::adjacency_lists::{AdjacencyLists, Span};
 use crate::run::context::Execution;
 use crate::syntax::ast::SourceId;
 
@@ -45,16 +46,13 @@ pub(super) struct Edges {
     pub forward: bool,
 }
 
-/// The start and the end of a list among the neighbors of all lists.
-pub(super) type Span = (usize, usize);
-
 /// The lists of [`Edges`] that one operator has read.
 pub(super) struct Adjacency {
     edges: Edges,
     /// the lists that were read individually
-    cached: AdjacencyLists,
+    cached: KeyedLists,
     /// all lists, which replace `cached`
-    whole: Option<Arc<AdjacencyLists>>,
+    whole: Option<Arc<KeyedLists>>,
     /// for each long list that has not been read, its estimated length less the cost of the seeks in it
     deferred: FxHashMap<u64, usize>,
     /// the cost of all reads so far
@@ -63,14 +61,12 @@ pub(super) struct Adjacency {
     size: Option<usize>,
 }
 
-/// Adjacency lists in compressed sparse row form.
+/// Adjacency lists by entity id.
 #[derive(Default)]
-pub(crate) struct AdjacencyLists {
+pub(crate) struct KeyedLists {
     /// the number of each key's list
     numbers: IntMap,
-    /// where each list starts in `neighbors`; it ends where the next one starts
-    starts: Vec<usize>,
-    neighbors: Vec<u64>,
+    lists: AdjacencyLists<u64>,
 }
 
 impl Adjacency {
@@ -94,7 +90,7 @@ impl Adjacency {
 
     /// True if it holds no list.
     pub(super) fn is_empty(&self) -> bool {
-        self.whole.is_none() && self.cached.starts.is_empty()
+        self.whole.is_none() && self.cached.lists.nodes() == 0
     }
 
     /// The location of the list of each of `keys`, if it is in memory. They are valid until the next `prepare`.
@@ -109,8 +105,8 @@ impl Adjacency {
 
     /// The list at `span`.
     #[inline]
-    pub(super) fn at(&self, (start, end): Span) -> &[u64] {
-        &self.whole.as_deref().unwrap_or(&self.cached).neighbors[start..end]
+    pub(super) fn at(&self, span: Span) -> &[u64] {
+        self.whole.as_deref().unwrap_or(&self.cached).lists.at(span)
     }
 
     #[inline]
@@ -228,19 +224,19 @@ impl Adjacency {
 
     /// Reads the lists of `keys`, which must be ascending and missing.
     fn read(&mut self, run: Execution<'_, '_>, keys: &[u64]) -> Result<(), Error> {
-        let before = self.cached.neighbors.len();
+        let before = self.cached.lists.edges();
         if keys.len() > SCANNED_KEYS {
             self.cached.probe(run, self.edges, keys)?;
         } else {
             for &key in keys {
-                self.cached.open(key);
-                self.edges.scan(run, Some(key), |_, neighbors| {
-                    self.cached.neighbors.extend_from_slice(neighbors);
+                let number = self.cached.open(key);
+                self.edges.scan(run, Some(key), |owners, neighbors| {
+                    self.cached.lists.append(owners, neighbors, |_| number);
                     true
                 })?;
             }
         }
-        self.spent += self.cached.neighbors.len() - before;
+        self.spent += self.cached.lists.edges() - before;
         run.budget.check_bytes(self.cached.bytes())
     }
 
@@ -261,7 +257,7 @@ impl Adjacency {
         if self.spent * WHOLE_AFTER < size || !is_allowed || !run.budget.may_keep(size * size_of::<u64>()) {
             return Ok(false);
         }
-        let build = || AdjacencyLists::whole(run, self.edges, size);
+        let build = || KeyedLists::whole(run, self.edges, size);
         self.whole = run.context.tables().edges.get(self.edges.number(), build)?;
         match self.whole {
             Some(_) => (self.cached, self.deferred) = Default::default(),
@@ -271,46 +267,40 @@ impl Adjacency {
     }
 }
 
-impl AdjacencyLists {
+impl KeyedLists {
     /// Reads all of about `size` edges; `None` if they do not fit in memory.
-    fn whole(run: Execution<'_, '_>, edges: Edges, size: usize) -> Result<Option<AdjacencyLists>, Error> {
-        let mut lists = AdjacencyLists { neighbors: Vec::with_capacity(size), ..AdjacencyLists::default() };
+    fn whole(run: Execution<'_, '_>, edges: Edges, size: usize) -> Result<Option<KeyedLists>, Error> {
+        let mut whole = KeyedLists { numbers: IntMap::default(), lists: AdjacencyLists::with_capacity(size) };
         let mut keys: Vec<u64> = Vec::new();
         let fits = edges.scan(run, None, |owners, neighbors| {
-            let mut start = lists.neighbors.len();
-            for same in owners.chunk_by(|x, y| x == y) {
-                if keys.last() != same.first() {
-                    keys.push(same[0]);
-                    lists.starts.push(start);
-                }
-                start += same.len();
-            }
-            lists.neighbors.extend_from_slice(neighbors);
-            run.budget.may_keep(lists.bytes())
+            whole.lists.append(owners, neighbors, |key| {
+                keys.extend((keys.last() != Some(&key)).then_some(key));
+                keys.len() as u32 - 1
+            });
+            run.budget.may_keep(whole.bytes())
         })?;
         if !fits {
             return Ok(None);
         }
         // Numbering all keys at once sizes the map once.
-        lists.numbers.number(&keys, |key| key, &mut vec![0; keys.len()]);
-        Ok(Some(lists))
+        whole.numbers.number(&keys, |key| key, &mut vec![0; keys.len()]);
+        Ok(Some(whole))
     }
 
     #[inline]
     fn span(&self, key: u64) -> Option<Span> {
-        let number = self.numbers.get(key)? as usize;
-        let end = self.starts.get(number + 1).copied().unwrap_or(self.neighbors.len());
-        Some((self.starts[number], end))
+        self.lists.span(self.numbers.get(key)?)
     }
 
     fn bytes(&self) -> usize {
-        self.starts.len() * LIST_BYTES + self.neighbors.len() * size_of::<u64>()
+        self.lists.nodes() * LIST_BYTES + self.lists.edges() * size_of::<u64>()
     }
 
-    /// Starts the list of `key`, which must be missing.
-    fn open(&mut self, key: u64) {
-        self.numbers.insert(key);
-        self.starts.push(self.neighbors.len());
+    /// Starts the list of `key`, which must be missing, and returns its number.
+    fn open(&mut self, key: u64) -> u32 {
+        let (number, _) = self.numbers.insert(key);
+        self.lists.open(number);
+        number
     }
 
     /// Appends the lists of the ascending `keys`.
@@ -321,13 +311,8 @@ impl AdjacencyLists {
             false => db.probe_values(edges.attribute, &Column::Ref(keys.to_vec()), false)?,
         };
         let neighbors = if edges.forward { refs(&probe.v)? } else { &probe.e[..] };
-        let mut start = 0;
-        for (&key, number) in keys.iter().zip(0..) {
-            let end = start + probe.input[start..].iter().take_while(|input| **input == number).count();
-            self.open(key);
-            self.neighbors.extend_from_slice(&neighbors[start..end]);
-            start = end;
-        }
+        let numbers: Vec<u32> = keys.iter().map(|key| self.open(*key)).collect();
+        self.lists.append(&probe.input, neighbors, |input| numbers[input as usize]);
         run.budget.read(neighbors.len());
         run.budget.check()
     }
