@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use crate::source::{Datum, Record};
+use crate::record::{Datum, Record};
 use crate::spelling::{
     DayOrder, Decimal, array, boolean, instant, is_below_millis, is_kept_by_double, is_kept_by_float, number,
     uuid,

@@ -5,22 +5,36 @@
 //! `annals export`) do. It holds the text of one file, and time and memory are linear in its size. Errors name the
 //! line, the value and the flag that resolves the problem.
 //!
-//! Layout, in processing order: [`workbook`] reads sheets, [`text`] decodes text, and [`source`] finds records.
-//! [`spelling`] parses numbers, dates and booleans, [`evidence`] summarizes columns, [`schema`] defines attributes and
-//! types, and [`plan`] maps columns to attributes and records to entities. [`cell`] protects strings that would be
-//! misread in a cell.
+//! The layers, from lowest to highest. A module imports only from those before it, which the `tidy` test enforces.
+//!
+//! | Modules | Role |
+//! |---|---|
+//! | [`messages`], [`record`] | Errors; the records that every source produces |
+//! | [`spelling`], [`reading`] | Numbers, dates and booleans as people write them; the options for reading a file |
+//! | [`text`], [`json`], [`cell`] | Decoding of bytes, of JSON values, and of strings that a cell would misread |
+//! | [`schema`], [`names`] | Attributes and their types; column names |
+//! | [`sheet`], [`workbook`] | A sheet as text; the reader of workbooks. The reader of another format belongs here. |
+//! | [`source`] | Detects the format and finds the records |
+//! | [`evidence`], [`plan`], [`precision`] | Summaries of columns; their attributes and entities; checks of a plan |
 
 pub mod cell;
 pub mod evidence;
+mod json;
+mod messages;
 mod names;
 pub mod plan;
 pub mod precision;
+mod reading;
+mod record;
 pub mod schema;
+mod sheet;
 pub mod source;
 pub mod spelling;
 pub mod text;
 mod workbook;
 
 pub use plan::{Choices, Plan};
+pub use reading::{Format, Quotes, Reading};
+pub use record::{Datum, Record};
 pub use schema::{Attribute, Schema, Type, Unique};
-pub use source::{Datum, Format, Quotes, Reading, Record, Source};
+pub use source::Source;

@@ -8,6 +8,7 @@ mod attributes;
 mod columns;
 mod composite;
 mod entities;
+mod fields;
 mod keys;
 mod links;
 mod plain;
@@ -20,65 +21,15 @@ use annals_edn::{Code, Edn, Error, Keyword};
 
 use crate::evidence::Columns;
 use crate::names::{Header, folded, is_called, slug};
-use crate::schema::{Attribute, Schema, Spelling, Type, Unique};
-use crate::source::{Datum, Record, Source};
+pub use crate::record::{ALIAS, ID, NAME_TAG};
+use crate::record::{Record, is_alias, is_declaration};
+use crate::schema::{Attribute, Schema, Unique};
+use crate::source::Source;
 use crate::spelling::{DayOrder, Decimal};
 use composite::Composite;
+use fields::Fields;
+pub use fields::{Choices, Described};
 pub use links::{LINK_HINT, Link};
-
-/// The key that identifies a record's entity: an id, or a name that is local to the file.
-pub const ID: &str = "db/id";
-/// The tag of a name that is local to the file.
-pub const NAME_TAG: &str = "annals/name";
-/// The key of a record that states a former name of its `db/ident`.
-pub const ALIAS: &str = "annals/alias";
-
-/// Options that the user specifies.
-#[derive(Clone, Debug, Default)]
-pub struct Choices {
-    /// the namespace of new attributes; by default that of the existing ones, or else the file name
-    pub namespace: Option<String>,
-    /// the column that identifies an entity, or several separated by commas
-    pub key: Option<String>,
-    /// the decimal mark; by default inferred from the columns
-    pub decimal: Option<Decimal>,
-    /// the date order; by default inferred from the columns
-    pub dates: Option<DayOrder>,
-    /// types by column
-    pub types: Vec<(String, Type)>,
-}
-
-/// The interpretation of a column, for display.
-#[derive(Clone, Debug)]
-pub struct Described {
-    /// its name in the file
-    pub column: String,
-    /// `None` for a skipped column
-    pub attribute: Option<Attribute>,
-    /// whether the attribute is to be declared
-    pub is_new: bool,
-    /// the reason for the interpretation
-    pub note: Option<String>,
-}
-
-/// The attribute of a column, and how its strings are parsed.
-#[derive(Clone, Debug)]
-struct Field {
-    attribute: Attribute,
-    spelling: Spelling,
-    inner: Fields,
-    /// For a foreign key, the unique attribute whose values the column has.
-    target: Option<Attribute>,
-}
-
-impl Field {
-    fn of(attribute: Attribute) -> Field {
-        Field { attribute, spelling: Spelling::default(), inner: Fields::new(), target: None }
-    }
-}
-
-/// Fields by column name. A column without a field is skipped.
-type Fields = HashMap<Arc<str>, Option<Field>>;
 
 /// The mapping of a file's columns to attributes.
 pub struct Plan {
@@ -195,6 +146,16 @@ impl Plan {
         self.columns.iter().any(|column| is_called(&column.column, name))
     }
 
+    /// The link that the column of the reference `ident` probably needs, if an attribute is named like its target.
+    #[must_use]
+    pub fn likely_link(&self, ident: &Keyword) -> Option<Link> {
+        let mut columns = self.columns.iter();
+        let described =
+            columns.find(|column| column.attribute.as_ref().is_some_and(|own| own.ident == *ident))?;
+        let target = links::likely_target(&self.schema, &described.column, Some(ident))?;
+        Some(Link::new(&described.column, target.clone()))
+    }
+
     /// Lets the former ident of an attribute mean that attribute, as it does in a transaction. A file that also has the
     /// current ident means two attributes.
     fn resolve_former_idents(&mut self, columns: &Columns, in_file: &HashSet<Keyword>) {
@@ -299,16 +260,6 @@ fn fingerprint(fields: &Fields, text: &mut String) {
         fingerprint(&field.inner, text);
         text.push(')');
     }
-}
-
-/// True for a record that describes an attribute.
-fn is_declaration(record: &Record) -> bool {
-    record.iter().any(|(name, _)| matches!(&**name, "db/valueType" | ":db/valueType"))
-}
-
-/// True for a record that states a former name.
-fn is_alias(record: &Record) -> bool {
-    record.iter().any(|(name, _)| &**name == ALIAS)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use annals_edn::{Code, Error};
 
 use crate::names::{Header, folded};
 use crate::plan::Described;
-use crate::workbook::may_be_rounded;
+use crate::sheet::may_be_rounded;
 use crate::{Choices, Datum, Plan, Source, Type};
 
 /// Checks the numbers of `source` against the attributes that `plan` assigns to them.

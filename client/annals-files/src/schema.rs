@@ -8,8 +8,8 @@ use annals_edn::{Edn, Keyword, is_name};
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, ToPrimitive};
 
-use crate::plan::{ID, NAME_TAG};
-use crate::source::{Datum, json_value};
+use crate::json;
+use crate::record::{Datum, ID, NAME_TAG};
 use crate::spelling::{DayOrder, Decimal, expected_instant, number, uuid, yes_or_no};
 
 /// Maximum digits of a number in a file. Parsing takes quadratic time, and a bigint has at most 2,467 digits.
@@ -104,7 +104,7 @@ impl Type {
             Type::Uri => Some(Edn::tagged("uri", Edn::string(text))),
             Type::Bytes => Some(Edn::tagged("bytes", Edn::string(text))),
             Type::Double | Type::Float if unbounded(text).is_some() => unbounded(text).map(Edn::double),
-            Type::Tuple(_) => json_value(text)
+            Type::Tuple(_) => json::value(text)
                 .filter(|value| matches!(value, Datum::Many(_)))
                 .and_then(|value| self.read(&value, spelling)),
             Type::Ref => None,

@@ -6,7 +6,6 @@
 
 mod cells;
 mod document;
-mod json;
 mod layout;
 mod lines;
 mod pieces;
@@ -16,92 +15,20 @@ mod unsupported;
 
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
 
+use annals_edn::Error;
 use annals_edn::reader::Forms;
-use annals_edn::{Code, Error};
 
+use crate::messages::{excerpt, malformed};
 use crate::names::is_called;
-use crate::spelling::Decimal;
+pub use crate::reading::{Format, Quotes, Reading};
+pub use crate::record::{Datum, Record};
+use crate::sheet::Sheet;
 use crate::text::{Decoded, decode};
-use crate::workbook::{self, Sheet};
+use crate::{json, workbook};
 use cells::Cell;
-pub(crate) use json::value as json_value;
 use lines::Lines;
 use table::Table;
-
-/// The number of characters of user text that a message quotes.
-const EXCERPT: usize = 60;
-
-/// What quotes mean in a table.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Quotes {
-    /// Double quotes enclose a cell, as in RFC 4180.
-    #[default]
-    Double,
-    /// Quotes are ordinary characters.
-    None,
-}
-
-/// How records are written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// a table: cells separated by commas, semicolons, tabs or bars
-    Csv,
-    /// objects in an array, or one after another
-    Json,
-    /// one object per line
-    Ndjson,
-    /// one map per line, or maps in a vector
-    Edn,
-}
-
-/// A value whose type has not been determined yet.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Datum {
-    /// a table cell, whose type depends on its column
-    Cell(String),
-    /// a value that the file marks as a string
-    Text(String),
-    /// an integer
-    Long(i64),
-    /// another number
-    Double(f64),
-    /// true or false
-    Bool(bool),
-    /// several values, or the slots of a tuple, which may be empty
-    Many(Vec<Option<Datum>>),
-    /// a nested entity
-    Record(Record),
-}
-
-/// Values by their names in the file. A name may occur several times.
-pub type Record = Vec<(Arc<str>, Datum)>;
-
-/// Options that override what is detected.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reading {
-    /// The format; by default detected from the name and content.
-    pub format: Option<Format>,
-    /// The encoding; by default detected from the bytes.
-    pub encoding: Option<String>,
-    /// The separator of a table; by default the one that gives most rows the same number of cells.
-    pub separator: Option<u8>,
-    /// What quotes mean in a table; by default they enclose cells, unless that may join rows.
-    pub quotes: Option<Quotes>,
-    /// The line of a table that holds the column names, counted from 1.
-    pub header: Option<usize>,
-    /// The column names, for a table without a header or in place of the line `header`.
-    pub columns: Vec<String>,
-    /// Cell values that mean "no value".
-    pub nulls: Vec<String>,
-    /// The path of the records in a JSON document: keys separated by dots, or `.` for the document itself.
-    pub records: Option<String>,
-    /// The sheet of a workbook; by default the first visible one.
-    pub sheet: Option<String>,
-    /// The decimal mark with which rejected rows of a workbook are written; by default a point.
-    pub decimal: Option<Decimal>,
-}
 
 /// The records of one file.
 pub struct Source {
@@ -457,19 +384,6 @@ fn format_of_text(text: &str) -> Format {
         None if rest.starts_with("#:") => Format::Edn,
         None => Format::Csv,
     }
-}
-
-/// The beginning of user text, quoted and escaped for a message.
-fn excerpt(text: &str) -> String {
-    match text.char_indices().nth(EXCERPT) {
-        Some((end, _)) => format!("{:?}…", &text[..end]),
-        None => format!("{text:?}"),
-    }
-}
-
-/// An error in the content of a file.
-fn malformed(message: impl Into<String>) -> Error {
-    Error::new(Code::InvalidArgument, message)
 }
 
 #[cfg(test)]

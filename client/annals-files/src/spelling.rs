@@ -5,7 +5,6 @@
 
 pub(crate) mod array;
 mod date;
-pub(crate) mod literals;
 mod number;
 
 pub use date::{DayOrder, instant};

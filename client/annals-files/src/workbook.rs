@@ -1,7 +1,8 @@
-//! Converts one sheet of an Excel or OpenDocument workbook to delimited text.
+//! Converts one sheet of an Excel or OpenDocument workbook to a [`Sheet`]. [`read`] is the only entry point, and no other
+//! module uses calamine, zip or quick-xml.
 //!
-//! Text cells are always quoted and other cells never are, so each cell keeps its type ([`datum`]). Formulas are
-//! replaced by their stored results. The unpacked size and the size of the text are limited, whatever the file claims.
+//! Formulas are replaced by their stored results. The unpacked size and the size of the text are limited, whatever the
+//! file claims.
 
 mod merges;
 mod values;
@@ -16,11 +17,11 @@ use calamine::{
 };
 use zip::ZipArchive;
 
-use crate::source::Reading;
+use crate::reading::Reading;
+use crate::sheet::{Sheet, may_be_rounded};
 use crate::spelling::Decimal;
 use merges::Merges;
 use values::{CellFormat, Notation};
-pub use values::{datum, may_be_rounded};
 
 /// The maximum size of an unpacked workbook, and of the text of one sheet.
 const MAX_BYTES: u64 = 2 << 30;
@@ -31,25 +32,6 @@ const PACKED: &[u8] = b"PK\x03\x04";
 const COMPOUND: &[u8] = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1";
 
 type Book<'a> = Sheets<Cursor<&'a [u8]>>;
-
-/// One sheet as delimited text.
-#[derive(Debug)]
-pub struct Sheet {
-    /// Its name.
-    pub name: String,
-    /// The names of the other sheets.
-    pub others: Vec<String>,
-    /// One line per row, including empty rows.
-    pub text: String,
-    /// The separator in `text`.
-    pub separator: u8,
-    /// The offset of each row in `text`; a cell may contain line breaks.
-    pub rows: Vec<usize>,
-    /// What was skipped or interpreted, as messages for the user.
-    pub notes: Vec<String>,
-    /// Whether [`may_be_rounded`] is true for any number.
-    pub has_rounded_numbers: bool,
-}
 
 /// Reads the sheet that `reading` names, or else the first visible one; `None` if the bytes are not a workbook.
 ///

@@ -3,17 +3,18 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use annals_edn::{Code, Edn, Error};
+use annals_edn::{Code, Edn, Error, Keyword};
 
 use super::attributes::{self, Assigned};
 use super::composite::Composite;
+use super::fields::{Choices, Described, Field, Fields};
+use super::keys;
+use super::links::Link;
 use super::types::{Found, Typing, Usual};
-use super::{
-    ALIAS, Attribute, Choices, Described, Field, Fields, ID, Keyword, Link, Schema, Source, Type, Unique,
-    keys,
-};
 use crate::evidence::{Column, Columns};
 use crate::names::{Header, is_called};
+use crate::record::{ALIAS, ID};
+use crate::{Attribute, Schema, Source, Type, Unique};
 
 /// A plan under construction.
 pub struct PlanBuilder<'a> {

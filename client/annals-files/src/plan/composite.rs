@@ -2,7 +2,7 @@
 
 use annals_edn::{Code, Edn, Error, Keyword, Node};
 
-use super::{Attribute, Schema, Type, Unique};
+use crate::schema::{Attribute, Schema, Type, Unique};
 
 /// The composite that identifies the entities of a file.
 pub struct Composite {

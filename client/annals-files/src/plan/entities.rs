@@ -2,12 +2,14 @@
 
 use std::borrow::Cow;
 
+use annals_edn::{Code, Edn, Error, Keyword, is_name};
+
+use super::Plan;
+use super::fields::{Field, Fields};
 use super::links::LINK_HINT;
-use super::{
-    Attribute, Datum, Edn, Error, Field, Fields, ID, NAME_TAG, Plan, Record, Type, is_alias, is_declaration,
-};
-use crate::source::json_value;
-use annals_edn::{Code, is_name};
+use crate::record::{Datum, ID, NAME_TAG, Record, is_alias, is_declaration};
+use crate::schema::{Attribute, Type, Unique};
+use crate::{Source, json};
 
 impl Plan {
     /// The entity map of a record; `None` for one that describes an attribute or an alias.
@@ -63,7 +65,7 @@ impl Plan {
     fn several(&self, field: &Field, datum: &Datum) -> Result<Vec<Edn>, Error> {
         let is_tuple = matches!(field.attribute.value_type, Type::Tuple(_));
         let listed = match datum {
-            Datum::Cell(text) if text.trim_start().starts_with('[') => json_value(text),
+            Datum::Cell(text) if text.trim_start().starts_with('[') => json::value(text),
             _ => None,
         };
         match listed.as_ref().unwrap_or(datum) {
@@ -77,7 +79,7 @@ impl Plan {
         }
     }
 
-    pub(super) fn single(&self, field: &Field, datum: &Datum) -> Result<Edn, Error> {
+    fn single(&self, field: &Field, datum: &Datum) -> Result<Edn, Error> {
         // A foreign key is a value of the attribute that it refers to.
         let Attribute { ident, value_type, unique, .. } = field.target.as_ref().unwrap_or(&field.attribute);
         let value = match (value_type, datum) {
@@ -111,6 +113,40 @@ impl Plan {
         })
     }
 
+    /// Collects the keys that the file both has and links to.
+    pub(super) fn find_own_keys(&mut self, source: &Source) {
+        let fields = || self.fields.values().flatten();
+        let is_linked = |key: &&Field| {
+            key.attribute.unique == Some(Unique::Identity)
+                && fields().any(|field| field.target.as_ref() == Some(&key.attribute))
+        };
+        if !fields().any(|field| is_linked(&field)) {
+            return;
+        }
+        let (mut keys, mut records) = (Vec::new(), source.records());
+        for at in 0..source.len() {
+            for (name, datum) in records.read(at).ok().flatten().unwrap_or_default() {
+                if let Some(field) = self.fields.get(&name).and_then(Option::as_ref).filter(is_linked)
+                    && let Ok(key) = self.single(field, &datum)
+                {
+                    keys.push((field.attribute.ident.clone(), key.to_string()));
+                }
+            }
+        }
+        self.own_keys.extend(keys);
+    }
+
+    /// A reference to the entity that has `key`. A lookup ref fails if there is none. A key of the same file becomes a
+    /// map instead, which creates the entity if its record comes later.
+    fn by_key(&self, target: &Keyword, key: Edn) -> Edn {
+        let attribute = Edn::keyword(target.shared().clone());
+        if !self.own_keys.is_empty() && self.own_keys.contains(&(target.clone(), key.to_string())) {
+            Edn::map(vec![(attribute, key)])
+        } else {
+            Edn::vector(vec![attribute, key])
+        }
+    }
+
     /// Converts a reference: an id, an ident, a file-local name, or a map that identifies or describes the entity.
     fn reference(&self, field: &Field, datum: &Datum) -> Result<Option<Edn>, Error> {
         let text = match datum {
@@ -121,7 +157,7 @@ impl Plan {
             _ => return Ok(None),
         };
         if let Some(Datum::Record(record)) =
-            Some(text).filter(|text| text.starts_with('{')).and_then(json_value)
+            Some(text).filter(|text| text.starts_with('{')).and_then(json::value)
         {
             return self.referred(field, &record).map(Some);
         }

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use annals_edn::{Code, Edn, Error, Node};
 
+use super::fields::Field;
 use super::types::type_flag;
-use super::{Datum, Field, Record, Source, Type};
+use crate::{Datum, Record, Source, Type};
 
 /// Checks the key `field`, whose values are found by following the column names of `path`.
 ///

@@ -2,10 +2,12 @@
 
 use serde_json::{Map, Value};
 
-use super::{Choices, Columns, Field, Fields, Plan, Type};
-use crate::evidence::{Either, Verdict};
-use crate::source::{Source, json_value};
-use crate::spelling::{DayOrder, Decimal, instant, literals, number};
+use super::Plan;
+use super::fields::{Choices, Field, Fields};
+use crate::evidence::{Columns, Either, Verdict};
+use crate::json::{self, literals};
+use crate::spelling::{DayOrder, Decimal, instant, number};
+use crate::{Source, Type};
 
 /// The suffix of an instant that is a plain date.
 const MIDNIGHT: &str = "T00:00:00.000-00:00";
@@ -47,7 +49,7 @@ impl Plan {
 
     fn plain_object(&self, record: &str) -> Option<String> {
         // A record with a duplicate key is left as it is.
-        json_value(record)?;
+        json::value(record)?;
         let mut entries: Map<String, Value> = serde_json::from_str(record).ok()?;
         self.change_all(&self.fields, &mut entries)
             .then(|| literals::respell(record, &Value::Object(entries).to_string()))

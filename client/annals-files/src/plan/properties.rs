@@ -9,7 +9,7 @@ use bigdecimal::BigDecimal;
 use fastrand::Rng;
 
 use super::*;
-use crate::Reading;
+use crate::{Reading, Type};
 
 const SEEDS: u64 = 500;
 

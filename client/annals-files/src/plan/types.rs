@@ -5,9 +5,10 @@
 
 use annals_edn::{Code, Error};
 
-use super::{Choices, Source, Spelling, Type};
+use super::fields::Choices;
 use crate::evidence::{Column, Either, FitCount, Seen, Size, Verdict};
-use crate::source::Format;
+use crate::schema::{Spelling, Type};
+use crate::source::{Format, Source};
 use crate::spelling::{DayOrder, Decimal, instant, number};
 
 const DECIMALS: [Decimal; 2] = [Decimal::Point, Decimal::Comma];

@@ -7,8 +7,8 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::Quotes;
 use crate::cell::quoted;
+use crate::reading::Quotes;
 
 /// The maximum number of columns. More usually indicate a wrong separator.
 pub const MAX_COLUMNS: usize = 20_000;

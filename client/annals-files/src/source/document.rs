@@ -11,7 +11,8 @@ use serde::de::IgnoredAny;
 use serde_json::Deserializer;
 
 use super::lines::Lines;
-use super::{excerpt, json, malformed};
+use crate::json;
+use crate::messages::{excerpt, malformed};
 use crate::names::Header;
 
 /// How many levels of objects are searched for arrays of records.

@@ -8,8 +8,9 @@ use annals_edn::Error;
 
 use super::cells::{Cell, Dialect};
 use super::lines::Lines;
-use super::{Quotes, malformed};
+use crate::messages::malformed;
 use crate::names::Header;
+use crate::reading::Quotes;
 use crate::spelling::{DayOrder, Decimal, instant, number};
 
 /// The separators that are detected.

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::{Format, Source};
 use crate::names::Header;
-use crate::plan::ID;
+use crate::record::ID;
 
 /// The marker that precedes a file-local name, and whether it is kept when an id replaces the name.
 type Mark = (&'static str, bool);

@@ -12,10 +12,12 @@ use annals_edn::Error;
 use super::cells::{BadQuote, Cell, Dialect, MAX_COLUMNS};
 use super::layout::{self, Row};
 use super::lines::Lines;
-use super::{Datum, Quotes, Reading, Record, excerpt, malformed};
+use crate::messages::{excerpt, malformed};
 use crate::names::{Header, is_called};
+use crate::reading::{Quotes, Reading};
+use crate::record::{Datum, Record};
 use crate::spelling::array;
-use crate::{cell, workbook};
+use crate::{cell, sheet};
 
 /// The number of skipped lines that are listed individually.
 const LISTED: usize = 10;
@@ -201,7 +203,7 @@ impl Table {
             CellEncoding::Guarded | CellEncoding::Plain => {}
         }
         Ok(Some(match self.is_sheet {
-            true => workbook::datum(text, cell.is_quoted),
+            true => sheet::datum(text, cell.is_quoted),
             false => Datum::Cell(cell.content().to_owned()),
         }))
     }

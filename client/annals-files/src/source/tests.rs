@@ -1,5 +1,7 @@
 //! Tests that every row and cell of a file is read, rejected with its line, or listed as skipped.
 
+use std::sync::Arc;
+
 use fastrand::Rng;
 use serde_json::{Value, json};
 

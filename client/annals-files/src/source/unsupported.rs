@@ -2,7 +2,7 @@
 
 use annals_edn::Error;
 
-use super::malformed;
+use crate::messages::malformed;
 use crate::text::FROM_SQL_DUMP;
 
 /// The number of lines that are examined.

@@ -1,17 +1,13 @@
-//! Writes the value of a workbook cell as text, and reads it back with its type.
+//! Writes the value of a workbook cell as text.
 //!
 //! Numbers keep all their digits, dates and times use ISO 8601, and an error cell is written as its name.
 
 use annals_edn::instant::civil_from_days;
 use calamine::{Data, ExcelDateTime, Style};
 
-use crate::source::Datum;
+use crate::sheet::MAX_EXACT;
 use crate::spelling::Decimal;
 
-/// From 2^53 on, a double cannot represent every whole number.
-const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
-/// The significant digits that a spreadsheet keeps of a number that is typed in.
-const KEPT_DIGITS: usize = 15;
 /// The maximum length of a number format in a spreadsheet.
 const MAX_FORMAT_LENGTH: usize = 255;
 const DAY_MS: i64 = 86_400_000;
@@ -114,27 +110,6 @@ impl Notation {
         let time = time.map(|time| format!("T{}", clock(time))).unwrap_or_default();
         (0..=9999).contains(&year).then(|| format!("{year:04}-{month:02}-{day:02}{time}"))
     }
-}
-
-/// The value of a cell that [`Notation::write`] wrote.
-pub fn datum(text: &str, is_quoted: bool) -> Datum {
-    match is_quoted {
-        // An export that was saved as a workbook has JSON arrays in its text cells.
-        true if text.starts_with('[') => Datum::Cell(text.to_owned()),
-        true => Datum::Text(text.to_owned()),
-        false => {
-            let number = text.parse().map(Datum::Long);
-            let number = number.or_else(|_| text.replace(',', ".").parse().map(Datum::Double));
-            number.unwrap_or_else(|_| Datum::Cell(text.to_owned()))
-        }
-    }
-}
-
-/// True for a number that may be a long identifier whose last digits were lost. `6.02e23` is not one.
-pub fn may_be_rounded(number: f64) -> bool {
-    let digits =
-        || format!("{number:e}").bytes().take_while(|byte| *byte != b'e').filter(u8::is_ascii_digit).count();
-    number.abs() >= MAX_EXACT && (number.abs() < 1e20 || digits() >= KEPT_DIGITS)
 }
 
 fn string(text: &str) -> String {

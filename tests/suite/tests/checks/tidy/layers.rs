@@ -32,6 +32,11 @@ const LAYERS: &[(&str, &str)] = &[
         "peer-server",
         "config < flags < scheduler < activity < forward < api < grpc < http < metrics < server < compat",
     ),
+    (
+        "client/annals-files",
+        "messages < record < spelling < reading < text < json < cell < schema < names < sheet < workbook < source < \
+         evidence < plan < precision",
+    ),
 ];
 
 #[test]

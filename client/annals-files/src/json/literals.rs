@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use super::number::is_kept_by_double;
-use crate::source::Datum;
+use crate::record::Datum;
+use crate::spelling::is_kept_by_double;
 
 /// Corrects the numbers of `datum`, which was parsed from `json`.
 pub fn restore(json: &str, mut datum: Datum) -> Datum {

@@ -3,14 +3,16 @@
 //! `null`, and an object without any value, mean "no value". A key that appears twice in one object is an error, since
 //! one of its values would be lost.
 
+pub mod literals;
+
 use std::fmt;
 use std::sync::Arc;
 
 use annals_edn::{Error, Span};
 use serde::de::{self, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use super::{Datum, Record, excerpt, malformed};
-use crate::spelling::literals;
+use crate::messages::{excerpt, malformed};
+use crate::record::{Datum, Record};
 
 /// True if the first non-blank line is a complete object.
 pub fn is_by_lines(text: &str) -> bool {

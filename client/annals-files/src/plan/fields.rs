@@ -1,0 +1,54 @@
+//! The parts of a plan: the choices of the user, and the field and the description of each column.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use crate::schema::{Attribute, Spelling, Type};
+use crate::spelling::{DayOrder, Decimal};
+
+/// Options that the user specifies.
+#[derive(Clone, Debug, Default)]
+pub struct Choices {
+    /// the namespace of new attributes; by default that of the existing ones, or else the file name
+    pub namespace: Option<String>,
+    /// the column that identifies an entity, or several separated by commas
+    pub key: Option<String>,
+    /// the decimal mark; by default inferred from the columns
+    pub decimal: Option<Decimal>,
+    /// the date order; by default inferred from the columns
+    pub dates: Option<DayOrder>,
+    /// types by column
+    pub types: Vec<(String, Type)>,
+}
+
+/// The interpretation of a column, for display.
+#[derive(Clone, Debug)]
+pub struct Described {
+    /// its name in the file
+    pub column: String,
+    /// `None` for a skipped column
+    pub attribute: Option<Attribute>,
+    /// whether the attribute is to be declared
+    pub is_new: bool,
+    /// the reason for the interpretation
+    pub note: Option<String>,
+}
+
+/// The attribute of a column, and how its strings are parsed.
+#[derive(Clone, Debug)]
+pub struct Field {
+    pub attribute: Attribute,
+    pub spelling: Spelling,
+    pub inner: Fields,
+    /// For a foreign key, the unique attribute whose values the column has.
+    pub target: Option<Attribute>,
+}
+
+impl Field {
+    pub fn of(attribute: Attribute) -> Field {
+        Field { attribute, spelling: Spelling::default(), inner: Fields::new(), target: None }
+    }
+}
+
+/// Fields by column name. A column without a field is skipped.
+pub type Fields = HashMap<Arc<str>, Option<Field>>;

@@ -1,0 +1,42 @@
+//! The records that every source produces, and the keys that have a special meaning in them.
+
+use std::sync::Arc;
+
+/// The key that identifies a record's entity: an id, or a name that is local to the file.
+pub const ID: &str = "db/id";
+/// The tag of a name that is local to the file.
+pub const NAME_TAG: &str = "annals/name";
+/// The key of a record that states a former name of its `db/ident`.
+pub const ALIAS: &str = "annals/alias";
+
+/// A value whose type has not been determined yet.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Datum {
+    /// a table cell, whose type depends on its column
+    Cell(String),
+    /// a value that the file marks as a string
+    Text(String),
+    /// an integer
+    Long(i64),
+    /// another number
+    Double(f64),
+    /// true or false
+    Bool(bool),
+    /// several values, or the slots of a tuple, which may be empty
+    Many(Vec<Option<Datum>>),
+    /// a nested entity
+    Record(Record),
+}
+
+/// Values by their names in the file. A name may occur several times.
+pub type Record = Vec<(Arc<str>, Datum)>;
+
+/// True for a record that describes an attribute.
+pub fn is_declaration(record: &Record) -> bool {
+    record.iter().any(|(name, _)| matches!(&**name, "db/valueType" | ":db/valueType"))
+}
+
+/// True for a record that states a former name.
+pub fn is_alias(record: &Record) -> bool {
+    record.iter().any(|(name, _)| &**name == ALIAS)
+}
