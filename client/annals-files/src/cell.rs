@@ -7,17 +7,21 @@
 
 use std::borrow::Cow;
 
+use annals_formats::csv;
+
+use crate::json;
+
 /// Encodes `text` as a cell, before CSV quoting.
 #[must_use]
 pub fn write(text: &str) -> String {
-    if is_mistakable(text) { serde_json::Value::from(text).to_string() } else { text.to_owned() }
+    if is_mistakable(text) { json::quoted(text) } else { text.to_owned() }
 }
 
 /// Decodes a cell; the inverse of [`write()`].
 #[must_use]
 pub fn read(cell: &str) -> String {
-    let quoted = cell.len() >= 2 && cell.starts_with('"') && cell.ends_with('"');
-    let text = quoted.then(|| serde_json::from_str::<String>(cell).ok()).flatten();
+    let literal = cell.starts_with('"').then(|| json::leading_string(cell)).flatten();
+    let text = literal.filter(|(_, length)| *length == cell.len()).map(|(text, _)| text);
     // Quotes around any other string are part of the value: a song may be called "Heroes".
     text.filter(|text| is_mistakable(text)).unwrap_or_else(|| cell.to_owned())
 }
@@ -25,21 +29,13 @@ pub fn read(cell: &str) -> String {
 /// Quotes a cell if it contains a character that ends cells or rows.
 #[must_use]
 pub fn quoted(cell: &str, separator: char) -> Cow<'_, str> {
-    if cell.contains([separator, '"', '\n', '\r']) {
-        Cow::Owned(format!("\"{}\"", cell.replace('"', "\"\"")))
-    } else {
-        Cow::Borrowed(cell)
-    }
+    csv::quoted(cell, separator)
 }
 
 /// True for a string that a spreadsheet would evaluate. A sign followed by digits alone is only a number.
 #[must_use]
 pub fn is_formula(text: &str) -> bool {
-    let trimmed = text.trim_start();
-    let signed = trimmed.strip_prefix(['+', '-']);
-    text.starts_with(['\t', '\r'])
-        || trimmed.starts_with(['=', '@'])
-        || signed.is_some_and(|rest| !rest.bytes().all(|byte| byte.is_ascii_digit()))
+    csv::is_formula(text)
 }
 
 fn is_mistakable(text: &str) -> bool {

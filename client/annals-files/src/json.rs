@@ -1,24 +1,20 @@
-//! Parses JSON records.
+//! Reads and rewrites the JSON in files and cells, with the scanner of `annals-formats`.
 //!
 //! `null`, and an object without any value, mean "no value". A key that appears twice in one object is an error, since
-//! one of its values would be lost.
+//! one of its values would be lost. A number that a long or a double would change stays text, like a table cell.
 
-pub mod literals;
-
-use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
-use annals_edn::{Error, Span};
-use serde::de::{self, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use annals_edn::{Edn, Error, Node, Span};
+use annals_formats::json::{Open, Scanner, Style, Token, Tokens, to_string};
 
 use crate::messages::{excerpt, malformed};
 use crate::record::{Datum, Record};
+use crate::spelling::is_kept_by_double;
 
-/// True if the first non-blank line is a complete object.
-pub fn is_by_lines(text: &str) -> bool {
-    let first = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
-    first.trim_start().starts_with('{') && serde_json::from_str::<IgnoredAny>(first).is_ok()
-}
+/// Returns the replacement of a string, if it has one, given the keys that lead to the string.
+type Change<'c> = &'c mut dyn FnMut(&[String], &str) -> Option<String>;
 
 /// Parses one record; `None` for a blank line.
 ///
@@ -28,103 +24,150 @@ pub fn record(piece: &str) -> Result<Option<Record>, Error> {
     if piece.trim().is_empty() {
         return Ok(None);
     }
-    match parse(piece) {
+    match scan(piece, datum) {
         Ok(Some(Datum::Record(record))) => Ok(Some(record)),
         Ok(None) if piece.trim_start().starts_with('{') => Ok(Some(Record::new())),
         Ok(_) => Err(malformed("a record must be an object: {\"name\": value, …}")),
-        Err(error) => Err(malformed(message_of(&error)).at(place(piece, &error))),
+        Err((reason, at)) => Err(malformed(reason).at(place(piece, at))),
     }
 }
 
 /// Parses the JSON value in a table cell.
 pub fn value(text: &str) -> Option<Datum> {
-    parse(text).ok().flatten()
+    scan(text, datum).ok().flatten()
 }
 
-fn parse(text: &str) -> serde_json::Result<Option<Datum>> {
-    let mut parser = serde_json::Deserializer::from_str(text);
-    let datum = DatumSeed.deserialize(&mut parser)?;
-    parser.end().map(|()| datum.map(|datum| literals::restore(text, datum)))
+/// The reason and the offset of the first syntax error. What only the conversion of a record rejects does not count.
+pub fn syntax_error(text: &str) -> Option<(String, usize)> {
+    scan(text, Scanner::skip).err()
 }
 
-/// Builds a [`Datum`] from any JSON value.
-struct DatumSeed;
+/// The string with which `text` begins, and the length of its literal.
+pub fn leading_string(text: &str) -> Option<(String, usize)> {
+    let mut scanner = Scanner::of_file(text);
+    let Token::String(string) = scanner.token().ok()?.0 else { return None };
+    Some((string.into_owned(), scanner.offset()))
+}
 
-impl<'de> DeserializeSeed<'de> for DatumSeed {
-    type Value = Option<Datum>;
+/// The literal of a string.
+pub fn quoted(text: &str) -> String {
+    to_string(&Edn::string(text), Style::Untagged)
+}
 
-    fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<Self::Value, D::Error> {
-        parser.deserialize_any(self)
+/// The keys of an object with the positions of their values; nothing for any other value.
+pub fn members(text: &str, object: Range<usize>) -> Vec<(String, Range<usize>)> {
+    if !text[object.clone()].trim_start().starts_with('{') {
+        return Vec::new();
+    }
+    let member = |pair: &[Range<usize>]| Some((leading_string(&text[pair[0].clone()])?.0, pair[1].clone()));
+    values(text, object).chunks_exact(2).filter_map(member).collect()
+}
+
+/// The positions of the items of an array, or of the keys and values of an object, up to the first invalid one.
+pub fn values(text: &str, container: Range<usize>) -> Vec<Range<usize>> {
+    let (mut rest, mut found) = (&text[container.clone()].trim_start()[1..], Vec::new());
+    loop {
+        rest = rest.trim_start_matches(|c: char| c.is_ascii_whitespace() || c == ',' || c == ':');
+        let Ok(value) = Scanner::of_file(rest).skip() else { return found };
+        let start = container.end - rest.len();
+        found.push(start..start + value.end);
+        rest = &rest[value.end..];
     }
 }
 
-impl<'de> Visitor<'de> for DatumSeed {
-    type Value = Option<Datum>;
+/// Copies a value without its whitespace, and applies `change` to its strings. Numbers keep their literals.
+pub fn rewrite(text: &str, change: Change<'_>) -> Option<String> {
+    scan(text, |scanner| copy(scanner, &mut Vec::new(), change)).ok()
+}
 
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a JSON value")
-    }
-
-    fn visit_unit<E>(self) -> Result<Self::Value, E> {
-        Ok(None)
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Self::Value, E> {
-        Ok(Some(Datum::Bool(value)))
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Self::Value, E> {
-        Ok(Some(Datum::Long(value)))
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Self::Value, E> {
-        Ok(Some(i64::try_from(value).map_or_else(|_| Datum::Cell(value.to_string()), Datum::Long)))
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<Self::Value, E> {
-        Ok(Some(Datum::Double(value)))
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<Self::Value, E> {
-        Ok(Some(Datum::Text(value.to_owned())))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<Self::Value, A::Error> {
-        let mut items = Vec::new();
-        while let Some(item) = array.next_element_seed(DatumSeed)? {
-            items.push(item);
+/// Reads the only value of `text`. An error is a reason and an offset: the hints of the scanner are about requests.
+fn scan<'a, T>(
+    text: &'a str,
+    read: impl FnOnce(&mut Scanner<'a>) -> Result<T, Error>,
+) -> Result<T, (String, usize)> {
+    let mut scanner = Scanner::of_file(text);
+    read(&mut scanner).and_then(|value| scanner.finish().map(|()| value)).map_err(|error| {
+        match error.message().strip_prefix("invalid JSON: ") {
+            Some(reason) => (reason.to_owned(), scanner.offset()),
+            // The last token was well-formed, but not acceptable.
+            None => (error.message().to_owned(), scanner.offset() - 1),
         }
-        Ok(Some(Datum::Many(items)))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Self::Value, A::Error> {
-        let mut record = Record::new();
-        while let Some(key) = object.next_key::<String>()? {
-            record.extend(object.next_value_seed(DatumSeed)?.map(|value| (Arc::from(key), value)));
-        }
-        let mut keys: Vec<&str> = record.iter().map(|(key, _)| &**key).collect();
-        keys.sort_unstable();
-        if let Some(pair) = keys.windows(2).find(|pair| pair[0] == pair[1]) {
-            return Err(de::Error::custom(format!(
-                "the key {} appears twice in one object",
-                excerpt(pair[0])
-            )));
-        }
-        let is_empty =
-            |datum: &Datum| matches!(datum, Datum::Many(items) if items.iter().all(Option::is_none));
-        Ok((!record.iter().all(|(_, datum)| is_empty(datum))).then_some(Datum::Record(record)))
-    }
+    })
 }
 
-/// The message of a parse error, without its position.
-pub fn message_of(error: &serde_json::Error) -> String {
-    let message = error.to_string();
-    message.rsplit_once(" at line ").map_or(message.as_str(), |(what, _)| what).to_string()
+fn datum(scanner: &mut Scanner<'_>) -> Result<Option<Datum>, Error> {
+    Ok(Some(match scanner.token()?.0 {
+        Token::Atom(Node::Bool(value)) => Datum::Bool(value),
+        Token::Number(literal) => number(literal).ok_or_else(|| malformed("number out of range"))?,
+        Token::String(text) => Datum::Text(text.into_owned()),
+        Token::Array(mut open) => {
+            let mut items = Vec::new();
+            while scanner.has_next(&mut open)? {
+                items.push(datum(scanner)?);
+            }
+            Datum::Many(items)
+        }
+        Token::Map(open) => return object(scanner, open),
+        _ => return Ok(None),
+    }))
 }
 
-fn place(piece: &str, error: &serde_json::Error) -> Span {
-    let before: usize = piece.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
-    let mut start = (before + error.column().saturating_sub(1)).min(piece.len().saturating_sub(1));
+/// `None` beyond the range of a double.
+fn number(literal: &str) -> Option<Datum> {
+    let is_whole = literal != "-0" && !literal.contains(['.', 'e', 'E']);
+    if is_whole && let Ok(long) = literal.parse() {
+        return Some(Datum::Long(long));
+    }
+    let double = literal.parse().ok().filter(|double: &f64| double.is_finite())?;
+    Some(if !is_whole && is_kept_by_double(literal) {
+        Datum::Double(double)
+    } else {
+        Datum::Cell(literal.into())
+    })
+}
+
+fn object(scanner: &mut Scanner<'_>, mut open: Open) -> Result<Option<Datum>, Error> {
+    let mut record = Record::new();
+    while scanner.has_next(&mut open)? {
+        let key = scanner.key()?;
+        record.extend(datum(scanner)?.map(|value| (Arc::from(key), value)));
+    }
+    let mut keys: Vec<&str> = record.iter().map(|(key, _)| &**key).collect();
+    keys.sort_unstable();
+    if let Some(pair) = keys.windows(2).find(|pair| pair[0] == pair[1]) {
+        return Err(malformed(format!("the key {} appears twice in one object", excerpt(pair[0]))));
+    }
+    let is_empty = |datum: &Datum| matches!(datum, Datum::Many(items) if items.iter().all(Option::is_none));
+    Ok((!record.iter().all(|(_, datum)| is_empty(datum))).then_some(Datum::Record(record)))
+}
+
+fn copy(scanner: &mut Scanner<'_>, keys: &mut Vec<String>, change: Change<'_>) -> Result<String, Error> {
+    let mut parts = Vec::new();
+    Ok(match scanner.token()?.0 {
+        Token::Atom(Node::Bool(value)) => value.to_string(),
+        Token::Number(literal) => literal.to_owned(),
+        Token::String(text) => quoted(change(keys, &text).as_deref().unwrap_or(&text)),
+        Token::Array(mut open) => {
+            while scanner.has_next(&mut open)? {
+                parts.push(copy(scanner, keys, change)?);
+            }
+            format!("[{}]", parts.join(","))
+        }
+        Token::Map(mut open) => {
+            while scanner.has_next(&mut open)? {
+                keys.push(scanner.key()?.into_owned());
+                let value = copy(scanner, keys, change)?;
+                parts.extend(keys.pop().map(|key| format!("{}:{value}", quoted(&key))));
+            }
+            format!("{{{}}}", parts.join(","))
+        }
+        _ => "null".to_owned(),
+    })
+}
+
+/// The character at `offset`, or after it for a line break, or else the last one.
+fn place(piece: &str, offset: usize) -> Span {
+    let mut start = (offset + usize::from(piece.as_bytes().get(offset) == Some(&b'\n'))).min(piece.len() - 1);
     while !piece.is_char_boundary(start) {
         start -= 1;
     }
@@ -150,5 +193,27 @@ mod tests {
         let error = record("{\"a\": 1,}").unwrap_err();
         assert_eq!((error.message(), error.span()), ("trailing comma", Some(Span { start: 8, end: 9 })));
         assert!(record("[1]").unwrap_err().message().contains("object"));
+        let values = [
+            "007",
+            "1.e3",
+            "nul",
+            "-Infinity",
+            "1e400",
+            r#""\x""#,
+            r#""\ud800x""#,
+            "\"a",
+            "1 2",
+            "1,\"a\":2",
+        ];
+        let start = |value| record(&format!("{{\"a\":{value}}}")).unwrap_err().span().unwrap().start - 5;
+        assert_eq!(values.map(start), [1, 2, 3, 1, 4, 2, 7, 2, 2, 7]);
+    }
+
+    #[test]
+    fn only_nesting_is_limited_and_only_in_records() {
+        let nested = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
+        assert!(value(&nested(127)).is_some() && value(&nested(128)).is_none());
+        assert!(value(&format!("[{}0.{}]", "null,".repeat(2_000_000), "1".repeat(20_000))).is_some());
+        assert_eq!(syntax_error(&format!(r#"{{"\ud800": [1e400, {}]}}"#, nested(100_000))), None);
     }
 }

@@ -302,7 +302,7 @@ fn find_maps(
     let is_by_lines = match format {
         Format::Edn => pieces::is_edn_by_lines(text),
         Format::Ndjson => !is_array,
-        _ => json::is_by_lines(text),
+        _ => pieces::is_json_by_lines(text),
     };
     let mut found = Vec::new();
     if is_by_lines {

@@ -3,6 +3,8 @@
 //! A cell that a spreadsheet would evaluate is written as a JSON string, with its quotes. Numbers are never guarded in
 //! this way, even if JSON writes them as strings.
 
+use std::borrow::Cow;
+
 use annals_edn::{Edn, Error};
 use annals_wire::Rows;
 
@@ -53,6 +55,22 @@ pub fn cell_text(form: &Edn, guard: impl FnOnce(&str) -> String) -> String {
     if bare == Bare::String { guard(&text) } else { text }
 }
 
+/// Quotes a cell if it contains a character that ends cells or rows.
+#[must_use]
+pub fn quoted(cell: &str, separator: char) -> Cow<'_, str> {
+    let is_plain = !cell.contains(separator) && !has_byte(cell.as_bytes(), needs_quotes);
+    if is_plain { Cow::Borrowed(cell) } else { Cow::Owned(in_quotes(cell)) }
+}
+
+/// Quotes a cell, whatever it contains.
+#[must_use]
+pub fn in_quotes(cell: &str) -> String {
+    collect(|out| {
+        out.extend_from_slice(cell.as_bytes());
+        quote(out, 0);
+    })
+}
+
 /// Writes a line. `write` appends the text of one cell, which is then quoted in place if necessary.
 fn write_cells<T>(
     out: &mut Vec<u8>,
@@ -68,7 +86,7 @@ fn write_cells<T>(
         count += 1;
         let start = out.len();
         write(out, cell)?;
-        if has_byte(&out[start..], |byte| byte == separator || matches!(byte, b'"' | b'\n' | b'\r')) {
+        if has_byte(&out[start..], |byte| byte == separator || needs_quotes(byte)) {
             quote(out, start);
         }
     }
@@ -78,6 +96,10 @@ fn write_cells<T>(
     }
     out.extend_from_slice(b"\r\n");
     Ok(())
+}
+
+fn needs_quotes(byte: u8) -> bool {
+    matches!(byte, b'"' | b'\n' | b'\r')
 }
 
 /// Quotes the cell that begins at `start`, in place.
@@ -123,9 +145,9 @@ fn guard(out: &mut Vec<u8>, start: usize) {
     }
 }
 
-/// True for a string that a spreadsheet would evaluate. `annals-files` has the same rule for exports, since neither
-/// crate may depend on the other; a test of the command line compares them.
-fn is_formula(text: &str) -> bool {
+/// True for a string that a spreadsheet would evaluate. A sign followed by digits alone is only a number.
+#[must_use]
+pub fn is_formula(text: &str) -> bool {
     let trimmed = text.trim_start();
     let signed = trimmed.strip_prefix(['+', '-']);
     text.starts_with(['\t', '\r'])

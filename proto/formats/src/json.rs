@@ -28,11 +28,17 @@ use annals_wire::footprint::Footprint;
 use annals_wire::value::untyped_decimal;
 
 use crate::footprint::Meter;
-use crate::syntax::{self, Open, Token, Tokens, span};
-pub(crate) use scanner::{Scanner, scan};
+use crate::syntax::{self, span};
+pub(crate) use scanner::scan;
+// For annals-files, which builds its records from the tokens. These are not a stable interface.
 pub use tags::{attribute_value, entity, input, transaction_form, value};
 pub(crate) use writer::{Bare, SAFE_INTEGERS, write_bare};
 pub use writer::{Style, to_string, write, write_cell, write_long, write_string};
+#[doc(hidden)]
+pub use {
+    crate::syntax::{Open, Token, Tokens},
+    scanner::Scanner,
+};
 
 /// Parses a document (RFC 8259) in UTF-8, with an optional byte order mark. Objects become maps with string keys, in
 /// order. Arrays become vectors, and numbers become untyped decimals that keep their literal. Every form has a span.

@@ -1,4 +1,4 @@
-//! The data formats of the HTTP front ends and the command line: JSON, EDN, CSV and transit.
+//! The data formats of the HTTP front ends, the command line and imported files: JSON, EDN, CSV and transit.
 //!
 //! Readers convert bytes to EDN forms. Writers append forms and result cells to a buffer. The crate performs no I/O and
 //! does not know about HTTP or schemas.

@@ -22,28 +22,32 @@ const KEY_NESTING_LIMIT: usize = 8;
 const EXCERPT_CHARS: usize = 60;
 
 /// The start of a value.
-pub(crate) enum Token<'a> {
+#[non_exhaustive]
+pub enum Token<'a> {
     /// Nil, a boolean, or a binary value.
     Atom(Node),
-    /// A number in JSON's notation, within the limits of the EDN reader.
+    /// A number in JSON's notation. In a request, it is within the limits of the EDN reader.
     Number(&'a str),
+    /// A string, without its escapes.
     String(Cow<'a, str>),
+    /// An array, whose elements follow.
     Array(Open),
+    /// A map, whose keys and values follow.
     Map(Open),
 }
 
 /// An array or a map whose end has not been read.
-pub(crate) struct Open {
+pub struct Open {
     /// The offset of its first byte.
-    pub start: usize,
+    pub(crate) start: usize,
     /// The number of elements or entries that it declares. JSON declares none.
-    pub declared: u32,
+    pub(crate) declared: u32,
     /// The number of elements or entries that have been started.
-    pub started: u32,
+    pub(crate) started: u32,
 }
 
-/// A sequence of tokens. It enforces the [`Limits`], so its readers can recurse.
-pub(crate) trait Tokens<'a> {
+/// A sequence of tokens. It limits their nesting, so its readers can recurse.
+pub trait Tokens<'a> {
     /// Reads the start of a value, and returns it with its offset.
     fn token(&mut self) -> Result<(Token<'a>, usize), Error>;
     /// Moves to the next element of an array or the next key of a map, or consumes the end and returns false.
@@ -58,13 +62,19 @@ pub(crate) trait Tokens<'a> {
 pub(crate) struct Limits {
     values: usize,
     depth: usize,
+    max_values: usize,
+    max_depth: usize,
 }
 
 impl Limits {
+    /// A record of a file may have any size. It is sent inside a vector, which takes one level.
+    pub(crate) const RECORD: Limits =
+        Limits { values: 0, depth: 0, max_values: usize::MAX, max_depth: DEPTH_LIMIT - 1 };
+
     /// Rejects input whose offsets do not fit a span.
     pub(crate) fn new(input: &[u8]) -> Result<Limits, Error> {
         match input.len() <= TEXT_LIMIT_BYTES {
-            true => Ok(Limits { values: 0, depth: 0 }),
+            true => Ok(Limits { values: 0, depth: 0, max_values: VALUES_LIMIT, max_depth: DEPTH_LIMIT }),
             false => Err(too_large(format!("the input exceeds {TEXT_LIMIT_BYTES} bytes"), TEXT_LIMIT_BYTES)),
         }
     }
@@ -72,7 +82,7 @@ impl Limits {
     /// Counts the value at `start`.
     pub(crate) fn count(&mut self, start: usize) -> Result<(), Error> {
         self.values += 1;
-        if self.values <= VALUES_LIMIT {
+        if self.values <= self.max_values {
             return Ok(());
         }
         let message = format!("the input exceeds the maximum of {VALUES_LIMIT} values");
@@ -82,11 +92,11 @@ impl Limits {
     /// Enters the collection at `start`.
     pub(crate) fn open(&mut self, start: usize, declared: u32) -> Result<Open, Error> {
         self.depth += 1;
-        if self.depth <= DEPTH_LIMIT {
+        if self.depth <= self.max_depth {
             return Ok(Open { start, declared, started: 0 });
         }
-        let message = format!("the input exceeds the maximum nesting depth of {DEPTH_LIMIT}");
-        Err(malformed(message).at(span(start, start + 1)).with("limit", DEPTH_LIMIT))
+        let message = format!("the input exceeds the maximum nesting depth of {}", self.max_depth);
+        Err(malformed(message).at(span(start, start + 1)).with("limit", self.max_depth))
     }
 
     /// Leaves a collection.

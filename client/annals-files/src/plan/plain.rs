@@ -1,13 +1,10 @@
 //! Rewrites rejected records so that their numbers and dates are unambiguous without the rest of the file.
 
-use serde_json::{Map, Value};
-
 use super::Plan;
 use super::fields::{Choices, Field, Fields};
 use crate::evidence::{Columns, Either, Verdict};
-use crate::json::{self, literals};
 use crate::spelling::{DayOrder, Decimal, instant, number};
-use crate::{Source, Type};
+use crate::{Source, Type, json};
 
 /// The suffix of an instant that is a plain date.
 const MIDNIGHT: &str = "T00:00:00.000-00:00";
@@ -31,60 +28,31 @@ impl Plan {
             return record;
         }
         let row = source.rewrite(&record, |column, cell| self.plain_cell(column, cell));
-        row.or_else(|| self.plain_object(&record)).unwrap_or(record)
+        // A record with a duplicate key is left as it is.
+        row.or_else(|| json::record(&record).ok().and_then(|_| self.plain_json(None, &record)))
+            .unwrap_or(record)
     }
 
     fn plain_cell(&self, column: &str, cell: &str) -> String {
         let Some(Some(field)) = self.fields.get(column) else { return cell.to_owned() };
-        let mut value = match serde_json::from_str(cell) {
-            Ok(several @ Value::Array(_)) => several,
-            _ => Value::String(cell.trim().to_owned()),
+        let plain = match cell.trim_start().starts_with('[') {
+            true => self.plain_json(Some(field), cell),
+            false => self.plain_text(field, cell.trim()),
         };
-        match (self.change(field, &mut value), value) {
-            (false, _) => cell.to_owned(),
-            (true, Value::String(text)) => text,
-            (true, several) => several.to_string(),
-        }
+        plain.unwrap_or_else(|| cell.to_owned())
     }
 
-    fn plain_object(&self, record: &str) -> Option<String> {
-        // A record with a duplicate key is left as it is.
-        json::value(record)?;
-        let mut entries: Map<String, Value> = serde_json::from_str(record).ok()?;
-        self.change_all(&self.fields, &mut entries)
-            .then(|| literals::respell(record, &Value::Object(entries).to_string()))
-    }
-
-    /// Normalizes the numbers and dates in `entries`, and returns whether there are any.
-    fn change_all(&self, fields: &Fields, entries: &mut Map<String, Value>) -> bool {
+    /// Normalizes the numbers and dates in a record, or in a value of `column`; `None` if there are none.
+    fn plain_json(&self, column: Option<&Field>, json: &str) -> Option<String> {
         let mut is_changed = false;
-        for (name, value) in entries {
-            if let Some(Some(field)) = fields.get(name.as_str()) {
-                is_changed |= self.change(field, value);
+        let plain = json::rewrite(json, &mut |keys, text| {
+            let mut field = column;
+            for key in keys {
+                field = Some(field.map_or(&self.fields, |outer| &outer.inner).get(key.as_str())?.as_ref()?);
             }
-        }
-        is_changed
-    }
-
-    fn change(&self, field: &Field, value: &mut Value) -> bool {
-        match value {
-            Value::String(text) => match self.plain_text(field, text) {
-                Some(plain) => {
-                    *text = plain;
-                    true
-                }
-                None => false,
-            },
-            Value::Array(items) => {
-                let mut is_changed = false;
-                for item in items {
-                    is_changed |= self.change(field, item);
-                }
-                is_changed
-            }
-            Value::Object(entries) => self.change_all(&field.inner, entries),
-            _ => false,
-        }
+            self.plain_text(field?, text).inspect(|_| is_changed = true)
+        });
+        plain.filter(|_| is_changed)
     }
 
     fn plain_text(&self, field: &Field, text: &str) -> Option<String> {

@@ -7,7 +7,8 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use crate::cell::quoted;
+use annals_formats::csv::{in_quotes, quoted};
+
 use crate::reading::Quotes;
 
 /// The maximum number of columns. More usually indicate a wrong separator.
@@ -100,7 +101,7 @@ impl Dialect {
     pub fn join(self, cells: impl Iterator<Item = String>) -> String {
         let separator = char::from(self.separator);
         let write = |cell: String| match self.quotes {
-            Quotes::Double if cell.trim() != cell => format!("\"{}\"", cell.replace('"', "\"\"")),
+            Quotes::Double if cell.trim() != cell => in_quotes(&cell),
             Quotes::Double => quoted(&cell, separator).into_owned(),
             Quotes::None => cell,
         };

@@ -7,11 +7,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use annals_edn::Error;
-use serde::de::IgnoredAny;
-use serde_json::Deserializer;
 
 use super::lines::Lines;
-use crate::json;
+use crate::json::{members, syntax_error, values};
 use crate::messages::{excerpt, malformed};
 use crate::names::Header;
 
@@ -37,8 +35,8 @@ pub fn select(
     let (mut records, mut skipped) = (Vec::new(), BTreeSet::new());
     for document in documents.iter().filter(|document| !text[(*document).clone()].trim().is_empty()) {
         let line = || Lines { text, rows: None }.at(document.start);
-        if let Err(error) = serde_json::from_str::<IgnoredAny>(&text[document.clone()]) {
-            let (line, reason) = (line() + error.line().saturating_sub(1), json::message_of(&error));
+        if let Some((reason, at)) = syntax_error(&text[document.clone()]) {
+            let line = line() + text[document.clone()].bytes().take(at).filter(|byte| *byte == b'\n').count();
             return Err(malformed(format!("invalid JSON in line {line}: {reason}")));
         }
         let Some(value) = descend(text, document.clone(), path, &mut skipped) else {
@@ -112,31 +110,6 @@ fn candidates(text: &str, object: Range<usize>, depth: usize) -> Vec<String> {
         }
     }
     paths
-}
-
-/// The keys of an object with the positions of their values; nothing for any other value.
-fn members(text: &str, object: Range<usize>) -> Vec<(String, Range<usize>)> {
-    if !text[object.clone()].trim_start().starts_with('{') {
-        return Vec::new();
-    }
-    let member =
-        |pair: &[Range<usize>]| Some((serde_json::from_str(&text[pair[0].clone()]).ok()?, pair[1].clone()));
-    values(text, object).chunks_exact(2).filter_map(member).collect()
-}
-
-/// The positions of the items of an array, or of the keys and values of an object.
-fn values(text: &str, container: Range<usize>) -> Vec<Range<usize>> {
-    let start_of = |rest: &str| container.end - rest.len();
-    let mut rest = &text[container.clone()].trim_start()[1..];
-    let mut found = Vec::new();
-    loop {
-        rest = rest.trim_start_matches(|c: char| c.is_ascii_whitespace() || c == ',' || c == ':');
-        let mut stream = Deserializer::from_str(rest).into_iter::<IgnoredAny>();
-        let Some(Ok(_)) = stream.next() else { return found };
-        let after = &rest[stream.byte_offset()..];
-        found.push(start_of(rest)..start_of(after));
-        rest = after;
-    }
 }
 
 fn list(names: &[String]) -> String {

@@ -1,8 +1,11 @@
-//! Finds the position of each record in JSON and EDN text, without parsing it.
+//! Finds the position of each record in JSON and EDN text, without parsing it: a malformed record must not hide the
+//! ones after it.
 
 use std::ops::Range;
 
 use annals_edn::reader::Forms;
+
+use crate::json;
 
 /// Every line, including blank ones, without its line break.
 pub fn lines(text: &str) -> Vec<Range<usize>> {
@@ -16,6 +19,12 @@ pub fn lines(text: &str) -> Vec<Range<usize>> {
         lines.push(start..text.len());
     }
     lines
+}
+
+/// True if the first non-blank line is a complete object.
+pub fn is_json_by_lines(text: &str) -> bool {
+    let first = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
+    first.trim_start().starts_with('{') && json::syntax_error(first).is_none()
 }
 
 /// True if the first line with content is a complete form other than a vector of maps.

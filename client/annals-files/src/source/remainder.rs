@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use annals_edn::{Edn, Node, read_one};
-use serde_json::{Map, Value};
 
 use super::{Format, Source};
+use crate::json;
 use crate::names::Header;
 use crate::record::ID;
 
@@ -67,10 +67,14 @@ fn links_of_map(piece: &str) -> Option<String> {
 }
 
 fn links_of_object(piece: &str) -> Option<String> {
-    let mut entries: Map<String, Value> = serde_json::from_str(piece).ok()?;
-    let is_id = |key: &str| key.strip_prefix(':').unwrap_or(key) == ID;
-    entries.retain(|key, value| is_id(key) || !names(&value.to_string(), JSON).is_empty());
-    Some(Value::Object(entries).to_string())
+    let object = json::rewrite(piece, &mut |_, _| None)?;
+    let link = |(key, value): (String, Range<usize>)| {
+        let is_kept =
+            key.strip_prefix(':').unwrap_or(&key) == ID || !names(&object[value.clone()], JSON).is_empty();
+        is_kept.then(|| format!("{}:{}", json::quoted(&key), &object[value]))
+    };
+    let links: Vec<String> = json::members(&object, 0..object.len()).into_iter().filter_map(link).collect();
+    Some(format!("{{{}}}", links.join(",")))
 }
 
 fn with_ids(text: &str, marks: &[Mark], ids: &HashMap<String, u64>) -> String {
@@ -90,11 +94,9 @@ fn names(text: &str, marks: &[Mark]) -> Vec<(Range<usize>, String)> {
         for (at, _) in text.match_indices(*mark) {
             let behind = text[at + mark.len()..].trim_start_matches(|c: char| c.is_whitespace() || c == ':');
             let start = text.len() - behind.len();
-            let mut literals = serde_json::Deserializer::from_str(behind).into_iter::<String>();
-            if let Some(Ok(name)) = literals.next() {
-                let end = start + literals.byte_offset();
+            if let Some((name, length)) = json::leading_string(behind) {
                 let begin = if *stays { start } else { at };
-                found.push((begin..end, name));
+                found.push((begin..start + length, name));
             }
         }
     }

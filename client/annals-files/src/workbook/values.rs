@@ -3,6 +3,7 @@
 //! Numbers keep all their digits, dates and times use ISO 8601, and an error cell is written as its name.
 
 use annals_edn::instant::civil_from_days;
+use annals_formats::csv::in_quotes;
 use calamine::{Data, ExcelDateTime, Style};
 
 use crate::sheet::MAX_EXACT;
@@ -62,7 +63,7 @@ impl Notation {
         Some(match cell {
             Data::Empty => return None,
             Data::String(text) if text.trim().is_empty() => return None,
-            Data::String(text) => string(text),
+            Data::String(text) => in_quotes(text),
             Data::Bool(truth) => truth.to_string(),
             Data::Int(number) => whole(*number, format),
             Data::Float(number) => self.number(*number, format),
@@ -71,7 +72,7 @@ impl Notation {
             }
             Data::DateTimeIso(text) => iso(text),
             Data::DurationIso(text) => iso(&clock_of(text).unwrap_or_else(|| text.clone())),
-            Data::Error(error) => string(&error.to_string()),
+            Data::Error(error) => in_quotes(&error.to_string()),
         })
     }
 
@@ -112,14 +113,10 @@ impl Notation {
     }
 }
 
-fn string(text: &str) -> String {
-    format!("\"{}\"", text.replace('"', "\"\""))
-}
-
 /// A date or time that the file stores as text. Anything else in its place is a string.
 fn iso(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "+-:.".contains(c));
-    if is_plain { text.to_owned() } else { string(text) }
+    if is_plain { text.to_owned() } else { in_quotes(text) }
 }
 
 /// A whole number, or the string that a code format displays if that differs.
@@ -135,7 +132,7 @@ fn whole(number: i64, format: &CellFormat) -> String {
         }
     }
     let code: String = reversed.into_iter().rev().collect();
-    if code == plain { plain } else { string(&code) }
+    if code == plain { plain } else { in_quotes(&code) }
 }
 
 /// `14:05:00`, with milliseconds if there are any.

@@ -1,6 +1,7 @@
 //! Splits JSON text into tokens in one pass. Its errors name the common mistakes.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use annals_edn::reader::number::DIGITS_LIMIT;
 use annals_edn::render::Origin;
@@ -10,12 +11,17 @@ use crate::syntax::{Limits, Open, Token, Tokens, excerpt, malformed, reworded, s
 
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
-/// The tokens of one JSON document.
-pub(crate) struct Scanner<'a> {
+/// The tokens of one JSON document. After a syntax error, its offset is where the error was detected, and it must not
+/// be read further.
+pub struct Scanner<'a> {
     text: &'a str,
-    /// The next byte to read; always on a character boundary.
+    /// The next byte to read; on a character boundary, except after an error.
     at: usize,
     limits: Limits,
+    /// Numbers must be within the limits of the EDN reader.
+    limits_numbers: bool,
+    /// Strings are discarded, so they may have lone surrogates.
+    is_skipping: bool,
 }
 
 /// Reads the only value of a document with `read`, and adds the line and the column to the message of any error.
@@ -51,23 +57,12 @@ impl<'a> Tokens<'a> for Scanner<'a> {
 
     fn has_next(&mut self, open: &mut Open) -> Result<bool, Error> {
         let is_object = self.text.as_bytes()[open.start] == b'{';
-        let close = if is_object { b'}' } else { b']' };
-        if self.eat(close) {
-            self.limits.close();
-            return Ok(false);
+        let has_next = self.has_item(is_object, open.started == 0)?;
+        match has_next {
+            true => open.started += 1,
+            false => self.limits.close(),
         }
-        let comma = self.at;
-        if open.started > 0 && !self.eat(b',') {
-            return Err(self.unexpected(if is_object { "`,` or `}`" } else { "`,` or `]`" }));
-        }
-        open.started += 1;
-        match self.peek() {
-            Some(next) if next == close => {
-                Err(syntax_error("trailing comma", comma, comma + 1).hint("remove the comma"))
-            }
-            next if is_object && next != Some(b'"') => Err(self.unexpected("a key in double quotes")),
-            _ => Ok(true),
-        }
+        Ok(has_next)
     }
 
     fn after_key(&mut self) -> Result<(), Error> {
@@ -80,11 +75,51 @@ impl<'a> Tokens<'a> for Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
+    /// Scans a part of a file. Only its nesting is limited.
+    #[must_use]
+    pub fn of_file(text: &'a str) -> Scanner<'a> {
+        Scanner { text, at: 0, limits: Limits::RECORD, limits_numbers: false, is_skipping: false }
+    }
+
+    /// Checks only the grammar of the next value, at any depth, and returns its position.
+    pub fn skip(&mut self) -> Result<Range<usize>, Error> {
+        self.peek();
+        self.is_skipping = true;
+        let (start, mut are_objects) = (self.at, Vec::new());
+        loop {
+            let mut is_first = matches!(self.peek(), Some(b'[' | b'{'));
+            if is_first {
+                are_objects.push(self.rest().starts_with('{'));
+                self.at += 1;
+            } else {
+                self.token()?;
+            }
+            while let Some(&is_object) = are_objects.last()
+                && !self.has_item(is_object, std::mem::take(&mut is_first))?
+            {
+                are_objects.pop();
+            }
+            match are_objects.last() {
+                Some(true) => drop(self.key()?),
+                Some(false) => {}
+                None => break,
+            }
+        }
+        self.is_skipping = false;
+        Ok(start..self.at)
+    }
+
+    /// Reads the key that [`Tokens::has_next`] has found, and moves to its value.
+    pub fn key(&mut self) -> Result<Cow<'a, str>, Error> {
+        let key = self.string()?;
+        self.after_key().map(|()| key)
+    }
+
     fn new(bytes: &'a [u8]) -> Result<Scanner<'a>, Error> {
         let limits = Limits::new(bytes)?;
         let text = decode(bytes)?;
         let at = if text.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len() } else { 0 };
-        let mut scanner = Scanner { text, at, limits };
+        let mut scanner = Scanner { at, limits, limits_numbers: true, ..Scanner::of_file(text) };
         match scanner.peek() {
             Some(_) => Ok(scanner),
             None => {
@@ -93,13 +128,33 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn finish(&mut self) -> Result<(), Error> {
+    /// Checks that only whitespace is left.
+    pub fn finish(&mut self) -> Result<(), Error> {
         match self.peek() {
             None => Ok(()),
             Some(b'{' | b'[') => {
                 Err(self.unexpected("the end of the input").hint("send only one JSON value"))
             }
             Some(_) => Err(self.unexpected("the end of the input")),
+        }
+    }
+
+    /// Moves to the next element or key of a collection, or consumes its end and returns false.
+    fn has_item(&mut self, is_object: bool, is_first: bool) -> Result<bool, Error> {
+        let close = if is_object { b'}' } else { b']' };
+        if self.eat(close) {
+            return Ok(false);
+        }
+        let comma = self.at;
+        if !is_first && !self.eat(b',') {
+            return Err(self.unexpected(if is_object { "`,` or `}`" } else { "`,` or `]`" }));
+        }
+        match self.peek() {
+            Some(next) if next == close => {
+                Err(syntax_error("trailing comma", comma, comma + 1).hint("remove the comma"))
+            }
+            next if is_object && next != Some(b'"') => Err(self.unexpected("a key in double quotes")),
+            _ => Ok(true),
         }
     }
 
@@ -142,20 +197,49 @@ impl<'a> Scanner<'a> {
             "null" => Token::Atom(Node::Nil),
             "true" | "false" => Token::Atom(Node::Bool(word == "true")),
             "NaN" | "Infinity" | "-Infinity" => {
-                return Err(self.unexpected("a value").hint(format!("write {{\"#double\": \"{word}\"}}")));
+                return Err(self.unknown(word).hint(format!("write {{\"#double\": \"{word}\"}}")));
             }
             _ if word.starts_with(|c: char| c.is_ascii_digit() || matches!(c, '-' | '+' | '.')) => {
-                check_number(word).map_err(|error| error.at(span(self.at, self.at + word.len())))?;
+                let span = span(self.at, self.at + word.len());
+                self.check_number(word).map_err(|error| error.at(span))?;
                 Token::Number(word)
             }
             "" => return Err(self.unexpected("a value")),
             _ => {
                 let hint = "put strings in double quotes, and write true, false and null in lower case";
-                return Err(self.unexpected("a value").hint(hint));
+                return Err(self.unknown(word).hint(hint));
             }
         };
         self.at += word.len();
         Ok(token)
+    }
+
+    /// The error for a word that is not a value. Moves past the part with which a value may begin.
+    fn unknown(&mut self, word: &str) -> Error {
+        let error = self.unexpected("a value");
+        let shared = |value: &str| value.bytes().zip(word.bytes()).take_while(|(a, b)| a == b).count();
+        self.at += ["null", "true", "false", "-"].into_iter().map(shared).sum::<usize>();
+        error
+    }
+
+    /// Checks the grammar of a number, and the limits of the EDN reader on digits and exponents.
+    fn check_number(&mut self, word: &str) -> Result<(), Error> {
+        let exponent = exponent_of(word).map_err(|rest| {
+            self.at += word.len() - rest.len();
+            malformed(format!("invalid JSON: invalid number `{}`", excerpt(word))).hint(
+                "write a number like 7, -0.5 or 1e9, without leading zeros; put other values in double quotes",
+            )
+        })?;
+        let message = if !self.limits_numbers {
+            return Ok(());
+        } else if word.len() > DIGITS_LIMIT {
+            format!("number exceeds the maximum of {DIGITS_LIMIT} digits")
+        } else if !exponent.parse::<usize>().is_ok_and(|exponent| exponent <= DIGITS_LIMIT) {
+            format!("the exponent of {} exceeds the maximum magnitude of {DIGITS_LIMIT}", excerpt(word))
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(Code::ValueOutOfRange, message).with("limit", DIGITS_LIMIT))
     }
 
     /// Reads a string, starting at its quote. A string without escapes is borrowed.
@@ -166,6 +250,7 @@ impl<'a> Scanner<'a> {
         loop {
             let rest = self.rest();
             let Some(length) = rest.bytes().position(|byte| matches!(byte, b'"' | b'\\' | 0..0x20)) else {
+                self.at = self.text.len();
                 return Err(
                     syntax_error("unterminated string", start, start + 1).hint("add the closing quote")
                 );
@@ -179,7 +264,10 @@ impl<'a> Scanner<'a> {
                     unescaped.push_str(run);
                     unescaped.push(self.escape()?);
                 }
-                control => return Err(control_character(control, self.at - 1)),
+                control => {
+                    self.at -= 1;
+                    return Err(control_character(control, self.at));
+                }
             }
         }
     }
@@ -211,12 +299,20 @@ impl<'a> Scanner<'a> {
             let digits = text.get(at..at + LENGTH)?.strip_prefix(r"\u")?;
             u16::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'))
         };
+        self.at = start + LENGTH - 1;
         let Some(first) = unit(start) else {
             let error = syntax_error(r"expected four hexadecimal digits after \u", start, start + 2);
             return Err(error.hint(r"write a backslash as \\"));
         };
-        let Some(Ok(decoded)) = char::decode_utf16([first].into_iter().chain(unit(start + LENGTH))).next()
-        else {
+        let units = [if self.is_skipping { 0 } else { first }].into_iter().chain(unit(start + LENGTH));
+        let Some(Ok(decoded)) = char::decode_utf16(units).next() else {
+            // A leading surrogate is lone only once something other than a trailing one has followed.
+            self.at += match &text.as_bytes()[start + LENGTH..] {
+                _ if first >= 0xdc00 => 0,
+                [b'\\', b'u', ..] => LENGTH,
+                [b'\\', ..] => 2,
+                _ => 1,
+            };
             let error =
                 syntax_error(&format!(r"lone surrogate \u{first:04x} in a string"), start, start + LENGTH);
             return Err(error.hint("the string was probably cut in the middle of a character"));
@@ -284,25 +380,19 @@ fn decode(bytes: &[u8]) -> Result<&str, Error> {
     })
 }
 
-/// Checks the grammar of a number, and the limits of the EDN reader on digits and exponents.
-fn check_number(word: &str) -> Result<(), Error> {
-    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let unsigned = word.strip_prefix('-').unwrap_or(word);
-    let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, "0"));
-    let exponent = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
-    let has_leading_zero = whole.len() > 1 && whole.starts_with('0');
-    if !is_digits(whole) || !is_digits(fraction) || !is_digits(exponent) || has_leading_zero {
-        let hint =
-            "write a number like 7, -0.5 or 1e9, without leading zeros; put other values in double quotes";
-        return Err(malformed(format!("invalid JSON: invalid number `{}`", excerpt(word))).hint(hint));
+/// The digits of the exponent of a number, or else the rest of `word` from where it stops being one.
+fn exponent_of(word: &str) -> Result<&str, &str> {
+    fn after_digits(text: &str) -> Result<&str, &str> {
+        let count = text.bytes().take_while(u8::is_ascii_digit).count();
+        if count == 0 { Err(text) } else { Ok(&text[count..]) }
     }
-    let message = if word.len() > DIGITS_LIMIT {
-        format!("number exceeds the maximum of {DIGITS_LIMIT} digits")
-    } else if !exponent.parse::<usize>().is_ok_and(|exponent| exponent <= DIGITS_LIMIT) {
-        format!("the exponent of {} exceeds the maximum magnitude of {DIGITS_LIMIT}", excerpt(word))
-    } else {
-        return Ok(());
-    };
-    Err(Error::new(Code::ValueOutOfRange, message).with("limit", DIGITS_LIMIT))
+    let unsigned = word.strip_prefix('-').unwrap_or(word);
+    let rest = unsigned.strip_prefix('0').map_or_else(|| after_digits(unsigned), Ok)?;
+    let rest = rest.strip_prefix('.').map_or(Ok(rest), after_digits)?;
+    let exponent =
+        rest.strip_prefix(['e', 'E']).map(|signed| signed.strip_prefix(['+', '-']).unwrap_or(signed));
+    match exponent.map_or(Ok(rest), after_digits)? {
+        "" => Ok(exponent.unwrap_or("0")),
+        rest => Err(rest),
+    }
 }

@@ -34,7 +34,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("annals-transactor", &["annals-store", "annals-transactions"]),
     ("annals-peer-server", &["annals-peer", "annals-results", "annals-formats"]),
     ("annals-client", &["annals-edn", "annals-wire", "annals-transport"]),
-    ("annals-files", &["annals-edn"]),
+    ("annals-files", &["annals-formats"]),
     ("annalsdb", &["annals-client", "annals-peer-server"]),
     ("annals", &["annalsdb", "annals-files", "annals-transactor"]),
 ];
