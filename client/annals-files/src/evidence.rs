@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use crate::record::{Datum, Record};
+use crate::record::{Datum, Record, plain_text};
 use crate::spelling::{
     DayOrder, Decimal, array, boolean, instant, is_below_millis, is_kept_by_double, is_kept_by_float, number,
     uuid,
@@ -302,17 +302,6 @@ impl Column {
         if self.below_millis.is_none() && dates.iter().any(Option::is_some) && is_below_millis(text) {
             self.below_millis = Some(Seen { at, text: text.to_owned() });
         }
-    }
-}
-
-/// A value that is neither a list nor an object, for a message.
-fn plain_text(datum: &Datum) -> Option<String> {
-    match datum {
-        Datum::Cell(text) | Datum::Text(text) => Some(text.clone()),
-        Datum::Long(long) => Some(long.to_string()),
-        Datum::Double(double) => Some(double.to_string()),
-        Datum::Bool(truth) => Some(truth.to_string()),
-        Datum::Many(_) | Datum::Record(_) => None,
     }
 }
 

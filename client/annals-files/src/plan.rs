@@ -169,12 +169,10 @@ impl Plan {
         self.declared.retain(|form| Attribute::of(form).is_none_or(|own| !resolved.contains(&own.ident)));
     }
 
-    /// Collects the columns of all records. Records that describe attributes are declared instead; malformed ones are
-    /// rejected later, when they are converted.
+    /// Collects the columns of all records. Records that describe attributes are declared instead.
     fn survey(&mut self, source: &Source, in_file: &mut HashSet<Keyword>) -> Result<Columns, Error> {
-        let (mut columns, mut records) = (Columns::default(), source.records());
-        for at in 0..source.len() {
-            let Ok(Some(record)) = records.read(at) else { continue };
+        let mut columns = Columns::default();
+        for (at, record) in source.parsed() {
             if is_declaration(&record) {
                 in_file.insert(self.declare(&record)?);
             } else if !is_alias(&record) {

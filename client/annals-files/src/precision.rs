@@ -22,9 +22,8 @@ pub fn check(source: &Source, plan: &Plan, choices: &Choices) -> Result<(), Erro
     }
     let exact = plan.columns.iter().filter(|column| needs_all_digits(column, choices));
     let exact: HashSet<&str> = exact.map(|column| column.column.as_str()).collect();
-    let mut records = source.records();
-    for at in 0..source.len() {
-        for (name, datum) in records.read(at).ok().flatten().unwrap_or_default() {
+    for (at, record) in source.parsed() {
+        for (name, datum) in record {
             if let Datum::Double(number) = datum
                 && may_be_rounded(number)
                 && exact.contains(&*name)

@@ -31,6 +31,17 @@ pub enum Datum {
 /// Values by their names in the file. A name may occur several times.
 pub type Record = Vec<(Arc<str>, Datum)>;
 
+/// A value that is neither a list nor an object, as text.
+pub fn plain_text(datum: &Datum) -> Option<String> {
+    match datum {
+        Datum::Cell(text) | Datum::Text(text) => Some(text.clone()),
+        Datum::Long(long) => Some(long.to_string()),
+        Datum::Double(double) => Some(double.to_string()),
+        Datum::Bool(truth) => Some(truth.to_string()),
+        Datum::Many(_) | Datum::Record(_) => None,
+    }
+}
+
 /// True for a record that describes an attribute.
 pub fn is_declaration(record: &Record) -> bool {
     record.iter().any(|(name, _)| matches!(&**name, "db/valueType" | ":db/valueType"))

@@ -9,7 +9,7 @@ use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, ToPrimitive};
 
 use crate::json;
-use crate::record::{Datum, ID, NAME_TAG};
+use crate::record::{Datum, ID, NAME_TAG, plain_text};
 use crate::spelling::{DayOrder, Decimal, expected_instant, number, uuid, yes_or_no};
 
 /// Maximum digits of a number in a file. Parsing takes quadratic time, and a bigint has at most 2,467 digits.
@@ -135,9 +135,7 @@ impl Type {
             (Type::Boolean, Datum::Long(bit @ (0 | 1))) => Some(Edn::bool(*bit == 1)),
             (Type::Any, Datum::Long(long)) => Some(Edn::long(*long)),
             (Type::Any, Datum::Double(double)) => Some(Edn::double(*double)),
-            (Type::String, Datum::Bool(value)) => Some(Edn::string(value.to_string())),
-            (Type::String, Datum::Long(value)) => Some(Edn::string(value.to_string())),
-            (Type::String, Datum::Double(value)) => Some(Edn::string(value.to_string())),
+            (Type::String, _) => plain_text(datum).map(Edn::string),
             (Type::Long | Type::Bigint | Type::Double | Type::Float | Type::Bigdec, Datum::Long(value)) => {
                 self.read_number(&value.to_string())
             }
@@ -248,10 +246,7 @@ impl Attribute {
     /// Parses an attribute from a pulled map or from transaction data; `None` if the form is not an attribute.
     #[must_use]
     pub fn of(form: &Edn) -> Option<Attribute> {
-        let ident = |name: &str| {
-            form.get(name)
-                .and_then(|value| value.as_keyword().or_else(|| value.get("db/ident")?.as_keyword()))
-        };
+        let ident = |name: &str| form.get(name).and_then(ident_of);
         let value_type = match ident("db/valueType").map(Keyword::name) {
             Some("tuple") => Type::Tuple(slots(form)),
             Some(name) => Type::named(name)?,
@@ -270,17 +265,14 @@ impl Attribute {
         })
     }
 
+    /// An attribute with cardinality one and no other properties.
+    pub(crate) fn simple(ident: Keyword, value_type: Type) -> Attribute {
+        Attribute { ident, value_type, many: false, unique: None, component: false, composite: false }
+    }
+
     /// The pseudo-attribute `:db/id`.
     pub(crate) fn id() -> Attribute {
-        let ident = Keyword::new(ID);
-        Attribute {
-            ident,
-            value_type: Type::Ref,
-            many: false,
-            unique: None,
-            component: false,
-            composite: false,
-        }
+        Attribute::simple(Keyword::new(ID), Type::Ref)
     }
 
     /// Transaction data that declares it.
@@ -319,12 +311,13 @@ impl Attribute {
     }
 }
 
+/// The ident in a reference: a keyword in transaction data, or a pulled map.
+fn ident_of(form: &Edn) -> Option<&Keyword> {
+    form.as_keyword().or_else(|| form.get("db/ident")?.as_keyword())
+}
+
 fn slots(form: &Edn) -> Vec<Type> {
-    let named = |form: &Edn| {
-        form.as_keyword()
-            .or_else(|| form.get("db/ident")?.as_keyword())
-            .and_then(|name| Type::named(name.name()))
-    };
+    let named = |form: &Edn| Type::named(ident_of(form)?.name());
     match form.get("db/tupleTypes").and_then(Edn::as_seq) {
         Some(slots) => slots.iter().filter_map(named).collect(),
         None => form.get("db/tupleType").and_then(named).into_iter().collect(),

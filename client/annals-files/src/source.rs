@@ -134,13 +134,12 @@ impl Source {
     /// True if a flag may mean a column of the table by `name`, or a key at any depth of a JSON record.
     #[must_use]
     pub fn has_column(&self, name: &str) -> bool {
-        let mut records = self.records();
         match self.format {
             Format::Csv => self.columns().any(|column| is_called(column, name)),
             Format::Edn => false,
-            Format::Json | Format::Ndjson => (0..self.len())
-                .filter_map(|at| records.read(at).ok().flatten())
-                .any(|record| has_key(&Datum::Record(record), name)),
+            Format::Json | Format::Ndjson => {
+                self.parsed().any(|(_, record)| has_key(&Datum::Record(record), name))
+            }
         }
     }
 
@@ -258,6 +257,12 @@ impl Source {
     #[must_use]
     pub fn records(&self) -> Records<'_> {
         Records { source: self, cells: Vec::new() }
+    }
+
+    /// The records that can be parsed, with their indexes. The others are rejected when they are converted.
+    pub(crate) fn parsed(&self) -> impl Iterator<Item = (usize, Record)> {
+        let mut records = self.records();
+        (0..self.len()).filter_map(move |at| Some((at, records.read(at).ok()??)))
     }
 }
 

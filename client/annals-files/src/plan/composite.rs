@@ -38,14 +38,8 @@ impl Composite {
                 composite.members[0]
             )));
         }
-        schema.insert(Attribute {
-            ident: composite.ident.clone(),
-            value_type: Type::Tuple(Vec::new()),
-            many: false,
-            unique: Some(Unique::Identity),
-            component: false,
-            composite: true,
-        });
+        let tuple = Attribute::simple(composite.ident.clone(), Type::Tuple(Vec::new()));
+        schema.insert(Attribute { unique: Some(Unique::Identity), composite: true, ..tuple });
         declared.push(declaration);
         Ok(composite)
     }

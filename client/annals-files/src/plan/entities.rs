@@ -1,13 +1,14 @@
 //! Converts records to entity maps.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Keyword, is_name};
 
 use super::Plan;
 use super::fields::{Field, Fields};
 use super::links::LINK_HINT;
-use crate::record::{Datum, ID, NAME_TAG, Record, is_alias, is_declaration};
+use crate::record::{Datum, ID, NAME_TAG, Record, is_alias, is_declaration, plain_text};
 use crate::schema::{Attribute, Type, Unique};
 use crate::{Source, json};
 
@@ -95,7 +96,7 @@ impl Plan {
             None => value,
         };
         value.ok_or_else(|| {
-            let (shown, is_cell) = shown(datum);
+            let shown = shown(datum);
             let message = match datum {
                 Datum::Many(_) if !matches!(value_type, Type::Tuple(_)) => {
                     format!("{ident} takes one value, not several")
@@ -105,7 +106,7 @@ impl Plan {
             let error = Error::new(Code::WrongTypeForAttribute, message).with("attribute", ident);
             if *value_type == Type::Ref {
                 error.hint(LINK_HINT)
-            } else if is_cell {
+            } else if matches!(datum, Datum::Cell(_)) {
                 error.hint(format!("correct it, or skip such cells with --null {shown}"))
             } else {
                 error
@@ -123,17 +124,11 @@ impl Plan {
         if !fields().any(|field| is_linked(&field)) {
             return;
         }
-        let (mut keys, mut records) = (Vec::new(), source.records());
-        for at in 0..source.len() {
-            for (name, datum) in records.read(at).ok().flatten().unwrap_or_default() {
-                if let Some(field) = self.fields.get(&name).and_then(Option::as_ref).filter(is_linked)
-                    && let Ok(key) = self.single(field, &datum)
-                {
-                    keys.push((field.attribute.ident.clone(), key.to_string()));
-                }
-            }
-        }
-        self.own_keys.extend(keys);
+        let key = |(name, datum): (Arc<str>, Datum)| {
+            let field = self.fields.get(&name)?.as_ref().filter(is_linked)?;
+            Some((field.attribute.ident.clone(), self.single(field, &datum).ok()?.to_string()))
+        };
+        self.own_keys = source.parsed().flat_map(|(_, record)| record).filter_map(key).collect();
     }
 
     /// A reference to the entity that has `key`. A lookup ref fails if there is none. A key of the same file becomes a
@@ -183,15 +178,12 @@ fn article(value_type: &Type) -> &'static str {
     if matches!(value_type, Type::Instant | Type::Any) { "an" } else { "a" }
 }
 
-/// A value for a message, and whether it is a cell of a table.
-fn shown(datum: &Datum) -> (String, bool) {
+/// A value for a message.
+fn shown(datum: &Datum) -> String {
     match datum {
-        Datum::Cell(text) => (format!("{:?}", text.trim()), true),
-        Datum::Text(text) => (format!("{text:?}"), false),
-        Datum::Long(value) => (value.to_string(), false),
-        Datum::Double(value) => (value.to_string(), false),
-        Datum::Bool(value) => (value.to_string(), false),
-        Datum::Many(_) => ("a list".into(), false),
-        Datum::Record(_) => ("an object".into(), false),
+        Datum::Cell(text) => format!("{:?}", text.trim()),
+        Datum::Text(text) => format!("{text:?}"),
+        Datum::Many(_) => "a list".into(),
+        _ => plain_text(datum).unwrap_or_else(|| "an object".into()),
     }
 }

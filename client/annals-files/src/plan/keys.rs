@@ -13,10 +13,9 @@ use crate::{Datum, Record, Source, Type};
 /// # Errors
 /// `INVALID_ARGUMENT` for the first two values that are spelled differently and read as equal.
 pub fn check(source: &Source, path: &[String], field: &Field, is_new: bool) -> Result<(), Error> {
-    let (mut seen, mut records) = (HashMap::<String, (usize, String)>::new(), source.records());
+    let mut seen = HashMap::<String, (usize, String)>::new();
     let (mut numbers, column) = (HashMap::new(), path.last().map_or("", String::as_str));
-    for at in 0..source.len() {
-        let Ok(Some(record)) = records.read(at) else { continue };
+    for (at, record) in source.parsed() {
         let mut values = Vec::new();
         collect(&record, path, &mut values);
         for datum in values {

@@ -2,15 +2,16 @@
 
 use std::collections::HashMap;
 
-use annals_client::{Client, Edn, Read, Results};
+use annals_client::{Client, Edn, Read};
 use annals_edn::{Error, Keyword};
 use annals_files::plan::ALIAS;
 use annals_files::{Attribute, Type};
-use annals_wire::v1::{DatomsMode, IndexKind};
 
 use super::idents::Resolved;
 use super::omissions::{Omission, Omissions};
-use super::references::{References, is_built_in, is_ref_slot, is_system, is_transaction, is_users, name_of};
+use super::references::{
+    Facts, References, is_built_in, is_ref_slot, is_system, is_transaction, is_users, name_of,
+};
 use super::schema::is_property;
 
 /// One entity: its local name, if it needs one, and its values by attribute.
@@ -36,7 +37,7 @@ impl Entity {
 
 /// Reads the entities of a database.
 pub struct Entities<'a> {
-    rows: Results,
+    rows: Facts,
     attributes: HashMap<Keyword, &'a Attribute>,
     references: &'a References,
     /// Whether to read the entities with an ident, or those without.
@@ -44,8 +45,6 @@ pub struct Entities<'a> {
     /// The first row of the next entity.
     next: Option<(i64, Keyword, Edn)>,
     omissions: &'a mut Omissions,
-    /// Only some namespaces are exported, so other attributes are omitted on request.
-    is_partial: bool,
 }
 
 impl<'a> Entities<'a> {
@@ -62,11 +61,10 @@ impl<'a> Entities<'a> {
         omissions: &'a mut Omissions,
         read: &Read,
     ) -> Result<Entities<'a>, Error> {
-        let rows = client.datoms(database, IndexKind::Eavt, DatomsMode::Datoms, &[], read).await?;
+        let rows = Facts::all(client, database, read).await?;
         let attributes =
             attributes.iter().map(|(attribute, _)| (attribute.ident.clone(), attribute)).collect();
-        let is_partial = references.is_partial;
-        Ok(Entities { rows, attributes, references, with_ident, next: None, omissions, is_partial })
+        Ok(Entities { rows, attributes, references, with_ident, next: None, omissions })
     }
 
     /// The next entity that has any value.
@@ -126,7 +124,7 @@ impl<'a> Entities<'a> {
     /// Why a fact is not exported; `None` if it is exported, derived, built in or not requested.
     fn omission(&self, id: i64, attribute: &Keyword) -> Option<Omission> {
         let declared = self.attributes.get(attribute);
-        if declared.map_or(self.is_partial, |attribute| attribute.composite) {
+        if declared.map_or(self.references.is_partial, |attribute| attribute.composite) {
             return None;
         }
         let name = attribute.as_str();
@@ -142,24 +140,19 @@ impl<'a> Entities<'a> {
 
     /// The next fact to export.
     async fn row(&mut self) -> Result<Option<(i64, Keyword, Edn)>, Error> {
-        while let Some(row) = self.rows.next().await? {
-            let mut row = row.into_iter();
-            let (Some(entity), Some(attribute), Some(value)) = (row.next(), row.next(), row.next()) else {
-                continue;
-            };
-            let (Some(id), Some(attribute)) = (entity.as_long(), attribute.as_keyword()) else { continue };
+        while let Some((id, attribute, value)) = self.rows.next().await? {
             // Both passes see every fact; the first one counts.
             if self.with_ident
-                && let Some(reason) = self.omission(id, attribute)
+                && let Some(reason) = self.omission(id, &attribute)
             {
-                self.omissions.add(reason, attribute);
+                self.omissions.add(reason, &attribute);
             }
-            let is_wanted = match self.attributes.get(attribute) {
+            let is_wanted = match self.attributes.get(&attribute) {
                 Some(attribute) => !attribute.composite,
                 None => is_system(attribute.as_str()),
             };
             if is_users(id) && is_wanted && self.references.has_ident(id) == self.with_ident {
-                return Ok(Some((id, attribute.clone(), value)));
+                return Ok(Some((id, attribute, value)));
             }
         }
         Ok(None)

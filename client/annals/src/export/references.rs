@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use annals_client::{Client, Edn, Read};
-use annals_edn::{Error, Keyword};
+use annals_client::{Client, Edn, Read, Results};
+use annals_edn::{Error, Keyword, Node};
 use annals_files::plan::NAME_TAG;
 use annals_files::{Attribute, Type};
 use annals_wire::v1::{DatomsMode, IndexKind};
@@ -92,7 +92,7 @@ impl References {
         for attribute in all.iter().map(|(attribute, _)| attribute) {
             if refers(&attribute.value_type) && !attribute.composite && written(attribute) {
                 let mut facts = facts(client, database, &attribute.ident, read).await?;
-                while let Some((_, value)) = facts.next().await? {
+                while let Some((_, _, value)) = facts.next().await? {
                     let ids = ids_in(&attribute.value_type, &value);
                     if attribute.value_type != Type::Ref {
                         found.in_tuples.extend(ids.iter().filter(|id| is_users(**id)));
@@ -104,7 +104,7 @@ impl References {
         for (system, _) in SYSTEM {
             let mut facts = facts(client, database, &Keyword::new(system), read).await?;
             let mut is_used = false;
-            while let Some((entity, value)) = facts.next().await? {
+            while let Some((entity, _, value)) = facts.next().await? {
                 is_used |= is_users(entity);
                 if let Some(ident) = value.as_keyword().filter(|_| system == "db/ident") {
                     found.names.insert(entity, Name::Ident(ident.clone()));
@@ -118,7 +118,7 @@ impl References {
         });
         for attribute in identities {
             let mut facts = facts(client, database, &attribute.ident, read).await?;
-            while let Some((entity, value)) = facts.next().await? {
+            while let Some((entity, _, value)) = facts.next().await? {
                 if found.targets.contains(&entity) {
                     let name = Name::Identity(attribute.ident.clone(), value);
                     found.names.entry(entity).or_insert(name);
@@ -126,7 +126,7 @@ impl References {
             }
         }
         let mut installed = facts(client, database, &Keyword::new("db.install/attribute"), read).await?;
-        while let Some((_, attribute)) = installed.next().await? {
+        while let Some((_, _, attribute)) = installed.next().await? {
             found.attributes.extend(attribute.as_long());
         }
         let written = all.iter().map(|(attribute, _)| attribute).filter(|attribute| written(attribute));
@@ -153,7 +153,7 @@ impl References {
                 break;
             }
             let mut facts = facts(client, database, &ident, read).await?;
-            while let Some((entity, _)) = facts.next().await? {
+            while let Some((entity, ..)) = facts.next().await? {
                 if is_users(entity) {
                     absent.remove(&entity);
                 }
@@ -226,19 +226,30 @@ fn ids_in(value_type: &Type, value: &Edn) -> Vec<i64> {
     }
 }
 
-/// Entities and values of one attribute.
-struct Facts(annals_client::Results);
+/// The entity, attribute and value of each datom of an index.
+pub struct Facts(Results);
+
+impl Facts {
+    /// Starts reading all datoms, by entity.
+    pub async fn all(client: &Client, database: &str, read: &Read) -> Result<Facts, Error> {
+        client.datoms(database, IndexKind::Eavt, DatomsMode::Datoms, &[], read).await.map(Facts)
+    }
+
+    /// The next datom.
+    pub async fn next(&mut self) -> Result<Option<(i64, Keyword, Edn)>, Error> {
+        while let Some(row) = self.0.next().await? {
+            let mut row = row.into_iter().map(|cell| cell.node);
+            if let (Some(Node::Long(entity)), Some(Node::Keyword(attribute)), Some(value)) =
+                (row.next(), row.next(), row.next())
+            {
+                return Ok(Some((entity, attribute, Edn::new(value))));
+            }
+        }
+        Ok(None)
+    }
+}
 
 async fn facts(client: &Client, database: &str, ident: &Keyword, read: &Read) -> Result<Facts, Error> {
     let components = [ident.to_string()];
     client.datoms(database, IndexKind::Aevt, DatomsMode::Datoms, &components, read).await.map(Facts)
-}
-
-impl Facts {
-    async fn next(&mut self) -> Result<Option<(i64, Edn)>, Error> {
-        let Some(row) = self.0.next().await? else { return Ok(None) };
-        let mut row = row.into_iter();
-        let entity = row.next().and_then(|entity| entity.as_long()).unwrap_or_default();
-        Ok(Some((entity, row.nth(1).unwrap_or(Edn::nil()))))
-    }
 }

@@ -6,9 +6,8 @@ use std::collections::HashMap;
 use annals_client::{Client, Edn, Read};
 use annals_edn::Error;
 use annals_files::Attribute;
-use annals_wire::v1::{DatomsMode, IndexKind};
 
-use super::references::is_users;
+use super::references::{Facts, is_users};
 use crate::output::parquet::{Column, Table};
 
 /// The columns that precede those of the user-defined attributes, with their value types.
@@ -49,15 +48,10 @@ impl Snapshot<'_> {
             });
             table.push([(0, Edn::long(id))].into_iter().chain(cells))
         };
-        let mut datoms =
-            client.datoms(self.database, IndexKind::Eavt, DatomsMode::Datoms, &[], self.read).await?;
+        let mut facts = Facts::all(client, self.database, self.read).await?;
         let (mut current, mut values) = (0, Values::new());
-        while let Some(datom) = datoms.next().await? {
-            let mut datom = datom.into_iter();
-            let id = datom.next().and_then(|entity| entity.as_long());
-            let at =
-                datom.next().and_then(|attribute| indexes.get(attribute.as_keyword()?.as_str()).copied());
-            let (Some(id), Some(at), Some(value)) = (id, at, datom.next()) else { continue };
+        while let Some((id, attribute, value)) = facts.next().await? {
+            let Some(&at) = indexes.get(attribute.as_str()) else { continue };
             if id != current {
                 push(std::mem::replace(&mut current, id), std::mem::take(&mut values))?;
             }
