@@ -55,8 +55,8 @@ struct Scan<'a> {
     known: &'a Schema,
     /// The attributes that the file or its plan declares.
     new: Schema,
-    /// The keys so far, as text, each with its first record.
-    seen: HashMap<Keyword, HashMap<String, usize>>,
+    /// The keys so far, each with its first record.
+    seen: BTreeMap<Keyword, HashMap<Edn, usize>>,
     /// The keys that the database may have, with their records.
     keys: BTreeMap<Keyword, Vec<(usize, Edn)>>,
     /// The ids to which the file gives facts.
@@ -138,20 +138,20 @@ impl<'a> Scan<'a> {
             survey: Survey { effects: vec![Effect::Creates; file.len()], ..Survey::default() },
             known,
             new: file.plan().map(|plan| Schema::of(&plan.declared)).unwrap_or_default(),
-            seen: HashMap::new(),
+            seen: BTreeMap::new(),
             keys: BTreeMap::new(),
             described: HashSet::new(),
         };
         let mut records = file.source.records();
         for at in 0..file.len() {
             let Ok(Some(form)) = file.entity(&mut records, at) else { continue };
-            match form.get("db/valueType") {
-                Some(_) => scan.survey.effects[at] = Effect::Declares,
-                None => scan.identify(at, &form),
+            let keys = scan.entity(at, &form);
+            if form.get("db/valueType").is_none() {
+                scan.identify(at, keys);
+                continue;
             }
-            scan.entity(at, &form);
-            let declared = form.get("db/valueType").and_then(|_| Attribute::of(&form));
-            if let Some(attribute) = declared.filter(|new| scan.attribute(&new.ident).is_none()) {
+            scan.survey.effects[at] = Effect::Declares;
+            if let Some(attribute) = Attribute::of(&form).filter(|new| scan.attribute(&new.ident).is_none()) {
                 scan.new.insert(attribute);
                 scan.survey.undeclared.push(form);
             }
@@ -163,29 +163,21 @@ impl<'a> Scan<'a> {
         self.new.get(ident.as_str()).or_else(|| self.known.resolve(ident))
     }
 
-    /// Collects the keys of a record.
-    fn identify(&mut self, at: usize, form: &Edn) {
-        let mut keys = Vec::new();
-        for (ident, value) in entries(form) {
-            let is_key = match ident.as_str() {
-                ID => value.as_str().is_none() && value.as_long().is_none_or(|id| id >= 0),
-                _ => {
-                    self.attribute(ident).is_some_and(|attribute| attribute.unique == Some(Unique::Identity))
-                }
-            };
-            if !is_key {
-                continue;
-            }
-            let first = *self.seen.entry(ident.clone()).or_default().entry(value.to_string()).or_insert(at);
+    /// Registers the keys of a record.
+    fn identify(&mut self, at: usize, keys: Vec<(&Keyword, &Edn)>) {
+        for &(ident, value) in &keys {
+            let first = *self.seen.entry(ident.clone()).or_default().entry(value.clone()).or_insert(at);
             if first != at {
                 self.survey.effects[at] = Effect::Merges;
                 self.survey.firsts.insert(at, first);
             }
-            keys.extend(
-                (self.new.get(ident.as_str()).is_none() && !has_name(value)).then_some((ident, value)),
-            );
         }
-        for (ident, value) in keys.into_iter().filter(|_| self.survey.effects[at] != Effect::Merges) {
+        if self.survey.effects[at] == Effect::Merges {
+            return;
+        }
+        let may_exist =
+            |(ident, value): &(&Keyword, &Edn)| self.new.get(ident.as_str()).is_none() && !has_name(value);
+        for (ident, value) in keys.into_iter().filter(may_exist) {
             let value = match value.as_map() {
                 Some([(key, value), ..]) => Edn::vector(vec![key.clone(), value.clone()]),
                 _ => value.clone(),
@@ -194,11 +186,18 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Collects the ids that an entity map describes and refers to.
-    fn entity(&mut self, at: usize, form: &Edn) {
+    /// Collects the ids that an entity map describes and refers to, and returns its keys.
+    fn entity<'f>(&mut self, at: usize, form: &'f Edn) -> Vec<(&'f Keyword, &'f Edn)> {
         self.described.extend(described_id(form));
+        let mut keys = Vec::new();
         for (ident, value) in entries(form) {
-            match self.attribute(ident).map(|attribute| (&attribute.value_type, attribute.many)) {
+            let attribute = self.attribute(ident);
+            let is_key = match ident.as_str() {
+                ID => value.as_str().is_none() && value.as_long().is_none_or(|id| id >= 0),
+                _ => attribute.is_some_and(|attribute| attribute.unique == Some(Unique::Identity)),
+            };
+            keys.extend(is_key.then_some((ident, value)));
+            match attribute.map(|attribute| (&attribute.value_type, attribute.many)) {
                 Some((Type::Ref, _)) => self.reference(at, ident, value),
                 None if ident.name().starts_with('_') => self.reference(at, ident, value),
                 Some((Type::Tuple(slots), is_many)) if slots.contains(&Type::Ref) => {
@@ -209,6 +208,7 @@ impl<'a> Scan<'a> {
                 _ => {}
             }
         }
+        keys
     }
 
     fn reference(&mut self, at: usize, ident: &Keyword, value: &Edn) {
