@@ -18,10 +18,9 @@ use crate::Result;
 /// ```
 ///
 /// # Errors
-/// `DB_NOT_FOUND`; errors from [`Store::open`], [`Store::cut_short`] and [`Store::open_newest`].
+/// `DB_NOT_FOUND`; errors from [`Store::open`], [`Store::find`] and [`Store::open_newest`].
 pub fn open(url: &str, name: &str) -> Result<Db> {
     let store = Store::open(url)?;
-    let kept = store.list()?.into_iter().rfind(|kept| kept.name == name).ok_or_else(|| not_found(name))?;
-    store.cut_short()?.remove(&kept.incarnation).map_or(Ok(()), Err)?;
+    let kept = store.find(name)?.ok_or_else(|| not_found(name))?;
     store.open_newest(kept.incarnation)?.map(|(db, _)| db).ok_or_else(|| not_found(name))
 }

@@ -18,7 +18,8 @@ use annals_live::Changes;
 use annals_wire::encode_error;
 use annals_wire::v1::Subscription;
 use files::Files;
-use published::{Published, StoreReader};
+use listing::ListedStore;
+use published::Published;
 use segments::SegmentCache;
 
 use crate::Result;
@@ -103,14 +104,15 @@ impl Follower {
     }
 
     fn attempt(&mut self, operation: Option<Operation>, output: &mut FollowerOutput) -> Result<()> {
-        let mut store = StoreReader { files: &mut self.files, segments: &self.segments };
         match (operation, self.database.as_mut()) {
             (Some(Operation::Open(FollowerSettings { database: name, .. })), _) => {
-                let published = store.newest(&name, None)?;
+                listing::check_format(&mut self.files)?;
+                let published = ListedStore::read(&mut self.files, &self.segments)?.newest(&name, None)?;
                 self.database =
                     Some(OpenDatabase { name, local: Local::new(published.db.clone()), published });
             }
             (Some(Operation::Poll(_)), Some(database)) => {
+                let store = ListedStore::read(&mut self.files, &self.segments)?;
                 database.move_to(store.newest(&database.name, Some(&database.published))?);
                 database.update(output)?;
             }

@@ -1,21 +1,27 @@
 //! The names and contents of the files in a store, other than segments (docs/format.md §11).
 //!
-//! This module does no I/O. The store crate and the follower of a published store both read through it.
+//! This module does no I/O. The store crate and the follower of a published store both read through its
+//! [`StoreReader`].
 
+mod reader;
 mod tail;
 
 use std::fmt::Display;
+use std::sync::Arc;
 
 use annals_edn::{Code, Error};
+pub use reader::{StoreReader, apply, is_newer, recency};
 pub use tail::{Piece, Position};
 
-use crate::segment::Hash;
-use crate::{Incarnation, Result};
+use crate::segment::{Base, Hash, SegmentPort};
+use crate::{Incarnation, Lineage, Result};
 
 /// The content of the file `format`.
 pub const FORMAT: &str = "annals store 1\n";
 /// The file that lists file names, one per line.
 pub const LISTING: &str = "listing";
+/// The file that lists the files which a backup has lost.
+pub const LOST: &str = "lost";
 /// The directory of database names.
 pub const DATABASES: &str = "databases";
 /// The directory of root files.
@@ -44,6 +50,12 @@ pub fn root(incarnation: Incarnation, number: u64) -> String {
 #[must_use]
 pub fn name(incarnation: Incarnation) -> String {
     format!("{DATABASES}/{}", incarnation.to_hex())
+}
+
+/// The name of a database whose name file contains `stored`. The names in its witness files take precedence.
+#[must_use]
+pub fn recorded_name(witnesses: &[String], stored: Option<String>) -> Option<String> {
+    stored.filter(|name| witnesses.is_empty() || witnesses.contains(name)).or(witnesses.iter().min().cloned())
 }
 
 /// The database that a root or a piece of a tail belongs to, and the last part of its name.
@@ -75,6 +87,23 @@ pub fn root_hash(file: &str, text: &str) -> Result<Hash> {
     hash.ok_or_else(|| Error::new(Code::DataLoss, format!("{file} does not contain a valid hash")))
 }
 
+/// Opens a root, and returns its trees and lineage.
+///
+/// # Errors
+/// `DIVERGED` if the root belongs to another database; errors from the port.
+pub fn open_root(
+    port: Arc<dyn SegmentPort>,
+    incarnation: Incarnation,
+    root: Hash,
+) -> Result<(Base, Lineage)> {
+    let base = Base::open(root, port)?;
+    if base.incarnation() != incarnation {
+        return Err(Error::new(Code::Diverged, "the root belongs to another database").with("root", root));
+    }
+    let lineage = Lineage(base.root.lineage);
+    Ok((base, lineage))
+}
+
 /// The file names in a listing. Listings of earlier versions have no hash.
 ///
 /// # Errors
@@ -85,6 +114,13 @@ pub fn listed(text: &str) -> Result<impl Iterator<Item = &str>> {
         None => (text, text.lines().all(|name| LISTED.iter().any(|folder| name.starts_with(folder)))),
     };
     if is_whole { Ok(names.lines()) } else { Err(damaged(LISTING)) }
+}
+
+/// Whether an error is permanent: the data is corrupt, or no source has the missing segment.
+#[must_use]
+pub fn is_lost(error: &Error) -> bool {
+    let names_segment = error.details().iter().any(|(name, _)| name == "segment");
+    error.code() == Code::DataLoss || (error.code() == Code::SegmentUnavailable && names_segment)
 }
 
 /// The error for a corrupt file that can be rewritten from the others.

@@ -15,10 +15,10 @@
 //! | `attribute_columns` | A read-optimized layout of one attribute |
 //! | `novelty` | Facts since the last index job |
 //! | [`segment`] | Stored facts |
-//! | [`layout`] | The other files of a store |
 //! | `sources` | All data sources of one database value |
 //! | `scan` | Merged scans over the sources |
 //! | [`database`] | The public database value |
+//! | [`layout`] | The other files of a store, and the rules for reading them |
 //! | [`identify`], [`build`](mod@build), [`tx`], [`components`] | Operations on a database value |
 
 mod attribute_columns;

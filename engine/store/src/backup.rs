@@ -6,7 +6,7 @@
 //! are handled by [`crate::store`].
 
 mod locks;
-pub(crate) mod lost_files;
+mod lost_files;
 mod published;
 mod purpose;
 pub(crate) mod tail;

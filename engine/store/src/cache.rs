@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use annals_db::segment::port::missing;
 use annals_db::segment::{Base, Hash, Segment, SegmentPort};
 use annals_db::{Db, Incarnation, Lineage, T};
-use annals_edn::{Code, Error};
+use annals_edn::Code;
 use bytes::Bytes;
 
 use crate::Result;
@@ -158,12 +158,7 @@ pub fn open_root(
     incarnation: Incarnation,
     root: Hash,
 ) -> Result<(Base, Lineage)> {
-    let base = Base::open(root, port)?;
-    if base.incarnation() != incarnation {
-        return Err(Error::new(Code::Diverged, "the root belongs to another database").with("root", root));
-    }
-    let lineage = Lineage(base.root.lineage);
-    Ok((base, lineage))
+    annals_db::layout::open_root(port, incarnation, root)
 }
 
 impl CacheTiers {

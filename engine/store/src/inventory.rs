@@ -10,14 +10,13 @@
 use std::collections::{BTreeSet, HashMap};
 
 use annals_db::Incarnation;
-use annals_db::layout::{DATABASES, HASH_LINE, LISTED, damaged};
+use annals_db::layout::{DATABASES, HASH_LINE, LISTED, LOST, damaged, recorded_name};
 pub(crate) use annals_db::layout::{LISTING, ROOTS, listed};
 use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::backend::{self, Backend, Listed};
-use crate::backup::lost_files::LOST;
 use crate::owned;
 use crate::store::Store;
 
@@ -114,7 +113,7 @@ impl Store {
             .collect()
     }
 
-    pub(crate) fn listable(&self) -> Result<BTreeSet<String>> {
+    fn listable(&self) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for folder in LISTED {
             names.extend(backend::list_files(&*self.backend, folder)?);
@@ -154,12 +153,7 @@ impl Witnesses {
 
     /// The name of a database whose name file contains `said`. Witness files take precedence.
     pub(crate) fn name(&self, incarnation: Incarnation, said: Option<String>) -> Option<String> {
-        match self.0.get(&incarnation.to_hex()) {
-            Some(names) if !said.as_ref().is_some_and(|said| names.contains(said)) => {
-                names.iter().min().cloned()
-            }
-            _ => said,
-        }
+        recorded_name(self.0.get(&incarnation.to_hex()).map_or(&[], Vec::as_slice), said)
     }
 }
 

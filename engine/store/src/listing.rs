@@ -1,7 +1,7 @@
 //! The databases in a store, and their restore points.
 
-use annals_db::segment::port::missing;
-use annals_db::segment::{Hash, Segment};
+use annals_db::layout::{StoreReader, is_lost, recency};
+use annals_db::segment::Hash;
 use annals_db::{Incarnation, T};
 use annals_edn::{Code, Error};
 
@@ -80,15 +80,23 @@ impl Store {
         }
         found.sort_by(|x, y| x.name.cmp(&y.name));
         for namesakes in found.chunk_by_mut(|x, y| x.name == y.name).filter(|namesakes| namesakes.len() > 1) {
-            namesakes.sort_by_cached_key(|kept| self.last_instant(kept).max(kept.incarnation.created()));
+            namesakes.sort_by_cached_key(|kept| {
+                let instant = self.last_instant(kept.incarnation).ok();
+                recency(kept.incarnation, instant.or(kept.last().map(|root| root.instant)))
+            });
         }
         Ok(found)
     }
 
-    fn last_instant(&self, kept: &Kept) -> Option<i64> {
-        let root = kept.last()?;
-        let tail = self.last_in_tail(kept.incarnation, root.t, T(u64::MAX)).ok().flatten();
-        Some(tail.map_or(root.instant, |last| last.instant))
+    /// The most recent database called `name`, or the one whose incarnation is `name` in hexadecimal.
+    ///
+    /// # Errors
+    /// Errors from [`Store::list`] and [`StoreReader::most_recent`].
+    pub fn find(&self, name: &str) -> Result<Option<Kept>> {
+        let mut found = self.list()?;
+        found.retain(|kept| kept.name == name || kept.incarnation.to_hex() == name);
+        let chosen = self.most_recent(&Vec::from_iter(found.iter().map(|kept| kept.incarnation)))?;
+        Ok(found.into_iter().find(|kept| Some(kept.incarnation) == chosen))
     }
 
     /// Rejects a database whose newest restore point is lost, so that an older one is not mistaken for it.
@@ -96,7 +104,7 @@ impl Store {
     /// # Errors
     /// `DATA_LOSS`; backend errors.
     pub fn expect_newest(&self, incarnation: Incarnation) -> Result<()> {
-        let greatest = || Ok(self.numbers(incarnation)?.into_iter().max());
+        let greatest = || Ok(self.root_numbers(incarnation)?.into_iter().max());
         while let Some(number) = greatest()? {
             let why = match self.state(incarnation, number) {
                 Ok(None) => "it is missing".to_owned(),
@@ -125,7 +133,7 @@ impl Store {
     /// # Errors
     /// Backend errors, including those from reading a root that may exist.
     pub fn newest_state(&self, incarnation: Incarnation) -> Result<(u64, Option<Point>)> {
-        let mut numbers = self.numbers(incarnation)?;
+        let mut numbers = self.root_numbers(incarnation)?;
         numbers.sort_unstable();
         let greatest = numbers.last().copied().unwrap_or(0);
         for number in numbers.into_iter().rev() {
@@ -140,22 +148,7 @@ impl Store {
 
     /// The restore point of root `number`; `None` if its root file has been removed.
     fn state(&self, incarnation: Incarnation, number: u64) -> Result<Option<Point>> {
-        let Some(root) = self.root(incarnation, number)? else { return Ok(None) };
-        let read = self.port().get(&[root])?.pop().ok_or_else(|| missing(&root))?;
-        let Segment::Root(_, said) = &*read else {
-            let message =
-                format!("{} refers to a segment that is not a root", backend::root(incarnation, number));
-            return Err(Error::new(Code::DataLoss, message));
-        };
-        Ok(Some(Point { number, root, t: said.t, instant: said.last_instant }))
-    }
-}
-
-/// Whether the error is permanent: the data is corrupt, or no source has the missing segment.
-fn is_lost(error: &Error) -> bool {
-    match error.code() {
-        Code::DataLoss => true,
-        Code::SegmentUnavailable => error.details().iter().any(|(name, _)| name == "segment"),
-        _ => false,
+        let root = self.read_root(incarnation, number)?;
+        Ok(root.map(|(hash, root)| Point { number, root: hash, t: root.t, instant: root.last_instant }))
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_db::build::SegmentSink;
+use annals_db::layout::StoreReader;
 use annals_db::segment::port::missing;
 use annals_db::segment::{Base, Build, Hash, Root, Segment, SegmentPort};
 use annals_db::{Incarnation, Lineage};
@@ -35,7 +36,7 @@ use crate::walk::{AT_A_TIME, Walk};
 #[derive(Clone)]
 pub struct Store {
     pub(crate) backend: Arc<dyn Backend>,
-    port: Arc<CachedPort>,
+    pub(crate) port: Arc<CachedPort>,
     /// for a member's own store: the source of missing segments
     others: Option<Arc<RemoteSegments>>,
     /// for a shared store: the source of segments that were written before the cluster used this store
@@ -350,7 +351,8 @@ impl Store {
     /// # Errors
     /// If the backend fails.
     pub fn unname(&self, incarnation: Incarnation) -> Result<()> {
-        let roots = self.numbers(incarnation)?.into_iter().map(|number| backend::root(incarnation, number));
+        let roots =
+            self.root_numbers(incarnation)?.into_iter().map(|number| backend::root(incarnation, number));
         let name = self.backend.text(&backend::name(incarnation))?;
         self.backend.remove(roots.chain(inventory::name_files(incarnation, name.as_deref())).collect())
     }
@@ -461,15 +463,9 @@ impl Store {
     /// # Errors
     /// If the backend fails.
     pub fn newest_root(&self, incarnation: Incarnation, from: u64) -> Result<Option<(u64, Hash)>> {
-        let newest = self.numbers(incarnation)?.into_iter().max();
+        let newest = self.root_numbers(incarnation)?.into_iter().max();
         let Some(newest) = newest.filter(|newest| *newest >= from) else { return Ok(None) };
         Ok(self.root(incarnation, newest)?.map(|hash| (newest, hash)))
-    }
-
-    /// The root numbers of a database in this store, in unspecified order.
-    pub(crate) fn numbers(&self, incarnation: Incarnation) -> Result<Vec<u64>> {
-        let names = self.backend.names(&format!("roots/{}", incarnation.to_hex()))?;
-        Ok(names.iter().filter_map(|number| number.parse().ok()).collect())
     }
 }
 

@@ -27,6 +27,16 @@ pub(crate) fn store() -> (tempfile::TempDir, Store) {
     (dir, store)
 }
 
+/// Two roots, and a transaction after them.
+pub(crate) fn backup() -> (tempfile::TempDir, Store) {
+    let ((dir, store), history) = (store(), History::new(3, 1));
+    for t in [1, 2] {
+        store.name_copied_root(INCARNATION, "texts", t, &history.index(&store, t as usize), T(t)).unwrap();
+    }
+    store.append(INCARNATION, history.at(2), &history.bodies[2..]).unwrap();
+    (dir, store)
+}
+
 pub(crate) fn with(db: &Db, text: &str) -> Db {
     let context = Context {
         now: 5,

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use annals_db::layout::StoreReader;
 use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::{Code, Error};
 use annals_store::standalone::{Config, Standalone};
-use annals_store::{Location, Store};
+use annals_store::{Listed, Location, Store};
 
 use super::lock;
 use crate::Result;
@@ -30,9 +31,7 @@ pub(super) enum Contents {
 pub(super) struct Snapshot {
     pub(super) store: Store,
     exists: bool,
-    /// If several databases have the same name, the last one is used.
-    by_name: BTreeMap<String, Incarnation>,
-    cut_short: BTreeMap<Incarnation, Error>,
+    by_name: BTreeMap<String, Vec<Incarnation>>,
 }
 
 impl Source {
@@ -98,25 +97,16 @@ impl Source {
 
 impl Snapshot {
     fn read(store: Store) -> Result<Snapshot> {
-        if !store.is_there()? {
-            return Ok(Snapshot {
-                store,
-                exists: false,
-                by_name: BTreeMap::new(),
-                cut_short: BTreeMap::new(),
-            });
+        let (exists, mut by_name) = (store.is_there()?, BTreeMap::<_, Vec<_>>::new());
+        for Listed { incarnation, name, .. } in if exists { store.databases()? } else { Vec::new() } {
+            by_name.entry(name.unwrap_or_else(|| incarnation.to_hex())).or_default().push(incarnation);
         }
-        let cut_short = store.cut_short()?;
-        let by_name = store.list()?.into_iter().map(|kept| (kept.name, kept.incarnation)).collect();
-        Ok(Snapshot { store, exists: true, by_name, cut_short })
+        Ok(Snapshot { store, exists, by_name })
     }
 
-    /// The newest value of a database. Blocks.
+    /// The newest value of the most recent database of that name. Blocks.
     pub(super) fn open(&self, name: &str) -> Result<Option<(Db, Lineage)>> {
-        let Some(incarnation) = self.by_name.get(name) else { return Ok(None) };
-        match self.cut_short.get(incarnation) {
-            Some(error) => Err(error.clone()),
-            None => self.store.open_newest(*incarnation),
-        }
+        let chosen = self.store.most_recent(self.by_name.get(name).map_or(&[], Vec::as_slice))?;
+        chosen.map_or(Ok(None), |incarnation| self.store.open_newest(incarnation))
     }
 }

@@ -195,6 +195,24 @@ fn a_name_moves_to_the_database_that_was_written_last() {
     driver.list(|name| !name.ends_with(".free"));
     let update = driver.poll().unwrap();
     assert_eq!((update.basis_t, rows(update.changes[0].change.as_ref().unwrap())), (4, "4".to_owned()));
+
+    // A tail file that the root covers has no effect on the choice, but a later one may.
+    driver.store.insert(format!("tails/{FORGETFUL}/5-5"), Vec::new());
+    driver.list(|name| !name.ends_with(".free") && !name.ends_with("/6-6"));
+    assert_eq!(driver.open("forgetful").unwrap(), 4);
+    driver.store.insert(format!("tails/{FORGETFUL}/6-6"), Vec::new());
+    driver.list(|name| !name.ends_with(".free"));
+    assert_eq!(driver.open("forgetful").unwrap_err().code(), Code::DataLoss);
+}
+
+#[test]
+fn a_name_file_that_matches_no_witness_is_ignored() {
+    let mut driver = Driver::new();
+    driver.store.insert(format!("databases/{FORGETFUL}.renamed"), Vec::new());
+    driver.store.insert(format!("databases/{FORGETFUL}"), b"corrupt".to_vec());
+    driver.list(|_| true);
+    assert_eq!(driver.open("corrupt").unwrap_err().code(), Code::DbNotFound);
+    assert_eq!(driver.open("forgetful").unwrap(), 6);
 }
 
 #[test]

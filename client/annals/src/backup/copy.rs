@@ -122,7 +122,8 @@ impl Cluster {
         let last = blocking(move || {
             // A restore rejects a database whose newest files are recorded as lost.
             store.supersede_lost_root(incarnation, &root)?;
-            store.cut_short()?.remove(&incarnation).map_or_else(|| store.last_t(incarnation, t), Err)
+            store.expect_complete(incarnation)?;
+            store.last_t(incarnation, t)
         });
         // A continuous backup was faster, or the cluster was rolled back.
         let last = last.await?;
@@ -245,7 +246,7 @@ pub(super) async fn from_store(
             root = from.newest_state(incarnation)?.1.filter(|newer| newer.number > number);
             if root.is_none() || reached.as_ref().is_ok_and(|reached| *reached >= goal) {
                 let reached = reached?;
-                return store.cut_short()?.remove(&incarnation).map_or(Ok(reached), Err);
+                return store.expect_complete(incarnation).map(|()| reached);
             }
         }
         Ok(T(0))

@@ -9,9 +9,10 @@ use annals_client::{Client, Code, Error};
 use annals_db::build::contents::{Contents, Difference, Digest};
 use annals_db::build::rebuild::Rebuild;
 use annals_db::build::{build, open};
+use annals_db::layout::{apply, is_lost};
 use annals_db::segment::port::missing;
 use annals_db::segment::{Build, Hash, Segment};
-use annals_db::{Db, Incarnation, Index, Lineage, T, TxBody};
+use annals_db::{Db, Incarnation, Index, Lineage, T};
 use annals_store::standalone::{Config, IndexJob, Standalone, StoredIndex};
 use annals_store::{Caches, Location, Position, RemoteSegments, Store};
 use annals_wire::v1;
@@ -148,8 +149,7 @@ impl Reindexed {
 
 fn in_store(store: &Store, name: &str) -> Result<State, Error> {
     let database = restore::find(store, name)?;
-    store.cut_short()?.remove(&database.incarnation).map_or(Ok(()), Err)?;
-    let root = restore::newest_root(&database)?;
+    let root = restore::newest_root(store, &database)?;
     let tail = store.tail(database.incarnation, position(&*location::store_segments(store), root)?)?;
     Ok(State { name: database.name, incarnation: database.incarnation, root, tail })
 }
@@ -217,10 +217,8 @@ fn rebuild(old: State, fetch: Arc<RemoteSegments>) -> Result<Reindexed, Error> {
     annals_db::limit_column_caches(0);
     let scratch =
         Store::own_with(directory.path(), fetch, &Caches { memory_bytes: CACHE_BYTES, disk: None })?;
-    let with_tail =
-        |db: Db| old.tail.iter().try_fold(db, |db, body| db.apply(&Arc::new(TxBody::decode(body)?)));
     // The old indexes are read first, because the source may replace and collect them during a long rebuild.
-    let before = open(old.root, scratch.port()).and_then(with_tail);
+    let before = open(old.root, scratch.port()).and_then(|db| apply(db, &old.tail));
     let digests = Contents::ALL.map(|contents| contents.digest(before.as_ref().map_err(Error::clone)?));
     if let Some(error) =
         digests.iter().filter_map(|digest| digest.as_ref().err()).find(|error| !is_lost(error))
@@ -235,7 +233,7 @@ fn rebuild(old: State, fetch: Arc<RemoteSegments>) -> Result<Reindexed, Error> {
     if !old.tail.is_empty() {
         let end =
             Position { t: rebuilt.base.t(), lineage: Lineage(rebuilt.base.root.lineage) }.after(&old.tail);
-        root = build(&with_tail(Db::open(rebuilt.base))?, job()?, end.lineage, &mut scratch.sink())?;
+        root = build(&apply(Db::open(rebuilt.base), &old.tail)?, job()?, end.lineage, &mut scratch.sink())?;
     }
     let db = open(root, scratch.port())?;
     let mut indexes = Vec::new();
@@ -256,12 +254,6 @@ fn unused_build_number() -> Result<u64, Error> {
     let random = generate(&SystemRandom::new())
         .map_err(|_| Error::new(Code::Internal, "no random numbers are available"));
     Ok(u64::from_le_bytes(random?.expose()) | 1 << 63)
-}
-
-/// Whether a segment is missing or corrupt, as opposed to its source being unavailable.
-fn is_lost(error: &Error) -> bool {
-    let names_segment = error.details().iter().any(|(name, _)| name == "segment");
-    error.code() == Code::DataLoss || (error.code() == Code::SegmentUnavailable && names_segment)
 }
 
 fn unreadable_log(error: Error) -> Error {

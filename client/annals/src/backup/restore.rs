@@ -75,20 +75,17 @@ pub async fn fork(client: &Client, database: &str, name: &str) -> Result<u64, Er
 
 /// The newest database called `name`, or the one whose incarnation is `name` in hexadecimal.
 pub fn find(store: &Store, name: &str) -> Result<Kept, Error> {
-    let all = store.list()?;
-    let names: Vec<&str> = all.iter().map(|database| database.name.as_str()).collect();
+    if let Some(database) = store.find(name)? {
+        return Ok(database);
+    }
+    let names: Vec<String> = store.list()?.into_iter().map(|database| database.name).collect();
     let message = format!("the backup has no database '{name}'");
-    let none = || Error::new(Code::DbNotFound, message).hint(format!("it contains: {}", names.join(", ")));
-    all.iter()
-        .rfind(|database| database.name == name || database.incarnation.to_hex() == name)
-        .cloned()
-        .ok_or_else(none)
+    Err(Error::new(Code::DbNotFound, message).hint(format!("it contains: {}", names.join(", "))))
 }
 
 /// The last t of `database`. Fails if its newest files are lost, so that an older state is never restored silently.
 pub(super) fn verified_end(store: &Store, database: &Kept) -> Result<T, Error> {
-    store.cut_short()?.remove(&database.incarnation).map_or(Ok(()), Err)?;
-    let end = newest_root(database).and_then(|_| store.verify_tail(database.incarnation))?;
+    let end = newest_root(store, database).and_then(|_| store.verify_tail(database.incarnation))?;
     if end == T(0) {
         let message = format!("database '{}' has no transactions", database.name);
         let error = Error::new(Code::InvalidArgument, message).with("database", &database.name);
@@ -97,8 +94,9 @@ pub(super) fn verified_end(store: &Store, database: &Kept) -> Result<T, Error> {
     Ok(end)
 }
 
-/// The newest root of `database`.
-pub(super) fn newest_root(database: &Kept) -> Result<Hash, Error> {
+/// The newest root of `database`. Fails if newer files are lost.
+pub(super) fn newest_root(store: &Store, database: &Kept) -> Result<Hash, Error> {
+    store.expect_complete(database.incarnation)?;
     let last = database.last();
     let newer = database.unreadable.iter().rfind(|point| last.is_none_or(|last| point.number > last.number));
     match (newer, last) {
@@ -126,7 +124,7 @@ fn root_at(store: &Store, scratch: &Store, database: &Kept, t: T) -> Result<Hash
     }
     let latest = match database.last().filter(|newest| (1..=newest.t.0).contains(&t.0)) {
         Some(newest) => Some(Db::open(store.open_root(database.incarnation, newest.root)?.0)),
-        None => store.open_newest(database.incarnation)?.map(|(db, _)| db),
+        None => store.open_remaining(database.incarnation)?.map(|(db, _)| db),
     };
     let last = latest.as_ref().map_or(0, |db| db.basis().0);
     let latest = latest.filter(|_| (1..=last).contains(&t.0)).ok_or_else(|| {

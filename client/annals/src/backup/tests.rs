@@ -102,11 +102,11 @@ fn a_prune_refuses_where_a_state_cannot_be_read() {
     let refused = prune(&open(), 1, Duration::ZERO, false).err().unwrap();
     assert!(refused.message().contains(&format!("roots/{:032x}/4 of 'docs'", INCARNATION.0)), "{refused}");
     let kept = find(&open(), "docs").unwrap();
-    assert!(newest_root(&kept).unwrap_err().hint_text().unwrap().contains("--t 3"));
+    assert!(newest_root(&open(), &kept).unwrap_err().hint_text().unwrap().contains("--t 3"));
     std::fs::write(&file, named).unwrap();
     assert_eq!(ts(&open()), [1, 2, 3, 4]);
     prune(&open(), 1, Duration::ZERO, false).unwrap();
-    assert_eq!(newest_root(&find(&open(), "docs").unwrap()).unwrap(), roots[3]);
+    assert_eq!(newest_root(&open(), &find(&open(), "docs").unwrap()).unwrap(), roots[3]);
     assert_eq!(ts(&open()), [4]);
 }
 

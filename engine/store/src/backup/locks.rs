@@ -16,12 +16,12 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use annals_db::layout::LOST;
 use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::backend;
-use crate::backup::lost_files::LOST;
 use crate::collect::Collected;
 use crate::owned;
 use crate::store::Store;

@@ -3,21 +3,54 @@
 //!
 //! The listing reveals such losses. Before it is rewritten, the missing files that it names are recorded in `lost`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use annals_db::Incarnation;
-use annals_db::segment::Hash;
+use annals_db::layout::{LOST, StoreReader, TAILS, is_newer};
+use annals_db::segment::{Hash, SegmentPort};
+use annals_db::{Incarnation, T};
 use annals_edn::{Code, Error};
 
 use crate::Result;
-use crate::backend::parts;
+use crate::backend::{self, parts};
 use crate::inventory::{LISTING, ROOTS, is_of_copy, listed};
 use crate::owned;
 use crate::store::Store;
 
-pub(crate) const LOST: &str = "lost";
+#[doc(hidden)]
+impl StoreReader for Store {
+    fn file(&self, name: &str) -> Result<Option<String>> {
+        self.backend.text(name)
+    }
+
+    fn file_names(&self, directory: &str) -> Result<Vec<String>> {
+        self.backend.names(directory)
+    }
+
+    fn segments(&self) -> &dyn SegmentPort {
+        &*self.port
+    }
+
+    fn lost_files(&self, incarnation: Incarnation) -> Result<Vec<String>> {
+        let directories = [ROOTS, TAILS].map(|parent| format!("{parent}/{}", incarnation.to_hex()));
+        Ok(Vec::from_iter(self.losses_in(&directories)?))
+    }
+
+    fn loss_error(&self, file: &str) -> Error {
+        gone([file.to_owned()])
+    }
+}
 
 impl Store {
+    /// Rejects a database that has lost its most recent files.
+    ///
+    /// # Errors
+    /// `DATA_LOSS`; backend errors.
+    pub fn expect_complete(&self, incarnation: Incarnation) -> Result<()> {
+        // The lost files do not include pieces that others make redundant.
+        self.expect_end(incarnation, T(0))
+    }
+
     /// The databases of a backup that have lost their most recent files, each with its error.
     ///
     /// # Errors
@@ -25,10 +58,9 @@ impl Store {
     pub fn cut_short(&self) -> Result<BTreeMap<Incarnation, Error>> {
         let mut found = BTreeMap::new();
         for file in self.losses()? {
-            let Some((incarnation, last)) = parts(&file) else { continue };
-            let is_older_root =
-                |number: u64| Ok(self.numbers(incarnation)?.iter().any(|here| *here > number));
-            if !last.parse().map_or(Ok(false), is_older_root)? {
+            if let Some((incarnation, _)) = parts(&file)
+                && is_newer(&file, self.newest_number(incarnation)?, T(0))
+            {
                 found.insert(incarnation, gone([file]));
             }
         }
@@ -47,9 +79,9 @@ impl Store {
     /// # Errors
     /// If the backend fails.
     pub fn supersede_lost_root(&self, incarnation: Incarnation, root: &Hash) -> Result<()> {
-        let number = |file: &String| parts(file).filter(|(of, _)| *of == incarnation)?.1.parse::<u64>().ok();
-        match self.losses()?.iter().filter_map(number).max() {
-            Some(lost) if self.numbers(incarnation)?.iter().all(|here| *here < lost) => {
+        let number = |file: &String| parts(file)?.1.parse::<u64>().ok();
+        match self.lost_files(incarnation)?.iter().filter_map(number).max() {
+            Some(lost) if self.newest_number(incarnation)? < lost => {
                 self.put_root(incarnation, lost, root)?;
                 self.put_listing()
             }
@@ -76,19 +108,27 @@ impl Store {
     }
 
     fn losses(&self) -> Result<BTreeSet<String>> {
+        self.losses_in(&[ROOTS, TAILS].map(str::to_owned))
+    }
+
+    /// The listed files in `directories` that are missing, except pieces that a root or other pieces cover.
+    fn losses_in(&self, directories: &[String]) -> Result<BTreeSet<String>> {
         loop {
             let Some(listing) = self.backend.text(LISTING)?.filter(|text| is_of_copy(text)) else {
                 return Ok(BTreeSet::new());
             };
             let noted = self.backend.text(LOST)?.unwrap_or_default();
-            let (here, mut lost) = (self.listable()?, BTreeSet::new());
             // A corrupt listing is ignored.
             let named = listed(&listing).into_iter().flatten().chain(noted.lines());
-            for file in named.filter(|file| owned::is_listable(file)) {
-                if !here.contains(file) && (file.starts_with(ROOTS) || self.is_missed(file)?) {
-                    lost.insert(file.to_owned());
+            let is_wanted = |file: &&str| directories.iter().any(|it| file.starts_with(it.as_str()));
+            let named = named.filter(is_wanted).filter(|file| owned::is_listable(file));
+            let mut lost: BTreeSet<String> = named.map(str::to_owned).collect();
+            for directory in directories {
+                for file in backend::list_files(&*self.backend, directory)? {
+                    lost.remove(&file);
                 }
             }
+            let lost = self.without_covered_pieces(lost)?;
             // A prune removes files before it updates the listing.
             if lost.is_empty() || self.is_cut_off()? {
                 return Ok(BTreeSet::new());
@@ -97,6 +137,19 @@ impl Store {
                 return Ok(lost);
             }
         }
+    }
+
+    fn without_covered_pieces(&self, files: BTreeSet<String>) -> Result<BTreeSet<String>> {
+        let mut ends = HashMap::new();
+        for (incarnation, _) in files.iter().filter(|file| file.starts_with(TAILS)).filter_map(|it| parts(it))
+        {
+            if let Entry::Vacant(end) = ends.entry(incarnation) {
+                let (_, root) = self.newest_state(incarnation)?;
+                end.insert(root.map_or(Ok(T(u64::MAX)), |root| self.last_t(incarnation, root.t))?);
+            }
+        }
+        let end = |file: &str| ends.get(&parts(file)?.0).copied();
+        Ok(files.into_iter().filter(|file| end(file).is_none_or(|t| is_newer(file, 0, t))).collect())
     }
 }
 

@@ -9,9 +9,8 @@
 //! them.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
-use annals_db::layout::Piece;
+use annals_db::layout::{Piece, StoreReader};
 use annals_db::segment::Hash;
 use annals_db::{Db, Incarnation, Lineage, T, TxBody, TxHead};
 use annals_edn::{Code, Error};
@@ -43,15 +42,22 @@ impl Store {
     /// here.
     ///
     /// # Errors
-    /// Errors from [`Store::expect_newest`], [`Store::open_root`] and [`Store::tail`].
+    /// Errors from [`Store::expect_complete`] and [`Store::open_remaining`].
     pub fn open_newest(&self, incarnation: Incarnation) -> Result<Option<(Db, Lineage)>> {
+        self.expect_complete(incarnation)?;
+        self.open_remaining(incarnation)
+    }
+
+    /// Like [`Store::open_newest`], but ignores lost files, so the value may be older than one that the store had. This
+    /// is for a caller that needs only the transactions up to a known t.
+    ///
+    /// # Errors
+    /// Errors from [`Store::expect_newest`], [`Store::open_root`] and [`Store::tail`].
+    pub fn open_remaining(&self, incarnation: Incarnation) -> Result<Option<(Db, Lineage)>> {
         self.expect_newest(incarnation)?;
         self.at_newest_root(incarnation, |root| {
             let (base, lineage) = self.open_root(incarnation, root.root)?;
-            let start = Position { t: root.t, lineage };
-            let bodies = self.tail(incarnation, start)?;
-            let apply = |db: Db, body: &Bytes| db.apply(&Arc::new(TxBody::decode(body)?));
-            Ok((bodies.iter().try_fold(Db::open(base), apply)?, start.after(&bodies).lineage))
+            self.apply_tail(Db::open(base), lineage)
         })
     }
 
@@ -89,14 +95,7 @@ impl Store {
     /// # Errors
     /// `DATA_LOSS` if a piece is corrupt; `DIVERGED` if it has a different history; backend errors.
     pub fn tail(&self, incarnation: Incarnation, from: Position) -> Result<Vec<Bytes>> {
-        let (mut at, mut tail) = (from, Vec::new());
-        for piece in self.pieces_after(incarnation, from.t)? {
-            let (start, bodies) = self.read_piece(incarnation, piece)?;
-            let new = at.unseen(start, &bodies, &piece.file(incarnation))?;
-            at = at.after(new);
-            tail.extend_from_slice(new);
-        }
-        Ok(tail)
+        Ok(self.read_tail(incarnation, from)?.0)
     }
 
     /// Durably appends the encoded transactions that follow `from`. Returns the size of the new piece in bytes.
@@ -187,14 +186,6 @@ impl Store {
         self.append(incarnation, start, &bodies).map(drop)
     }
 
-    /// Whether the missing `file` was a piece that extended beyond the current end of its database.
-    pub(crate) fn is_missed(&self, file: &str) -> Result<bool> {
-        let piece = backend::parts(file).and_then(|(of, name)| Some((of, Piece::named(name)?)));
-        let Some((incarnation, piece)) = piece else { return Ok(false) };
-        let (_, root) = self.newest_state(incarnation)?;
-        root.map_or(Ok(false), |root| Ok(self.last_t(incarnation, root.t)?.0 < piece.last))
-    }
-
     /// The last transaction after `after` and up to `until` in any intact piece.
     ///
     /// # Errors
@@ -224,31 +215,15 @@ impl Store {
         loop {
             let (number, Some(root)) = self.newest_state(incarnation)? else { return Ok(None) };
             let found = read(root);
-            if self.numbers(incarnation)?.iter().all(|now| *now <= number) {
+            if self.newest_number(incarnation)? <= number {
                 return found.map(Some);
             }
         }
     }
 
-    fn pieces(&self, incarnation: Incarnation) -> Result<Vec<Piece>> {
-        let names = self.backend.names(&format!("{FOLDER}/{}", incarnation.to_hex()))?;
-        Ok(names.iter().filter_map(|name| Piece::named(name)).collect())
-    }
-
     /// The contiguous pieces that continue from `t`, in order.
     fn pieces_after(&self, incarnation: Incarnation, t: T) -> Result<Vec<Piece>> {
         Ok(Piece::after(self.pieces(incarnation)?, t))
-    }
-
-    fn read_piece(&self, incarnation: Incarnation, piece: Piece) -> Result<(Position, Vec<Bytes>)> {
-        let file = piece.file(incarnation);
-        let lost = |how: &str| {
-            Error::new(Code::DataLoss, format!("{file} is {how}")).hint(
-                "run 'annals verify --repair', or delete that file to truncate the backup at that point",
-            )
-        };
-        let text = self.backend.text(&file)?.ok_or_else(|| lost("missing"))?;
-        piece.decode(&text).ok_or_else(|| lost("corrupt"))
     }
 }
 

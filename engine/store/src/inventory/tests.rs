@@ -6,17 +6,7 @@ use std::time::Duration;
 use annals_db::T;
 
 use super::*;
-use crate::tests::{History, INCARNATION, store};
-
-/// Two states of a database, and a transaction behind them.
-fn copy() -> (tempfile::TempDir, Store) {
-    let ((dir, store), history) = (store(), History::new(3, 1));
-    for t in [1, 2] {
-        store.name_copied_root(INCARNATION, "texts", t, &history.index(&store, t as usize), T(t)).unwrap();
-    }
-    store.append(INCARNATION, history.at(2), &history.bodies[2..]).unwrap();
-    (dir, store)
-}
+use crate::tests::{INCARNATION, backup};
 
 fn is_whole(store: &Store) -> bool {
     store.verify_names().unwrap().is_empty()
@@ -25,7 +15,7 @@ fn is_whole(store: &Store) -> bool {
 
 #[test]
 fn every_flipped_bit_of_a_name_is_found_and_mended() {
-    let (dir, store) = copy();
+    let (dir, store) = backup();
     assert!(is_whole(&store));
     for name in [backend::name(INCARNATION), backend::root(INCARNATION, 2)] {
         let file = dir.path().join(&name);
@@ -44,7 +34,7 @@ fn every_flipped_bit_of_a_name_is_found_and_mended() {
 
 #[test]
 fn every_flipped_bit_and_every_cut_of_a_listing_is_found() {
-    let (_dir, store) = copy();
+    let (_dir, store) = backup();
     let whole = store.backend.text(LISTING).unwrap().unwrap().into_bytes();
     let flipped = (0..whole.len() * 8).map(|bit| {
         let mut bytes = whole.clone();
@@ -60,12 +50,14 @@ fn every_flipped_bit_and_every_cut_of_a_listing_is_found() {
 #[test]
 fn what_is_gone_at_the_end_is_missed_after_later_writes_too_and_nothing_is_pruned_then() {
     for name in [backend::root(INCARNATION, 2), format!("tails/{}/3-3", INCARNATION.to_hex())] {
-        let (dir, store) = copy();
+        let (dir, store) = backup();
         let bytes = fs::read(dir.path().join(&name)).unwrap();
         fs::remove_file(dir.path().join(&name)).unwrap();
         for _ in 0..2 {
             assert!(store.verify_names().unwrap()[0].message().contains(&name));
             assert!(store.cut_short().unwrap().contains_key(&INCARNATION));
+            assert!(store.open_newest(INCARNATION).err().unwrap().message().ends_with(&name));
+            assert!(store.open_remaining(INCARNATION).unwrap().unwrap().0.basis() < T(3));
             let refused = store.prune(|| Ok(Vec::new()), Duration::ZERO, false).unwrap_err();
             assert_eq!(refused.code(), Code::DataLoss);
             store.put_listing().unwrap();
@@ -77,14 +69,36 @@ fn what_is_gone_at_the_end_is_missed_after_later_writes_too_and_nothing_is_prune
 
 #[test]
 fn an_older_state_that_is_gone_keeps_nobody_from_the_newest() {
-    let (dir, store) = copy();
+    let (dir, store) = backup();
     fs::remove_file(dir.path().join(backend::root(INCARNATION, 1))).unwrap();
     assert!(!is_whole(&store) && store.cut_short().unwrap().is_empty());
+    assert_eq!(store.open_newest(INCARNATION).unwrap().unwrap().0.basis(), T(3));
+}
+
+#[test]
+fn a_name_is_not_resolved_while_an_unreadable_database_may_be_the_most_recent() {
+    // Created at 1 ms, and so before the last transaction of either.
+    let ((dir, store), other) = (backup(), Incarnation(1 << 80 | 7 << 76));
+    let find = |name: &str| store.find(name).map(|kept| kept.unwrap().incarnation);
+    store.put_named_root(other, "texts", 1, &store.root(INCARNATION, 1).unwrap().unwrap()).unwrap();
+    assert_eq!(find("texts").unwrap(), other);
+    for file in [backend::root(INCARNATION, 2), format!("tails/{}/3-3", INCARNATION.to_hex())] {
+        let intact = fs::read(dir.path().join(&file)).unwrap();
+        fs::write(dir.path().join(&file), "corrupt").unwrap();
+        let error = find("texts").unwrap_err();
+        assert!(error.code() == Code::DataLoss && error.message().contains(&file), "{error:?}");
+        assert_eq!((find(&other.to_hex()).unwrap(), store.list().unwrap().len()), (other, 2));
+        fs::write(dir.path().join(&file), intact).unwrap();
+    }
+    // A database that was created later is the most recent, whatever its files contain.
+    let latest = Incarnation(1_000 << 80 | 7 << 76);
+    store.put_named_root(latest, "texts", 1, &Hash::of(b"missing")).unwrap();
+    assert_eq!(find("texts").unwrap(), latest);
 }
 
 #[test]
 fn a_place_is_a_copy_or_the_store_of_a_cluster() {
-    let (_dir, store) = copy();
+    let (_dir, store) = backup();
     store.refuse_cluster().unwrap();
     assert_eq!(store.take_for_cluster().unwrap_err().code(), Code::Config);
     assert_eq!(store.collect(&[], Duration::ZERO, false).unwrap_err().code(), Code::Config);

@@ -114,7 +114,7 @@ impl Gap {
             (None, Some(incarnation)) => (incarnation, None),
             _ => return Ok(None),
         };
-        let Some((db, lineage)) = backup.open_newest(incarnation)? else { return Ok(None) };
+        let Some((db, lineage)) = backup.open_remaining(incarnation)? else { return Ok(None) };
         // A backup ends where an entry does, so if it has a part of the last entry, it has all of it.
         let end = end.unwrap_or(Position { t: db.basis(), lineage });
         let mut entries = Vec::new();

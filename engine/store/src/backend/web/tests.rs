@@ -8,17 +8,7 @@ use annals_db::T;
 use super::*;
 use crate::Store;
 use crate::tests::mock_server::{MockServer, Reply};
-use crate::tests::{History, INCARNATION, store};
-
-/// Two roots, and a transaction after them.
-fn backup() -> (tempfile::TempDir, Store) {
-    let ((dir, store), history) = (store(), History::new(3, 1));
-    for t in [1, 2] {
-        store.name_copied_root(INCARNATION, "texts", t, &history.index(&store, t as usize), T(t)).unwrap();
-    }
-    store.append(INCARNATION, history.at(2), &history.bodies[2..]).unwrap();
-    (dir, store)
-}
+use crate::tests::{INCARNATION, backup};
 
 /// Sends chunked responses, requires a token, and responds with 403 for a missing file.
 fn cdn(dir: &Path) -> (MockServer, String) {

@@ -1,11 +1,9 @@
 //! The state of a database name at a log position, and the effect of an entry or a root on it. No I/O except for
 //! segments.
 
-use std::sync::Arc;
-
-use annals_db::layout::Position;
+use annals_db::layout::{Position, apply};
 use annals_db::segment::Base;
-use annals_db::{Db, Incarnation, Lineage, TxBody};
+use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::{Code, Error};
 
 use crate::Result;
@@ -105,10 +103,7 @@ impl Head {
     }
 
     fn after(&self, batch: &Batch) -> Result<Head> {
-        let mut db = self.db.clone();
-        for body in &batch.bodies {
-            db = db.apply(&Arc::new(TxBody::decode(body)?))?;
-        }
-        Ok(Head { db, lineage: batch.start.after(&batch.bodies).lineage })
+        let lineage = batch.start.after(&batch.bodies).lineage;
+        Ok(Head { db: apply(self.db.clone(), &batch.bodies)?, lineage })
     }
 }
