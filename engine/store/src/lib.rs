@@ -69,7 +69,7 @@ pub use probe::Probe;
 pub use remote_segments::RemoteSegments;
 pub use sink::Sink;
 pub use spans::trace_reads;
-pub use store::Store;
+pub use store::{Store, StoreKind, StoreOptions};
 pub use walk::Walk;
 
 // Paths that earlier releases exported.

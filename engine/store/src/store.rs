@@ -48,48 +48,93 @@ pub struct Store {
     known: Arc<Mutex<HashSet<Incarnation>>>,
 }
 
+/// Where a store is, and who writes to it.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub enum StoreKind<'a> {
+    /// Any store at a URL. Without remote segments, a standalone store is opened for reading only: it appears as a
+    /// backup, whose state advances whenever its databases are listed.
+    Any(&'a str),
+    /// A URL that all members of a cluster share. Roots that are missing because the cluster used another store before
+    /// are copied from the remote segments.
+    Shared(&'a str),
+    /// A URL that only this process maintains. The store is created at once.
+    Exclusive(&'a str),
+    /// The directory of a member's own store.
+    Member(&'a Path),
+}
+
+/// The options of [`Store::new`].
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct StoreOptions {
+    /// the source of the segments that the store does not have
+    pub remote_segments: Option<Arc<RemoteSegments>>,
+    /// the sizes and location of the caches
+    pub caches: Caches,
+}
+
 impl Store {
-    /// Opens the store at `url`. If it does not exist, it is created with its first segment. A standalone store
-    /// is opened for reading only: it appears as a backup, whose state advances whenever its databases are listed.
+    /// Opens a store. If it does not exist, it is created with its first segment.
     ///
     /// # Errors
-    /// `CONFIG` for an unsupported URL; backend errors.
-    pub fn open(url: &str) -> Result<Store> {
-        Store::open_beside(url, None)
+    /// `CONFIG` for an unsupported URL; errors from the backend and from the directory of the disk cache.
+    pub fn new(kind: StoreKind<'_>, options: StoreOptions) -> Result<Store> {
+        let StoreOptions { remote_segments: remote, caches } = options;
+        let backend: Arc<dyn Backend> = match kind {
+            StoreKind::Any(url) => match place_of(url, false) {
+                Err(error) if error.code() == Code::FormatUnsupported && remote.is_none() => {
+                    Standalone::open(url, &standalone::Config::default())?.ok_or(error)?.view()
+                }
+                backend => backend?,
+            },
+            StoreKind::Shared(url) => {
+                Location::parse(url)?.expect_writable().and_then(|()| place_of(url, false))?
+            }
+            StoreKind::Exclusive(url) => place_of(url, true).and_then(|it| it.make().map(|()| it))?,
+            StoreKind::Member(dir) => Arc::new(Files::open_own(dir)?),
+        };
+        let port = CachedPort::with(Some(backend.clone()), remote.clone(), &caches)?;
+        Ok(match kind {
+            StoreKind::Any(_) => Store::of(backend, port, None),
+            StoreKind::Shared(_) => Store { lenders: remote, ..Store::of(backend, port, None) },
+            _ => Store::of(backend, port, Some(remote.unwrap_or_else(no_segments))),
+        })
     }
 
-    /// Like [`Store::open`], but fetches missing segments from `others`.
-    ///
-    /// # Errors
-    /// Errors from [`Store::open`].
+    /// [`Store::new`] for [`StoreKind::Any`], with the default options.
+    pub fn open(url: &str) -> Result<Store> {
+        Store::new(StoreKind::Any(url), StoreOptions::default())
+    }
+
+    /// [`Store::open_with`], with the default caches.
     pub fn open_beside(url: &str, others: Option<Arc<RemoteSegments>>) -> Result<Store> {
         Store::open_with(url, others, &Caches::default())
     }
 
-    /// Like [`Store::open_beside`], with the given caches.
-    ///
-    /// # Errors
-    /// Errors from [`Store::open`], and from the directory of the disk cache.
+    /// [`Store::new`] for [`StoreKind::Any`].
     pub fn open_with(url: &str, others: Option<Arc<RemoteSegments>>, caches: &Caches) -> Result<Store> {
-        let backend = match place_of(url, false) {
-            Err(error) if error.code() == Code::FormatUnsupported && others.is_none() => {
-                Standalone::open(url, &standalone::Config::default())?.ok_or(error)?.view()
-            }
-            backend => backend?,
-        };
-        let port = CachedPort::with(Some(backend.clone()), others, caches)?;
-        Ok(Store::of(backend, port, None))
+        Store::new(StoreKind::Any(url), StoreOptions { remote_segments: others, caches: caches.clone() })
     }
 
-    /// Opens the store at `url`, which all members of a cluster share. Roots that are missing because the cluster used
-    /// another store before are copied from `others`.
-    ///
-    /// # Errors
-    /// Errors from [`Store::open`], and from the directory of the disk cache.
+    /// [`Store::new`] for [`StoreKind::Shared`].
     pub fn shared_with(url: &str, others: Arc<RemoteSegments>, caches: &Caches) -> Result<Store> {
-        Location::parse(url)?.expect_writable()?;
-        let lenders = Some(others.clone());
-        Ok(Store { lenders, ..Store::open_with(url, Some(others), caches)? })
+        Store::new(StoreKind::Shared(url), fetching(others, caches))
+    }
+
+    /// [`Store::own_with`], with the default caches.
+    pub fn own(dir: &Path, others: Arc<RemoteSegments>) -> Result<Store> {
+        Store::own_with(dir, others, &Caches::default())
+    }
+
+    /// [`Store::new`] for [`StoreKind::Member`].
+    pub fn own_with(dir: &Path, others: Arc<RemoteSegments>, caches: &Caches) -> Result<Store> {
+        Store::new(StoreKind::Member(dir), fetching(others, caches))
+    }
+
+    /// [`Store::new`] for [`StoreKind::Exclusive`], with the default caches.
+    pub fn own_at(url: &str, others: Arc<RemoteSegments>) -> Result<Store> {
+        Store::new(StoreKind::Exclusive(url), fetching(others, &Caches::default()))
     }
 
     pub(crate) fn of(
@@ -99,35 +144,6 @@ impl Store {
     ) -> Store {
         let (port, claims, filling, known) = (Arc::new(port), Arc::default(), Arc::default(), Arc::default());
         Store { backend, port, others, lenders: None, claims, filling, known }
-    }
-
-    /// Opens a member's own store in `dir`. Missing segments are fetched from `others`.
-    ///
-    /// # Errors
-    /// If the backend fails.
-    pub fn own(dir: &Path, others: Arc<RemoteSegments>) -> Result<Store> {
-        Store::own_with(dir, others, &Caches::default())
-    }
-
-    /// Like [`Store::own`], with the given caches.
-    ///
-    /// # Errors
-    /// If the backend fails.
-    pub fn own_with(dir: &Path, others: Arc<RemoteSegments>, caches: &Caches) -> Result<Store> {
-        let backend: Arc<dyn Backend> = Arc::new(Files::open_own(dir)?);
-        let port = CachedPort::with(Some(backend.clone()), Some(others.clone()), caches)?;
-        Ok(Store::of(backend, port, Some(others)))
-    }
-
-    /// Opens the store at `url`, which only this process maintains. Missing segments are fetched from `others`.
-    ///
-    /// # Errors
-    /// Errors from [`Store::open`].
-    pub fn own_at(url: &str, others: Arc<RemoteSegments>) -> Result<Store> {
-        let backend = place_of(url, true)?;
-        backend.make()?;
-        let port = CachedPort::with(Some(backend.clone()), Some(others.clone()), &Caches::default())?;
-        Ok(Store::of(backend, port, Some(others)))
     }
 
     /// See [`CachedPort::tidy`].
@@ -158,7 +174,7 @@ impl Store {
     }
 
     fn complete(&self, root: Hash, thorough: bool) -> Result<()> {
-        let nobody: Arc<RemoteSegments> = Arc::new(|_| Ok(Vec::new()));
+        let nobody = no_segments();
         let others = match (&self.others, &self.lenders) {
             (Some(others), _) => others,
             (None, Some(lenders)) if thorough || self.read_expected(&root)?.is_none() => lenders,
@@ -467,6 +483,14 @@ impl Store {
         let Some(newest) = newest.filter(|newest| *newest >= from) else { return Ok(None) };
         Ok(self.root(incarnation, newest)?.map(|hash| (newest, hash)))
     }
+}
+
+fn fetching(remote_segments: Arc<RemoteSegments>, caches: &Caches) -> StoreOptions {
+    StoreOptions { remote_segments: Some(remote_segments), caches: caches.clone() }
+}
+
+fn no_segments() -> Arc<RemoteSegments> {
+    Arc::new(|_| Ok(Vec::new()))
 }
 
 fn place_of(url: &str, own: bool) -> Result<Arc<dyn Backend>> {
