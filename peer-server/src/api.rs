@@ -7,7 +7,7 @@
 //!
 //! Layout: [`read`] queries, pulls, indexes and the log; [`live`] subscriptions; `write` transactions; `catalog` the list of databases;
 //! `admin` the server's status; `activity` running queries, their statistics and log levels; `access` keys, grants and
-//! the cluster version.
+//! the cluster version; `writer` the choice between stores and a cluster for every change.
 
 mod access;
 mod activity;
@@ -17,6 +17,7 @@ pub mod follow;
 pub mod live;
 pub mod read;
 mod write;
+mod writer;
 
 use std::sync::Arc;
 use std::time::Duration;

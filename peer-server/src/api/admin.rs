@@ -77,7 +77,7 @@ impl Api {
         request: v1::CheckpointRequest,
     ) -> Result<v1::CheckpointResponse> {
         caller.scope().check(&request.database)?;
-        let stores = self.peer.stores().ok_or_else(|| unsupported("build indexes"))?;
+        let stores = self.writer().stores("build indexes")?;
         let database = stores.index(&request.database, timeout_or(request.timeout_ms, INDEX_TIMEOUT)).await?;
         let mut described = info(caller, &database);
         if let Some(base) = database.db().base().filter(|_| caller.policy(&database.name).is_none()) {
@@ -95,7 +95,7 @@ impl Api {
         _caller: &Caller,
         request: v1::CollectGarbageRequest,
     ) -> Result<v1::CollectGarbageResponse> {
-        let stores = self.peer.stores().ok_or_else(|| unsupported("collect garbage"))?;
+        let stores = self.writer().stores("collect garbage")?;
         Ok(v1::CollectGarbageResponse { places: stores.collect_garbage(None, request.dry_run).await? })
     }
 }

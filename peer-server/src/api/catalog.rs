@@ -10,6 +10,7 @@ use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use bytes::Bytes;
 
+use super::writer::Writer;
 use super::{Api, timeout_or};
 use crate::Result;
 
@@ -28,11 +29,7 @@ impl Api {
     ) -> Result<v1::CreateDatabaseResponse> {
         caller.scope().check(&request.name)?;
         let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
-        let Some(stores) = self.peer.stores() else {
-            return self.forward.create_database(caller, request, Instant::now() + timeout).await;
-        };
-        let (database, created) = stores.create_database(&request, timeout).await?;
-        Ok(v1::CreateDatabaseResponse { database: Some(info(caller, &database)), created })
+        self.writer().create_database(caller, request, timeout).await
     }
 
     /// Deletes a database.
@@ -44,13 +41,8 @@ impl Api {
         caller: &Caller,
         request: v1::DeleteDatabaseRequest,
     ) -> Result<v1::DeleteDatabaseResponse> {
-        caller.scope().check(&request.name)?;
         let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
-        let Some(stores) = self.peer.stores_of(&request.name) else {
-            return self.forward.delete_database(caller, &request, Instant::now() + timeout).await;
-        };
-        let incarnation = stores.delete_database(&request.name, timeout).await?;
-        Ok(v1::DeleteDatabaseResponse { incarnation: incarnation_to_wire(incarnation) })
+        self.writer_of(caller, &request.name)?.delete_database(caller, &request, timeout).await
     }
 
     /// Lists the databases that the caller can access.
@@ -85,9 +77,9 @@ impl Api {
         timeout_ms: u32,
     ) -> Result<v1::ListDatabasesResponse> {
         let deadline = Instant::now() + timeout_or(timeout_ms, DEFAULT_TIMEOUT);
-        let all = match self.peer.is_written() {
-            true => self.forward.list_databases(deadline).await?,
-            false => self.list_all_databases(caller).await?,
+        let all = match self.writer() {
+            Writer::Cluster(cluster) => cluster.list_databases(deadline).await?,
+            Writer::Stores(_) => self.list_all_databases(caller).await?,
         };
         let is_visible = |name: &str| caller.scope().includes(name) && self.peer.selects(name);
         let visible = all.databases.into_iter().filter(|info| is_visible(&info.name));

@@ -1,17 +1,16 @@
 //! Transactions. They are forwarded to the writer unparsed, together with their caller, or committed to a
 //! standalone store.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_peer::db::{Db, T};
+use annals_transport::Caller;
 use annals_transport::context::note_t;
-use annals_transport::{Caller, child_span};
 use annals_wire::db::datoms_of;
 use annals_wire::v1;
 use annals_wire::v1::transact_stream_request::Request as Message;
-use futures_util::{Stream, StreamExt};
-use tracing::Instrument;
+use futures_util::Stream;
 
 use super::read::cursor::datoms::ident;
 use super::read::request::{Resolver, deadline};
@@ -35,33 +34,13 @@ impl Api {
         request: v1::TransactRequest,
     ) -> Result<v1::TransactResponse> {
         let caller = caller.on_behalf_of(&request.caller)?;
-        caller.scope().check(&request.database)?;
         let timeout = timeout_or(request.timeout_ms, DEFAULT_TIMEOUT);
-        let response = match self.peer.stores_of(&request.database) {
-            Some(stores) => stores.transact(&caller, request, timeout).await?,
-            None => self.forward_transaction(&caller, request, Instant::now() + timeout).await?,
-        };
+        let response =
+            self.writer_of(&caller, &request.database)?.transact(&caller, request, timeout).await?;
         if let Some(report) = &response.report {
             note_t(report.t);
         }
         Ok(response)
-    }
-
-    async fn forward_transaction(
-        &self,
-        caller: &Caller,
-        request: v1::TransactRequest,
-        deadline: Instant,
-    ) -> Result<v1::TransactResponse> {
-        let span = child_span!(
-            "forward",
-            otel.kind = "client",
-            rpc.system.name = "grpc",
-            db.system.name = "annals",
-            db.operation.name = "transact",
-            db.namespace = request.database,
-        );
-        self.forward.commit(caller, request, deadline).instrument(span).await
     }
 
     /// As [`Api::transact`], but the report has every datom that the caller may see, whatever its size. It returns once
@@ -106,19 +85,12 @@ impl Api {
         first: v1::TransactStreamRequest,
         rest: impl Stream<Item = Result<v1::TransactStreamRequest>> + Send + 'static,
     ) -> Result<Commits> {
-        let stores = match &first.request {
-            Some(Message::Start(start)) => {
-                caller.scope().check(&start.database)?;
-                self.peer.stores_of(&start.database)
-            }
+        let writer = match &first.request {
+            Some(Message::Start(start)) => self.writer_of(caller, &start.database)?,
             // The writer rejects any other first message.
-            _ => self.peer.stores(),
+            _ => self.writer(),
         };
-        if let Some(stores) = stores {
-            let rest = rest.take_until(self.draining.clone().cancelled_owned());
-            return stores.transact_stream(caller, first, rest).await;
-        }
-        self.forward.commit_stream(caller, first, rest, self.draining.clone()).await
+        writer.transact_stream(caller, first, rest, self.draining.clone()).await
     }
 
     /// Reports whether a transaction id has been committed.
@@ -130,11 +102,7 @@ impl Api {
         caller: &Caller,
         request: v1::TxStatusRequest,
     ) -> Result<v1::TxStatusResponse> {
-        caller.scope().check(&request.database)?;
-        match self.peer.stores_of(&request.database) {
-            Some(stores) => stores.tx_status(caller, &request, DEFAULT_TIMEOUT).await,
-            None => self.forward.tx_status(caller, &request, Instant::now() + DEFAULT_TIMEOUT).await,
-        }
+        self.writer_of(caller, &request.database)?.tx_status(caller, &request, DEFAULT_TIMEOUT).await
     }
 }
 
