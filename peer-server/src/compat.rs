@@ -4,6 +4,7 @@
 use std::time::Instant;
 
 use annals_peer::db::{Incarnation, T};
+use annals_transactions::stream::split_first;
 use annals_transport::{Backlog, Caller, CancellationToken, Scope};
 use annals_wire::v1;
 use annals_wire::v1::transact_stream_request::Request as Message;
@@ -19,7 +20,7 @@ use crate::api::Api;
 pub use crate::api::read::{cursor, plans, request};
 use crate::forward::status::{error_of, status_of};
 use crate::forward::{Forward, Responses};
-use crate::grpc::transact::split_first;
+use crate::grpc::transact::FIRST_MESSAGE_TIMEOUT;
 
 /// Now [`crate::api`] and [`crate::grpc`].
 pub mod services {
@@ -76,7 +77,7 @@ impl Forward {
         requests: Streaming<v1::TransactStreamRequest>,
         draining: CancellationToken,
     ) -> Result<Responses, Status> {
-        let (first, rest) = split_first(requests, &Backlog::default()).await?;
+        let (first, rest) = split_first(requests, &Backlog::default(), FIRST_MESSAGE_TIMEOUT).await?;
         if let Some(Message::Start(start)) = &first.request {
             scope.check(&start.database).map_err(status_of)?;
         }

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use annals_edn::{Code, Error};
+use annals_transactions::stream::split_first;
 use annals_transport::server::{Outcomes, outcomes};
 use annals_transport::telemetry::traces::ForwardedStream;
-use annals_transport::{Backlog, BufferedRequests, timed};
+use annals_transport::timed;
 use annals_wire::sizes::settled;
+use annals_wire::v1;
 use annals_wire::v1::transact_service_server::TransactService;
-use annals_wire::{from_status, to_status, v1};
-use futures_util::{Stream, StreamExt, TryStreamExt};
-use tonic::{Request, Response, Status, Streaming};
+use futures_util::{StreamExt, TryStreamExt};
+use tonic::{Request, Response, Streaming};
 
 use super::{Reply, Service, caller, reply};
 use crate::Result;
@@ -18,7 +18,7 @@ use crate::forward::Responses;
 use crate::forward::status::status_of;
 
 /// How long a client may take to send the first message of a stream.
-const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tonic::async_trait]
 impl TransactService for Service {
@@ -48,29 +48,11 @@ impl TransactService for Service {
         request: Request<Streaming<v1::TransactStreamRequest>>,
     ) -> Reply<Responses> {
         let (caller, spans) = (caller(&request)?, ForwardedStream::of(&request));
-        let (first, rest) = split_first(request.into_inner(), &self.backlog).await?;
+        let (first, rest) = split_first(request.into_inner(), &self.backlog, FIRST_MESSAGE_TIMEOUT).await?;
         let begun = spans.clone();
         let rest = rest.map_ok(move |message| begun.begin(message));
         let commits = self.api.transact_stream(&caller, first, rest).await;
         let finish = move |commit: Result<_>| spans.finish_commit(commit.map_err(status_of));
         reply(commits.map(|commits| commits.map(finish).boxed()))
     }
-}
-
-/// Starts buffering a stream of transactions and waits for its first message.
-pub(crate) async fn split_first(
-    requests: Streaming<v1::TransactStreamRequest>,
-    backlog: &Backlog,
-) -> Result<(v1::TransactStreamRequest, impl Stream<Item = Result<v1::TransactStreamRequest>> + use<>), Status>
-{
-    let mut requests = BufferedRequests::open(requests, backlog);
-    let first = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.message()).await;
-    let timed_out = |_| {
-        to_status(&Error::new(
-            Code::DeadlineExceeded,
-            "timed out waiting for the first message of the stream",
-        ))
-    };
-    let first = first.map_err(timed_out)?.transpose()?.unwrap_or_default();
-    Ok((first, requests.map_err(|status| from_status(&status))))
 }

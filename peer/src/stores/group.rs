@@ -47,7 +47,6 @@ pub(super) struct Pending {
 }
 
 /// What a caller specifies besides the transaction.
-#[derive(Clone)]
 pub(super) struct Terms {
     /// The database must have this incarnation.
     pub(super) incarnation: Option<Incarnation>,

@@ -5,6 +5,7 @@
 //!
 //! Layout: [`Request`] is what a client sent, and [`Author`] who sent it. [`Evaluator`] turns it into datoms, [`report`]
 //! describes the commit, [`catalog`] converts the names and options of databases, and [`errors`] has shared errors.
+//! [`stream`] is the protocol of a stream of transactions, over either writer.
 
 mod author;
 pub mod catalog;
@@ -13,6 +14,7 @@ pub mod errors;
 mod evaluate;
 mod report;
 mod request;
+pub mod stream;
 
 pub use author::Author;
 pub use chain::RequestChain;

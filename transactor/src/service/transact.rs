@@ -69,26 +69,26 @@ async fn commit<E: Engine>(
     (name, incarnation): (&str, Option<Incarnation>),
     author: &Author,
     request: engine::Request,
-    (datoms, most): (bool, usize),
+    terms: (bool, usize),
     deadline: Instant,
 ) -> Result<v1::TransactResponse, Error> {
     let slot = group.find(name, incarnation).await?;
     let receipt: Receipt =
         group.transact_as(Some(author.clone()), slot.incarnation, request, deadline).await?;
-    let report = reported(group, &slot.tip().value, &receipt, author, datoms)?;
-    Ok(v1::TransactResponse { report: Some(fitted(report, most)), replayed: receipt.replayed })
+    response(group, &slot.tip().value, &receipt, author, terms)
 }
 
-/// The report of a transaction. For a replayed one, and under a policy, this may read segments.
-pub(super) fn reported<E: Engine>(
+/// The response for a transaction. For a replayed one, and under a policy, this may read segments.
+pub(super) fn response<E: Engine>(
     group: &GroupMember<E>,
     value: &E::Value,
     receipt: &Receipt,
     author: &Author,
-    datoms: bool,
-) -> Result<v1::TransactionReport, Error> {
+    (datoms, max_bytes): (bool, usize),
+) -> Result<v1::TransactResponse, Error> {
     let report = || group.parts().engine.report_as(value, receipt, author, datoms);
-    if receipt.replayed || author.policy().is_some() { run_blocking(report) } else { report() }
+    let report = if receipt.replayed || author.policy().is_some() { run_blocking(report) } else { report() }?;
+    Ok(v1::TransactResponse { report: Some(fitted(report, max_bytes)), replayed: receipt.replayed })
 }
 
 #[tonic::async_trait]
