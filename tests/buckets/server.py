@@ -1,19 +1,17 @@
-"""A local S3 server behind a proxy that injects failures and logs requests."""
+"""Moto's S3 behind a proxy that injects failures and logs requests."""
 
-import logging
 import re
-import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPResponse
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import unquote
 
-from moto.server import ThreadedMotoServer
+from moto.server import create_backend_app
+from werkzeug.test import Client, TestResponse
+
+from launcher import Handler, serve
 
 # What goes wrong, each once in so many requests.
 EVERY = {"refused": 17, "answer lost": 23, "body cut": 29, "slow": 31}
@@ -29,6 +27,8 @@ REJECTIONS = {
 # Moto tests `If-None-Match` and then stores the object without a lock, so two requests can both create one name. The
 # proxy therefore passes on one request at a time.
 ONE_AT_A_TIME = threading.Lock()
+# Calling it in this process takes less than half the time of a request to Moto's own server.
+MOTO = Client(create_backend_app("s3"), use_cookies=False)
 
 
 @dataclass
@@ -77,40 +77,34 @@ class Faults:
 
 
 class Upstream:
-    """The server, as one proxy uses it.
+    """Moto, as one proxy uses it.
 
-    Moto is too slow for fifty clients, so `caches` repeats the response to a GET until a write can have changed it. All
-    writes must then pass through this proxy.
+    Moto is too slow for fifty clients, so this repeats the response to a GET until a write can have changed it. All
+    writes must therefore pass through this proxy.
     """
 
-    def __init__(self, port: int, caches: bool) -> None:
-        self.port, self.caches = port, caches
-        self.cache: dict[str, tuple[HTTPResponse, bytes]] = {}
+    def __init__(self) -> None:
+        self.cache: dict[str, TestResponse] = {}
 
-    def call(self, method: str, path: str, body: bytes, headers: dict[str, str]) -> tuple[HTTPResponse, bytes]:
-        is_cached = self.caches and method == "GET" and "range" not in map(str.lower, headers)
+    def call(self, method: str, path: str, body: bytes, headers: dict[str, str]) -> TestResponse:
+        is_cached = method == "GET" and "range" not in map(str.lower, headers)
         if is_cached and (known := self.cache.get(path)):
             return known
-        with ONE_AT_A_TIME, closing(HTTPConnection("127.0.0.1", self.port, timeout=60)) as server:
+        with ONE_AT_A_TIME:
             if is_cached and (known := self.cache.get(path)):
                 return known
             if method not in ("GET", "HEAD"):
                 # A PUT changes its object and the listings. A deletion can name any object in its body.
                 kept = [other for other in self.cache if method == "PUT" and other != path and "?" not in other]
                 self.cache = {other: self.cache[other] for other in kept}
-            server.request(method, path, body, headers)
-            answer = server.getresponse()
-            response = answer, answer.read()
+            response = MOTO.open(path, method=method, data=body, headers=headers, buffered=True)
             if is_cached:
                 self.cache[path] = response
             return response
 
 
-def handler(upstream: Upstream, faults: Faults) -> type[BaseHTTPRequestHandler]:
-    class Handler(BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-        disable_nagle_algorithm = True
-
+def handler(upstream: Upstream, faults: Faults) -> type[Handler]:
+    class Proxy(Handler):
         def pass_on(self) -> None:
             length = int(self.headers.get("content-length", 0))
             body = self.rfile.read(length)
@@ -129,31 +123,28 @@ def handler(upstream: Upstream, faults: Faults) -> type[BaseHTTPRequestHandler]:
                 time.sleep(0.3)
             if fault == "condition ignored":
                 del self.headers["if-none-match"]
-            answer, content = upstream.call(self.command, self.path, body, dict(self.headers))
-            request.status = answer.status
+            answer = upstream.call(self.command, self.path, body, dict(self.headers))
+            request.status = answer.status_code
             faults.applied(request)
             request.ended = time.monotonic()
-            self.answer(answer, content, fault)
+            self.answer(answer, fault)
 
         def refuse(self, status: int, code: str) -> None:
-            body = f"<Error><Code>{code}</Code></Error>".encode()
-            self.send_response(status)
-            self.send_header("content-length", str(len(body)))
-            self.end_headers()
-            self.wfile.write(b"" if self.command == "HEAD" else body)
+            self.respond(status, f"<Error><Code>{code}</Code></Error>".encode())
 
-        def answer(self, answer: HTTPResponse, body: bytes, fault: str | None) -> None:
+        def answer(self, answer: TestResponse, fault: str | None) -> None:
             if fault == "answer lost":
                 self.close_connection = True
                 return
             if fault == "error after effect":
                 self.refuse(500, "InternalError")
                 return
-            self.send_response(answer.status)
-            for name, value in answer.getheaders():
+            body = answer.data
+            self.send_response(answer.status_code)
+            for name, value in answer.headers:
                 if name.lower() not in ("connection", "transfer-encoding", "content-length", "date", "server"):
                     self.send_header(name, value)
-            length = answer.getheader("content-length") if self.command == "HEAD" else str(len(body))
+            length = answer.headers.get("content-length") if self.command == "HEAD" else str(len(body))
             self.send_header("content-length", length or "0")
             self.end_headers()
             if fault == "body cut":
@@ -162,50 +153,11 @@ def handler(upstream: Upstream, faults: Faults) -> type[BaseHTTPRequestHandler]:
 
         do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = pass_on
 
-        def log_message(self, format: str, *args: object) -> None:
-            pass
-
-    return Handler
+    return Proxy
 
 
-class Proxy(ThreadingHTTPServer):
-    request_queue_size = 512
-
-    def handle_error(self, request: object, client_address: object) -> None:
-        # Clients are killed on purpose.
-        if not isinstance(sys.exc_info()[1], ConnectionError):
-            logging.exception("the proxy failed")
-
-
-@contextmanager
-def s3() -> Iterator[int]:
-    """Runs the server, and yields its port."""
-    logging.getLogger("werkzeug").setLevel(logging.ERROR)
-    server = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
-    server.start()
-    try:
-        yield server.get_host_and_port()[1]
-    finally:
-        server.stop()
-
-
-@contextmanager
-def proxy(port: int, bucket: str, faults: Faults, caches: bool = False) -> Iterator[str]:
-    """Creates the bucket in the server at `port` unless it exists, runs a proxy, and yields its URL."""
-    made = HTTPConnection("127.0.0.1", port)
-    made.request("PUT", f"/{bucket}")
-    assert made.getresponse().status == 200
-    with Proxy(("127.0.0.1", 0), handler(Upstream(port, caches), faults)) as server:
-        threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}"
-        finally:
-            server.shutdown()
-
-
-@contextmanager
-def faulty_s3(bucket: str) -> Iterator[tuple[str, Faults]]:
-    """Runs the server; its URL, and what it did."""
-    faults = Faults()
-    with s3() as port, proxy(port, bucket, faults) as url:
-        yield url, faults
+def proxy(bucket: str, faults: Faults) -> AbstractContextManager[str]:
+    """Creates the bucket, runs a proxy, and yields its URL."""
+    upstream = Upstream()
+    assert upstream.call("PUT", f"/{bucket}", b"", {}).status_code == 200
+    return serve(handler(upstream, faults))

@@ -1,12 +1,15 @@
 """The Helm chart, rendered without a cluster."""
 
+import json
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 import helm_python as helm
 import yaml
 
-ROOT = Path(__file__).parents[2]
+from launcher import ROOT
+
 CHART = ROOT / "deploy/helm/annals"
 # Charts that people may have installed, as `helm package` made them. Nobody edits these.
 RELEASED = sorted(Path(__file__).with_name("released").glob("annals-*.tgz"))
@@ -46,16 +49,23 @@ def annotations(item: Object) -> dict[str, str]:
 
 
 def texts(values: Object | None = None, *, upgrade: bool = False, chart: Path = CHART) -> dict[str, str]:
-    """What each template becomes."""
+    """What each template becomes. Equal arguments give equal certificates, because generating them takes long."""
+    return _texts(json.dumps(values), upgrade, chart)
+
+
+@cache
+def _texts(values: str, upgrade: bool, chart: Path) -> dict[str, str]:
     with helm.Chart.load(chart) as loaded:
-        return loaded.render(values, name="annals", namespace="db", is_upgrade=upgrade, is_install=not upgrade)
+        return loaded.render(
+            json.loads(values), name="annals", namespace="db", is_upgrade=upgrade, is_install=not upgrade
+        )
 
 
 def render(values: Object | None = None, *, upgrade: bool = False, chart: Path = CHART) -> Objects:
     """The objects of release `annals` in the namespace `db`."""
     files = texts(values, upgrade=upgrade, chart=chart)
     manifests = [text for name, text in sorted(files.items()) if name.endswith(".yaml")]
-    return Objects(item for text in manifests for item in yaml.safe_load_all(text) if item)
+    return Objects(item for text in manifests for item in yaml.load_all(text, yaml.CSafeLoader) if item)
 
 
 def containers(pod: Object) -> list[Object]:

@@ -5,8 +5,9 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
-from chart import ROOT, Object
-from pods import DEADLINE, Cluster, Pod, answer, command
+from chart import Object
+from launcher import ANNALS, command
+from pods import DEADLINE, Cluster, Pod, answer
 
 USER = 65532
 
@@ -14,7 +15,7 @@ USER = 65532
 def program_with_few_symbols(folder: Path) -> Path:
     """The program under test with the names of its functions, but not the lines, which take long to pack."""
     program = folder / "annals"
-    command("strip", "--strip-debug", "-o", str(program), os.environ.get("ANNALS", str(ROOT / "target/debug/annals")))
+    command("strip", "--strip-debug", "-o", str(program), ANNALS)
     return program
 
 

@@ -4,14 +4,15 @@ They take minutes, so they run only on request: `tests/deploy/run drills.py -s`.
 """
 
 import http.client
-import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing, suppress
+from pathlib import Path
 
 import pytest
 
-from pods import GATEWAY, Pod, command, wait_for
+from launcher import Process, command, wait_for
+from pods import GATEWAY, Pod
 from release import CHANGE, JOB, Release, control_plane, needs_kubernetes
 from shop import Shop, transact
 
@@ -152,11 +153,8 @@ def test_a_new_group_is_restored_from_a_survivor(release: Release, shop: Shop) -
 
 
 @pytest.fixture
-def bucket() -> Iterator[str]:
+def bucket(tmp_path: Path) -> Iterator[str]:
     """The address of an S3 server with the bucket `annals`."""
-    if not shutil.which("moto_server"):
-        pytest.skip("moto_server, as in tests/buckets, is not on the PATH")
-    server = subprocess.Popen(["moto_server", "--host", GATEWAY, "--port", "9000"], stderr=subprocess.DEVNULL)
 
     def is_made() -> bool:
         with suppress(OSError):
@@ -164,11 +162,9 @@ def bucket() -> Iterator[str]:
             return "<Name>annals</Name>" in ask(f"{GATEWAY}:9000", "GET", "/annals")
         return False
 
-    try:
-        wait_for("the bucket is made", is_made)
+    with Process(["moto_server", "--host", GATEWAY, "--port", "9000"], tmp_path / "moto.log") as server:
+        server.wait_for("the bucket is made", is_made)
         yield f"{GATEWAY}:9000"
-    finally:
-        server.kill()
 
 
 def test_the_store_is_changed_under_load(release: Release, shop: Shop, bucket: str) -> None:

@@ -12,8 +12,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from chart import ROOT, Object, Objects
-from pods import command, wait_for
+from chart import Object, Objects
+from launcher import ROOT, Process, command, wait_for
 
 PROGRAMS = ROOT / "target/deploy/kubernetes/bin"
 NAMESPACE = "db"
@@ -74,14 +74,12 @@ class ApiServer:
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         self.ask("POST", "api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": labels}})
 
-    def start(self, program: str, *arguments: str) -> subprocess.Popen[bytes]:
-        with (self.folder / f"{program}.log").open("w") as log:
-            return subprocess.Popen([PROGRAMS / program, *arguments], cwd=self.folder, stdout=log, stderr=log)
+    def start(self, program: str, *arguments: str) -> Process:
+        return Process([PROGRAMS / program, *arguments], self.folder / f"{program}.log", cwd=self.folder)
 
     def stop(self) -> None:
         for process in reversed(self.processes):
-            process.kill()
-            process.wait()
+            process.end()
 
     def authority(self) -> str:
         return str(self.folder / "apiserver.crt")

@@ -14,13 +14,20 @@ import subprocess
 import threading
 import time
 from base64 import b64decode
-from collections.abc import Callable
+from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
-from chart import ROOT, Object, Objects
+import pytest
 
-ANY_PROCESS = "usr/bin:/usr/sbin:/bin:/sbin"
+from chart import Object, Objects
+from launcher import ANNALS, ROOT, command, wait_for
+
+needs_pods = pytest.mark.skipif(
+    "ANNALS_PODS" not in os.environ, reason="pods need Linux namespaces; install iproute2, util-linux and binutils"
+)
+
 DEADLINE = 60.0
 # Where pods reach the test itself.
 GATEWAY = "10.96.0.1"
@@ -44,31 +51,27 @@ exec setpriv --no-new-privs chroot ${user:+--userspec="$user"} "$root" "$@"
 """
 
 
-def command(*words: str) -> str:
-    return subprocess.run(words, check=True, text=True, capture_output=True).stdout
-
-
 def answer(log: str) -> str:
     """The log of a command has its standard error too, where a slow one says what it waits for."""
     notes = ("waiting: ", "could not get the latest ")
     return "".join(line for line in log.splitlines(True) if not line.startswith(notes))
 
 
-def wait_for(what: str, condition: Callable[[], bool], seconds: float = DEADLINE) -> None:
-    until = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < until, f"{what}: not within {seconds:.0f} s"
-        time.sleep(0.05)
+@cache
+def built_image(program: str) -> TemporaryDirectory[str]:
+    """Built once, because stripping the binary takes seconds."""
+    directory = TemporaryDirectory()
+    command(ROOT / "deploy/rootfs", program, f"{directory.name}/root")
+    return directory
 
 
-def image(folder: Path, program: str | None = None) -> Path:
+def image(folder: Path, program: str = ANNALS) -> Path:
     """A root for pods with the program, in a folder that their users reach."""
     # Other users reach it only if they may pass through the folders above.
     for above in [folder, *folder.parents][:3]:
         above.chmod(0o755)
     root = folder / f"image-{len(list(folder.glob('image-*')))}"
-    program = program or os.environ.get("ANNALS", str(ROOT / "target/debug/annals"))
-    command(str(ROOT / "deploy/rootfs"), program, str(root))
+    command("cp", "-a", f"{built_image(program).name}/root", root)
     return root
 
 

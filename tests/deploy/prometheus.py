@@ -1,7 +1,6 @@
 """A Prometheus server on loopback that scrapes the pods, with the labels that the chart's monitors set."""
 
 import json
-import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,6 +8,7 @@ from urllib.parse import urlencode
 from urllib.request import ProxyHandler, build_opener
 
 from chart import Object
+from launcher import Process
 from pods import Cluster
 
 ADDRESS = "127.0.0.1:9090"
@@ -24,12 +24,8 @@ def scraping(cluster: Cluster) -> Iterator[None]:
     job = {"job_name": "annals", "scrape_interval": "1s", "static_configs": targets}
     (cluster.folder / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
     words = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=series", "--log.level=error"]
-    process = subprocess.Popen([*words, f"--web.listen-address={ADDRESS}"], cwd=cluster.folder)
-    try:
+    with Process([*words, f"--web.listen-address={ADDRESS}"], cluster.folder / "prometheus.log", cwd=cluster.folder):
         yield
-    finally:
-        process.kill()
-        process.wait()
 
 
 def series(expression: str, since: float) -> list[Object]:

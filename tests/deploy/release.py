@@ -9,15 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from chart import ROOT, Object
+from chart import Object
 from kubelet import Kubelet
 from kubernetes import PATIENCE, PROGRAMS, ApiServer
-from pods import Cluster, image, wait_for
+from launcher import ROOT, wait_for
+from pods import Cluster, image, needs_pods
 
 needs_kubernetes = [
-    pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces"),
+    needs_pods,
     pytest.mark.skipif(
-        not (PROGRAMS / "kube-apiserver").exists(), reason="no micromamba, and install-kubernetes was not run"
+        not (PROGRAMS / "kube-apiserver").exists(), reason="install micromamba, or run install-kubernetes"
     ),
 ]
 

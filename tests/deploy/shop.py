@@ -8,7 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from chart import render
-from pods import DEADLINE, Cluster, Pod, wait_for
+from launcher import wait_for
+from pods import DEADLINE, Cluster, Pod
 
 NUMBERS = "[:find [?n ...] :where [_ :order/number ?n]]"
 SCHEMA = "[{:db/ident :order/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]"

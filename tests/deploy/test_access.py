@@ -10,7 +10,8 @@ import helm_python as helm
 import pytest
 
 from chart import Object, Objects, render, texts
-from pods import Cluster, Pod, image, wait_for
+from launcher import wait_for
+from pods import Cluster, Pod, image, needs_pods
 
 JWT = {"issuer": "https://login.example/", "audience": "annals"}
 
@@ -126,7 +127,7 @@ def whoami(cluster: Cluster, key: str) -> str:
         pod.stop()
 
 
-@pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="pods need Linux namespaces")
+@needs_pods
 def test_keys_and_pairs_work_in_pods(tmp_path: Path) -> None:
     data = {"pairs": base64.b64encode(b"shop,first\n").decode()}
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "pairs"}, "data": data}

@@ -10,13 +10,14 @@ from typing import Any
 import pytest
 import yaml
 
-from chart import CHART, ROOT, render
+from chart import CHART, render
+from launcher import ROOT
 
 ALERTS = CHART / "files/alerts.yaml"
 DASHBOARD = CHART / "files/dashboard.json"
 CASES = Path(__file__).with_name("alerts.test.yaml")
 
-needs_promtool = pytest.mark.skipif(not shutil.which("promtool"), reason="promtool, of Prometheus, is missing")
+needs_promtool = pytest.mark.skipif(not shutil.which("promtool"), reason="install Prometheus")
 
 
 def alerts() -> list[dict[str, Any]]:

@@ -1,39 +1,31 @@
 """A pod reaches a bucket endpoint that has a private CA, and signs requests with credentials from a secret."""
 
-import os
-import ssl
-import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
 
 from chart import render
 from issuer import Issuer, secret
-from pods import GATEWAY, Cluster, image
+from launcher import Handler, serve, server_tls
+from pods import GATEWAY, Cluster, image, needs_pods
 
-pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+pytestmark = needs_pods
 
 
 def test_endpoint_authority_region_and_credentials_reach_the_program(tmp_path: Path) -> None:
     signatures: list[str] = []
 
-    class Refusing(BaseHTTPRequestHandler):
+    class Refusing(Handler):
         def refuse(self) -> None:
             signatures.append(self.headers["authorization"])
-            self.send_error(404)
+            self.respond(404)
 
         do_GET = do_HEAD = refuse
 
     cluster, issuer = Cluster(tmp_path, image(tmp_path)), Issuer()
     files = issuer.files({"commonName": "bucket", "ipAddresses": [GATEWAY], "usages": ["server auth"]})
     (tmp_path / "bucket.pem").write_bytes(files["tls.crt"] + files["tls.key"])
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(tmp_path / "bucket.pem")
-    with ThreadingHTTPServer((GATEWAY, 0), Refusing) as server:
-        server.socket = context.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        endpoint = f"https://{GATEWAY}:{server.server_port}"
+    with serve(Refusing, server_tls(tmp_path / "bucket.pem"), GATEWAY) as endpoint:
         store = {"endpoint": endpoint, "region": "attic", "caConfigMap": "bucket", "credentialsSecret": "bucket"}
         cluster.objects = render({"store": store, "job": {"args": ["backup", "list", "s3://annals/backups"]}})
         cluster.objects += [
@@ -42,5 +34,4 @@ def test_endpoint_authority_region_and_credentials_reach_the_program(tmp_path: P
         ]
         with pytest.raises(AssertionError, match="ended with"):
             cluster.run(cluster.objects.one("Job", "annals-job")["spec"]["template"], "annals-job")
-        server.shutdown()
     assert signatures and all("Credential=shop/" in text and "/attic/s3/" in text for text in signatures)

@@ -1,11 +1,13 @@
 """The chart renders complete, secure objects that are valid for each supported Kubernetes version."""
 
+import json
 import os
 import re
 import subprocess
 import sys
 import tarfile
 import tomllib
+from functools import cache, lru_cache
 from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
@@ -16,7 +18,11 @@ import kubernetes_validate
 import pytest
 import yaml
 
-from chart import CHART, RELEASED, ROOT, Object, Objects, containers, render
+from chart import CHART, RELEASED, Object, Objects, containers, render
+from launcher import ROOT
+
+# Otherwise the package parses a megabyte of definitions again for each object.
+kubernetes_validate.utils.schema_contents = lru_cache(64)(kubernetes_validate.utils.schema_contents)
 
 OLDEST, NEWEST = "1.28", "1.37"
 CUSTOM = {"cert-manager.io", "monitoring.coreos.com", "gateway.networking.k8s.io"}
@@ -108,7 +114,13 @@ def rendered() -> dict[str, Objects]:
 def validate(objects: Objects, version: str) -> None:
     for item in objects:
         if item["apiVersion"].split("/")[0] not in CUSTOM:
-            kubernetes_validate.validate(item, version, strict=True)
+            validate_once(json.dumps(item), version)
+
+
+@cache
+def validate_once(item: str, version: str) -> None:
+    """Most objects are the same in every case."""
+    kubernetes_validate.validate(json.loads(item), version, strict=True)
 
 
 @pytest.mark.parametrize("name", CASES)

@@ -3,17 +3,16 @@
 The tests share one cluster and depend on each other, in file order.
 """
 
-import os
 import threading
 from collections.abc import Iterator
 
 import pytest
 
 from chart import Object, Objects, render
-from pods import Cluster, image
+from pods import Cluster, image, needs_pods
 from shop import transact
 
-pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+pytestmark = needs_pods
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,5 @@
 """The containers of compose.yaml run, with the certificates that its first lines make; `clean-root` tries Docker."""
 
-import os
 import re
 import shutil
 import subprocess
@@ -10,9 +9,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from chart import ROOT, Object
+from chart import Object
 from containers import annals, container
-from pods import Cluster, command, image
+from launcher import ROOT, command
+from pods import Cluster, image, needs_pods
 
 FILE = ROOT / "deploy/compose.yaml"
 SERVICES: dict[str, Object] = yaml.safe_load(FILE.read_text())["services"]
@@ -31,7 +31,7 @@ def certificates() -> Iterator[list[str]]:
 def test_compose_accepts_the_file() -> None:
     program = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
     if not shutil.which(program[0]) or subprocess.run([*program, "version"], capture_output=True).returncode:
-        pytest.skip("Docker Compose is missing")
+        pytest.skip("install Docker Compose")
     names = command(*program, "--file", str(FILE), "--profile", "tools", "config", "--services")
     assert sorted(names.split()) == sorted(SERVICES)
 
@@ -43,7 +43,7 @@ def test_containers_are_read_only_and_ask_compose_to_write_no_file() -> None:
         assert not service.keys() & {"configs", "secrets"}, name
 
 
-@pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+@needs_pods
 def test_the_compose_file_starts_a_cluster(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, image(tmp_path))
     cert = container(cluster, "cert", SERVICES["cert"])

@@ -11,12 +11,11 @@ import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
-
 from containers import annals, container
-from pods import Cluster, Pod, command, image, wait_for
+from launcher import command, wait_for
+from pods import DEADLINE, Cluster, Pod, image, needs_pods
 
-pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+pytestmark = needs_pods
 
 # The name that `Cluster` gives to all pods with "-peer-" in theirs.
 NAME = "annals-peer.db.svc.cluster.local"
@@ -57,6 +56,12 @@ def transact(pod: Pod, data: str) -> None:
     annals(pod, ["transact", "rows", "/tmp/data.edn"])
 
 
+def numbers(csv: str) -> list[int]:
+    header, *rows = csv.splitlines()
+    assert header == "?n,?e", csv
+    return sorted(int(row.split(",")[0]) for row in rows)
+
+
 def queries(peer: Pod) -> int:
     """How many it has answered; none while it does not listen."""
     connection = http.client.HTTPConnection(peer.address, PROBES, timeout=10)
@@ -80,21 +85,19 @@ class Load:
         self.clients: list[Future[None]] = [pool.submit(self.run, pod, at) for at, pod in enumerate(pods)]
 
     def run(self, pod: Pod, own: int) -> None:
-        written = 0
+        written, query = 0, ["query", "rows", ROWS, "--arg", str(own), "--format", "csv"]
         while not self.over.is_set():
             written += 1
             began = time.monotonic()
             transact(pod, f"[{{:row/client {own} :row/number {written}}}]")
             between = time.monotonic()
-            said = annals(pod, ["query", "rows", ROWS, "--arg", str(own), "--format", "csv"])
-            self.seconds += [between - began, time.monotonic() - between]
-            if said.startswith(STALE):
-                # The query succeeded, but catching up took over a second, which a busy host can cause.
+            # A read warns if catching up takes over a second, which a busy host can cause. Its rows are then a prefix.
+            while (said := annals(pod, query)).startswith(STALE):
                 self.stale += 1
-                continue
-            header, *rows = said.splitlines()
-            assert header == "?n,?e", said
-            assert sorted(int(row.split(",")[0]) for row in rows) == list(range(1, written + 1)), said
+                assert (seen := numbers(said.partition("\n")[2])) == list(range(1, written + 1))[: len(seen)], said
+                assert time.monotonic() < between + DEADLINE, said
+            self.seconds += [between - began, time.monotonic() - between]
+            assert numbers(said) == list(range(1, written + 1)), said
 
     def spreads_over(self, peers: list[Pod], phase: str) -> None:
         """Goes on until each of the peer servers has answered its share, or half of it."""

@@ -1,56 +1,23 @@
 """The image: its root file system serves as its user, and the Containerfile gives the same digest twice."""
 
 import json
-import os
 import re
 import shutil
-import socket
-import struct
 import subprocess
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from chart import ROOT
 from containers import USER, annals, container, program_with_few_symbols
-from pods import Cluster, command, image, wait_for
+from launcher import ROOT, command, wait_for
+from name_server import name_server
+from pods import Cluster, image, needs_pods
 
-pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+pytestmark = needs_pods
 
 # What the Containerfile runs beside cargo. All are in Debian's base or come with gcc, as in the compiler's image.
 TOOLS = "sh bash chmod chown dirname find install ldd mkdir objcopy sed strip touch"
 RELEASES = ["query", "sample", "[:find (count ?r) . :where [?r :release/title]]"]
-
-
-@contextmanager
-def name_server(at: str, address: str) -> Iterator[None]:
-    """Answers every question for an address of IPv4 with this one."""
-    over = threading.Event()
-
-    def serve(port: socket.socket) -> None:
-        while not over.is_set():
-            try:
-                request, asker = port.recvfrom(512)
-            except TimeoutError:
-                continue
-            question = request[12 : request.index(0, 12) + 5]
-            wanted = question.endswith(b"\0\1\0\1")
-            answer = struct.pack(">HHHIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(address) if wanted else b""
-            port.sendto(request[:2] + struct.pack(">5H", 0x8180, 1, wanted, 0, 0) + question + answer, asker)
-
-    with socket.socket(type=socket.SOCK_DGRAM) as port:
-        port.bind((at, 53))
-        port.settimeout(0.1)
-        thread = threading.Thread(target=serve, args=[port])
-        thread.start()
-        try:
-            yield
-        finally:
-            over.set()
-            thread.join()
 
 
 def test_the_user_of_the_image_serves_from_a_new_volume_and_finds_names_in_dns(tmp_path: Path) -> None:
@@ -69,7 +36,7 @@ def test_the_user_of_the_image_serves_from_a_new_volume_and_finds_names_in_dns(t
         named, count = re.subn(r'"[^"]*:7071"', '"dev:7071"', profile.read_text())
         assert count
         profile.write_text(named)
-        with name_server("10.96.0.1", "127.0.0.1"):
+        with name_server("10.96.0.1", 53, lambda: "127.0.0.1"):
             assert int(annals(dev, ["--profile", "/data/dev/profile.toml", *RELEASES])) > 10
     finally:
         dev.stop()
@@ -88,7 +55,7 @@ def compiler(folder: Path) -> None:
     (folder / "usr/bin/cargo").chmod(0o755)
 
 
-@pytest.mark.skipif(not shutil.which("buildah"), reason="buildah is missing")
+@pytest.mark.skipif(not shutil.which("buildah"), reason="install buildah")
 def test_two_builds_give_one_digest(tmp_path: Path) -> None:
     if len(Path("/proc/self/uid_map").read_text().split()[2]) <= 5:
         pytest.skip("only root can give files to the image's user")

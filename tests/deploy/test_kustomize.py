@@ -7,10 +7,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from chart import ROOT, Objects
+from chart import Objects
 from kubernetes import PROGRAMS
+from launcher import ROOT
 
-pytestmark = pytest.mark.skipif(not (PROGRAMS / "kubectl").exists(), reason="install-kubernetes was not run")
+pytestmark = pytest.mark.skipif(
+    not (PROGRAMS / "kubectl").exists(), reason="install micromamba, or run install-kubernetes"
+)
 
 
 def run(*words: str | Path) -> subprocess.CompletedProcess[str]:

@@ -1,13 +1,13 @@
 """The values for the limits of live queries."""
 
-import os
 import subprocess
 from pathlib import Path
 
 import helm_python as helm
 import pytest
 
-from chart import ROOT, Object, render
+from chart import Object, render
+from launcher import ANNALS
 from test_access import settings
 
 LIVE = {
@@ -32,7 +32,7 @@ def test_the_server_accepts_the_limits_next_to_other_quotas(tmp_path: Path) -> N
     assert settings(objects)["quotas"] == {"subscriptions": 40, "subscription_memory": 64 << 20, "queue": 5}
     file = tmp_path / "peer.toml"
     file.write_text(objects.one("ConfigMap", "annals-peer")["data"]["peer.toml"])
-    subprocess.run([os.environ.get("ANNALS", ROOT / "target/debug/annals"), "config", "check", file], check=True)
+    subprocess.run([ANNALS, "config", "check", file], check=True)
 
 
 @pytest.mark.parametrize("live", [{"memory": "3 GB"}, {"rows": -1}, {"perPrincipal": {"rows": 1}}])

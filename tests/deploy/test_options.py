@@ -2,7 +2,6 @@
 
 import json
 import math
-import os
 import shutil
 import socket
 import time
@@ -13,11 +12,12 @@ import pytest
 
 from chart import CHART, Object, render
 from issuer import Issuer
-from pods import DEADLINE, Cluster, image, wait_for
+from launcher import wait_for
+from pods import DEADLINE, Cluster, image, needs_pods
 from prometheus import scraping, series
 from shop import NUMBERS, Shop, client, transact
 
-pytestmark = pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+pytestmark = needs_pods
 
 VALUES: Object = {
     "tls": {"mode": "certManager"},
@@ -95,7 +95,7 @@ def is_shown(panel: Object, target: Object, since: float) -> bool:
     return max(counts, default=0) > moves
 
 
-@pytest.mark.skipif(not shutil.which("prometheus"), reason="Prometheus is missing")
+@pytest.mark.skipif(not shutil.which("prometheus"), reason="install Prometheus")
 def test_every_panel_has_data(cluster: Cluster, shop: Shop) -> None:
     panels = json.loads((CHART / "files/dashboard.json").read_text())["panels"]
     empty = [(panel, target) for panel in panels for target in panel["targets"]]

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from chart import ROOT
 from containers import program_with_few_symbols
-from pods import command
+from launcher import ROOT, Process, command
+from pods import needs_pods
 
-pytestmark = pytest.mark.skipif(not shutil.which("dpkg-deb"), reason="dpkg-deb is missing")
+pytestmark = pytest.mark.skipif(not shutil.which("dpkg-deb"), reason="install dpkg")
 
 
 @pytest.fixture(scope="module")
@@ -61,18 +61,14 @@ def test_the_archive_is_for_usr_local(dist: Path, tmp_path: Path) -> None:
     assert "ExecStart=/usr/local/bin/annals " in (tmp_path / "lib/systemd/system/annals-peer.service").read_text()
 
 
-@pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="this machine gives no namespaces")
+@needs_pods
 def test_a_package_works_on_a_clean_root(unpacked: Path, tmp_path: Path) -> None:
     root = tmp_path / "root"
     command(str(ROOT / "deploy/rootfs"), str(unpacked / "usr/bin/annals"), str(root))
     inside = ["chroot", str(root), "/usr/bin/annals"]
     command("ip", "link", "set", "lo", "up")
-    words = [*inside, "dev", "--sample", "--data", "/data/dev"]
-    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as server:
-        try:
-            assert server.stdout and "ready" in server.stdout.readline()
-            query = "[:find (count ?r) . :where [?r :release/title]]"
-            assert int(command(*inside, "--profile", "/data/dev/profile.toml", "query", "sample", query)) > 10
-        finally:
-            server.terminate()
-        assert server.wait(20) == 0
+    with Process([*inside, "dev", "--sample", "--data", "/data/dev"], tmp_path / "dev.log") as server:
+        server.await_line("ready")
+        query = "[:find (count ?r) . :where [?r :release/title]]"
+        assert int(command(*inside, "--profile", "/data/dev/profile.toml", "query", "sample", query)) > 10
+        server.stop()

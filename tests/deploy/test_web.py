@@ -1,7 +1,6 @@
 """The values for the web listener, its Ingress or HTTPRoute, CORS and caching."""
 
 import json
-import os
 import re
 import subprocess
 from pathlib import Path
@@ -10,8 +9,9 @@ from urllib.request import ProxyHandler, Request, build_opener
 import helm_python as helm
 import pytest
 
-from chart import ROOT, Object, render, texts
-from pods import Cluster, image
+from chart import Object, render, texts
+from launcher import ANNALS
+from pods import Cluster, image, needs_pods
 from test_access import files, settings
 
 ROUTED = {"enabled": True, "hostNames": ["db.example.com", "*.db.example.com"]}
@@ -93,7 +93,7 @@ def test_the_server_accepts_the_settings(tmp_path: Path) -> None:
     assert settings(objects)["http"] == dict(zip(names, HTTP.values(), strict=True))
     file = tmp_path / "peer.toml"
     file.write_text(objects.one("ConfigMap", "annals-peer")["data"]["peer.toml"])
-    subprocess.run([os.environ.get("ANNALS", ROOT / "target/debug/annals"), "config", "check", file], check=True)
+    subprocess.run([ANNALS, "config", "check", file], check=True)
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_invalid_values_are_rejected_with_the_reason(values: Object, why: str) -
         render(values)
 
 
-@pytest.mark.skipif("ANNALS_PODS" not in os.environ, reason="pods need Linux namespaces")
+@needs_pods
 def test_a_pod_serves_the_http_api(tmp_path: Path) -> None:
     values = {"transactor": {"replicas": 1}, "peer": {"replicas": 1}, "web": {"enabled": True}, "http": HTTP}
     cluster = Cluster(tmp_path, image(tmp_path))

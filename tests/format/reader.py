@@ -15,7 +15,7 @@ from pathlib import Path
 import lz4.block  # type: ignore[import-untyped]
 from blake3 import blake3
 
-import edn
+import printing
 import segments
 import standalone
 from segments import Bytes, Datom, Root, Tree, Value, place
@@ -120,7 +120,7 @@ class Database:
 
     def line(self, datom: Datom) -> str:
         e, a, v, t, added = datom
-        return f"[{e} :{self.attributes[a].ident} {edn.text(*v)} {2 << 42 | t} {edn.text(1, added)}]"
+        return f"[{e} :{self.attributes[a].ident} {printing.text(*v)} {2 << 42 | t} {printing.text(1, added)}]"
 
     def lines(self, what: str, view: str = "") -> Iterator[str]:
         if what == "log":

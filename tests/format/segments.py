@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Iterator
 from decimal import Decimal
+from itertools import pairwise
 from typing import Any, NamedTuple
 from uuid import UUID
 
@@ -110,7 +111,7 @@ class Bytes:
 
     def pieces(self, n: int) -> list[bytes]:
         offsets, data = self.packed(n + 1), self.take(self.number(4))
-        return [data[start:end] for start, end in zip(offsets, offsets[1:], strict=False)]
+        return [data[start:end] for start, end in pairwise(offsets)]
 
     def texts(self, n: int) -> list[bytes]:
         if self.number(1) == 0:

@@ -1,35 +1,21 @@
-"""Runs `annals dev` on loopback, and sends HTTP requests to it without a client library in between."""
+"""Servers with a web listener, and HTTP requests to them without a client library in between."""
 
 import http.client
 import itertools
 import json as jsonlib
-import os
-import select
-import shutil
 import signal
-import socket
 import ssl
-import subprocess
-import time
-import tomllib
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 from urllib.parse import urlencode, urlsplit
 
-import pytest
+from launcher import TIMEOUT_SECONDS, Servers, reserve_address, wait_for
 
-ROOT = Path(__file__).resolve().parents[2]
-ANNALS = os.environ.get("ANNALS", str(ROOT / "target/debug/annals"))
 # The key pair that every server accepts as a writer.
 PAIR_KEY, PAIR_SECRET = "key", "secret"
-# The limit of every wait. It only keeps a broken test from hanging.
-TIMEOUT_SECONDS = 120.0
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("ANNALS_")}
-
-T = TypeVar("T")
 _numbers = itertools.count(1)
 
 
@@ -134,29 +120,27 @@ class Endpoint:
         return self.request("POST", path, body, **options)
 
 
+@dataclass
 class Peer:
-    """A peer server. `kill`, `stop` and `restart` need one with its own process, as under `--peers 2`."""
+    """A peer server. `kill`, `stop` and `restart` need one that is a process of `servers`."""
 
-    def __init__(self, main: Endpoint, web: Endpoint, pid: int, log: Path) -> None:
-        self.main, self.web, self.pid = main, web, pid
-        self.is_running = True
-        self._log = log
-        self._arguments = _words(pid, "cmdline")[1:]
-        self._environment = dict(word.split("=", 1) for word in _words(pid, "environ"))
-        self._process: subprocess.Popen[bytes] | None = None
+    servers: Servers
+    name: str
+    main: Endpoint
+    web: Endpoint
+
+    @property
+    def is_running(self) -> bool:
+        return self.name in self.servers.processes
+
+    @property
+    def pid(self) -> int:
+        return self.servers.processes[self.name].pid
 
     def kill(self, number: int = signal.SIGKILL) -> None:
         """Sends a signal, and waits for the process to exit."""
-        assert self._arguments[0] == "peer-server", "this peer server does not have its own process"
-        if not self.is_running:
-            return
-        descriptor = os.pidfd_open(self.pid)
-        signal.pidfd_send_signal(descriptor, number)
-        exited = select.select([descriptor], [], [], TIMEOUT_SECONDS)[0]
-        os.close(descriptor)
-        assert exited, "the peer server did not exit"
-        self.is_running = False
-        self.close()
+        if self.is_running:
+            self.servers.kill(self.name, number)
 
     def stop(self) -> None:
         """Drains the server, and waits for it to exit."""
@@ -165,17 +149,7 @@ class Peer:
     def restart(self) -> None:
         """Kills the server if it runs, starts it at the same addresses, and waits until it is ready."""
         self.kill()
-        addresses = ["--set", f"listen={self.main.address}", "--set", f"web.listen={self.web.address}"]
-        self._process = spawn([*self._arguments, *addresses], self._log, self._environment)
-        self.pid, self.is_running = self._process.pid, True
-        read_until(self._process, "ready at ", self._log)
-
-    def close(self) -> None:
-        """Ends the process that `restart` started."""
-        if self._process:
-            self._process.kill()
-            self._process.communicate()
-            self._process = None
+        self.servers.restart()
 
     def metric(self, name: str, **labels: str) -> float:
         """The sum of the series of a metric that have these labels."""
@@ -183,70 +157,45 @@ class Peer:
         series = [line for line in lines if line.startswith((f"{name}{{", f"{name} "))]
         return sum(float(line.split()[-1]) for line in series if all(f'{k}="{v}"' in line for k, v in labels.items()))
 
-    def peak_memory_bytes(self) -> int:
-        """The largest resident size that the process has had."""
-        return int(Path(f"/proc/{self.pid}/status").read_text().split("VmHWM:")[1].split()[0]) * 1024
 
+class Server(Servers):
+    """`web` (plain HTTP) and `main` (TLS) are listeners of the first of its `peers`. They present the admin `key`."""
 
-class Server:
-    """A running `annals dev`, and a context manager that stops it.
+    banner: str
 
-    `web` (plain HTTP) and `main` (TLS) are the listeners of the first of its `peers`. They present `key`, an admin's.
-    """
+    @classmethod
+    @contextmanager
+    def dev(cls, directory: Path, *flags: str) -> Iterator[Self]:
+        """Runs `annals dev`, and stops it cleanly."""
+        with cls(directory) as server:
+            server.banner = server.start_dev("--web=127.0.0.1:0", f"--auth={PAIR_KEY},{PAIR_SECRET}", *flags)
+            server._connect([("dev", url) for url in jsonlib.loads((directory / "web.json").read_text())["urls"]])
+            yield server
+            server.stop()
 
-    def __init__(self, directory: Path, *flags: str) -> None:
-        self.data = directory / "data"
-        self.ca, self.profile = self.data / "pki/ca.pem", self.data / "profile.toml"
-        self.admin_certificate = (self.data / "pki/client.pem", self.data / "pki/client.key")
-        self.peers: list[Peer] = []
-        self._log = directory / "dev.log"
-        defaults = {"--listen": "127.0.0.1:0", "--web": "127.0.0.1:0", "--auth": f"{PAIR_KEY},{PAIR_SECRET}"}
-        added = [word for flag, value in defaults.items() if flag not in flags for word in (flag, value)]
-        self.process = spawn(["dev", "--data", str(self.data), *added, *flags], self._log)
-        try:
-            self.banner = read_until(self.process, "Press Ctrl-C", self._log)
-            self._find_peers()
-            self.key = self.create_key("--role", "admin")
-        except BaseException:
-            self.stop()
-            raise
+    @classmethod
+    @contextmanager
+    def cluster(cls, directory: Path, settings: str = "") -> Iterator[Self]:
+        """Runs one transactor, and two peer servers with these TOML lines."""
+        web = {name: reserve_address() for name in ("peer-1", "peer-2")}
+        settings += f'\nauth.pairs = ["{PAIR_KEY},{PAIR_SECRET}"]'
+        with cls(directory) as server:
+            server.start_cluster(1, 2, lambda name: f'web.listen = "{web[name]}"\n{settings}' if name in web else "")
+            server._connect([(name, f"http://{address}") for name, address in web.items()])
+            yield server
+
+    def _connect(self, listeners: list[tuple[str, str]]) -> None:
+        """`listeners` has the process and the web URL of each peer server."""
+        saved = self.saved_profile()
+        self.admin_certificate = (self.directory / saved["cert"], self.directory / saved["key"])
+        self.peers = [
+            Peer(self, name, Endpoint.of(f"https://{address}", self.ca), Endpoint.of(url, self.ca))
+            for address, (name, url) in zip(saved["endpoints"], listeners, strict=True)
+        ]
+        self.key = self.create_key("--role", "admin")
         for peer in self.peers:
             peer.main, peer.web = peer.main.with_key(self.key), peer.web.with_key(self.key)
         self.main, self.web = self.peers[0].main, self.peers[0].web
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stop()
-
-    def stop(self) -> None:
-        for peer in self.peers:
-            peer.close()
-        if self.process.returncode is None:
-            self.process.terminate()
-            try:
-                self.process.communicate(timeout=TIMEOUT_SECONDS)
-            finally:
-                self.process.kill()
-
-    def run(
-        self, *arguments: str | Path, input: str | None = None, env: Mapping[str, str] | None = None
-    ) -> subprocess.CompletedProcess[bytes]:
-        """Runs the command line with the admin certificate, or with the ANNALS_ACCESS_KEY in `env`."""
-        return subprocess.run(
-            [ANNALS, "--profile", self.profile, *arguments],
-            input=(input or "").encode(),
-            env={**ENVIRONMENT, **(env or {})},
-            capture_output=True,
-            timeout=TIMEOUT_SECONDS,
-        )
-
-    def annals(self, *arguments: str | Path, input: str | None = None, env: Mapping[str, str] | None = None) -> str:
-        """Like `run`, but the command must succeed. Returns its standard output."""
-        done = self.run(*arguments, input=input, env=env)
-        assert done.returncode == 0, f"annals {arguments}: {done.stderr.decode()}"
-        return done.stdout.decode()
 
     def create_database(self, *transactions: str, name: str | None = None) -> str:
         """Creates a database, commits EDN transactions to it, and returns its name."""
@@ -266,76 +215,10 @@ class Server:
         The flags are those of `annals access key create`: --role, --database, --claim, --read-policy and so on.
         """
         key = self.annals("access", "key", "create", name or f"test-{next(_numbers)}", *flags).strip()
-        for peer in self.peers:
-            if peer.is_running:
-                self._await_key(peer, key)
+        mains = [peer.main.with_key(key) for peer in self.peers if peer.is_running]
+        wait_for("the key is accepted", lambda: all(main.get("/metrics").status != 401 for main in mains))
         return key
 
     def log(self) -> str:
         """All that the servers have logged."""
-        return "".join(file.read_text() for file in [self._log, *sorted(self.data.glob("*.log"))])
-
-    def _await_key(self, peer: Peer, key: str) -> None:
-        until(lambda: peer.main.with_key(key).get("/metrics").status != 401, "the key is accepted")
-
-    def _find_peers(self) -> None:
-        endpoints = tomllib.loads(self.profile.read_text())["endpoints"]
-        urls = jsonlib.loads((self.data / "web.json").read_text())["urls"]
-        lists = Path(f"/proc/{self.process.pid}/task").glob("*/children")
-        children = [int(pid) for file in lists for pid in _read_if_present(file).split()]
-        for number, (address, url) in enumerate(zip(endpoints, urls, strict=True), 1):
-            config = str(self.data / f"peer-{number}.toml")
-            pid = next((pid for pid in children if config in _words(pid, "cmdline")), self.process.pid)
-            main, web = Endpoint.of(f"https://{address}", self.ca), Endpoint.of(url, self.ca)
-            self.peers.append(Peer(main, web, pid, self.data / f"peer-{number}.log"))
-
-
-def spawn(arguments: list[str], log: Path, env: Mapping[str, str] = ENVIRONMENT) -> subprocess.Popen[bytes]:
-    """Starts `annals`, with its standard error appended to `log`."""
-    with log.open("ab") as errors:
-        pipe = subprocess.PIPE
-        return subprocess.Popen([ANNALS, *arguments], stdin=pipe, stdout=pipe, stderr=errors, env=env, bufsize=0)
-
-
-def read_until(process: subprocess.Popen[bytes], marker: str, log: Path) -> str:
-    """Returns the output of a process from `spawn`, once it has a complete line that contains `marker`."""
-    assert process.stdout
-    output = b""
-    while b"\n" not in output.partition(marker.encode())[2]:
-        assert select.select([process.stdout], [], [], TIMEOUT_SECONDS)[0], f"no '{marker}' yet:\n{log.read_text()}"
-        part = process.stdout.read(65536)
-        assert part, f"the process exited before it printed '{marker}':\n{log.read_text()}"
-        output += part
-    return output.decode()
-
-
-def until(condition: Callable[[], T | None], what: str) -> T:
-    """Polls for a change that no event announces, and returns the first true value of `condition`."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.02)
-    return value
-
-
-def free_port() -> int:
-    """A loopback port for a program that cannot choose and report its own."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
-
-
-def program(name: str) -> str:
-    """The path of a program. Skips the test if it is missing."""
-    return shutil.which(name) or pytest.skip(f"{name} is missing")
-
-
-def _words(pid: int, file: str) -> list[str]:
-    return os.fsdecode(Path(f"/proc/{pid}/{file}").read_bytes()).split("\0")[:-1]
-
-
-def _read_if_present(file: Path) -> str:
-    """Reads a file of a thread, which may have ended."""
-    try:
-        return file.read_text()
-    except (FileNotFoundError, ProcessLookupError):
-        return ""
+        return "".join(file.read_text() for file in sorted(self.directory.glob("*.log")))

@@ -6,9 +6,8 @@ Values have the Python types of `transit`.
 import base64
 import hashlib
 import json
-import re
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
 from decimal import Decimal
@@ -16,39 +15,34 @@ from typing import Any
 
 import transit
 from cluster import Endpoint, Response
+from edn import Form, read
 from transit import EPOCH, MILLISECOND, BigInt, Keyword, List, Symbol, Tagged, freeze, kw
 
 MEDIA_TYPES = {"transit": "application/transit+json", "edn": "application/edn", "json": "application/json"}
 POSTED = {"create-database", "delete-database", "database-exists", "connect", "release", "db", "transact"}
-_TOKEN = re.compile(r';[^\n]*|"(?:[^"\\]|\\.)*"|#\{|[][(){}]|[^\s,"\][(){}]+')
 _CLOSERS = {"[": "]", "(": ")", "{": "}", "#{": "}"}
-_CONSTANTS = {"nil": None, "true": True, "false": False}
+# Convert the body of each kind of form that tests/support/edn.py reads.
+_KINDS: dict[str, Callable[[Any], Any]] = {
+    "map": lambda entries: {freeze(_value(key)): _value(item) for key, item in entries},
+    "list": lambda items: List(_value(items)),
+    "set": lambda items: frozenset(freeze(_value(items))),
+    "tagged": lambda tagged: Tagged(tagged[0], _value(tagged[1])),
+    "instant": lambda millis: EPOCH + int(millis) * MILLISECOND,
+    "bigint": lambda digits: BigInt(int(digits)),
+    **{"keyword": kw, "symbol": Symbol, "uuid": uuid.UUID, "bigdec": Decimal, "long": int, "double": float},
+}
 
 
 def edn(text: str) -> Any:
     """Reads one form."""
-    tokens = (token for token in _TOKEN.findall(text) if not token.startswith(";"))
-    form = _read(next(tokens), tokens)
-    assert next(tokens, None) is None, text
-    return form
+    return _value(read(text))
 
 
-def _read(token: str, rest: Iterator[str]) -> Any:
-    if token in _CLOSERS:
-        items = [_read(item, rest) for item in iter(rest.__next__, _CLOSERS[token])]
-        if token == "{":
-            return dict(zip(map(freeze, items[::2]), items[1::2], strict=True))
-        return items if token == "[" else List(items) if token == "(" else frozenset(map(freeze, items))
-    if token.startswith("#"):
-        value = _read(next(rest), rest)
-        if token in ("#inst", "#uuid"):
-            return datetime.fromisoformat(value) if token == "#inst" else uuid.UUID(value)
-        return Tagged(token[1:], value)
-    if re.match(r"-?\d", token) and token[-1] in "MN":
-        return Decimal(token[:-1]) if token[-1] == "M" else BigInt(int(token[:-1]))
-    if re.match(r'-?\d|"', token):
-        return json.loads(token)
-    return kw(token[1:]) if token.startswith(":") else _CONSTANTS.get(token, Symbol(token))
+def _value(form: Form) -> Any:
+    if isinstance(form, dict):
+        ((kind, body),) = form.items()
+        return _KINDS[kind](body)
+    return [_value(item) for item in form] if isinstance(form, list) else form
 
 
 def to_edn(value: Any) -> str:

@@ -3,18 +3,17 @@
 import hashlib
 import hmac
 import itertools
-import ssl
 import threading
 import uuid
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 import transit
 from cluster import PAIR_KEY, PAIR_SECRET, Endpoint, Peer, Response, Server
+from launcher import Handler, serve
 from transit import Keyword, kw
 
 SIGNED_HEADERS = "content-type;host;x-amz-content-sha256;x-amz-date;x-amz-target"
@@ -123,10 +122,7 @@ def round_robin(server: Server, before: Callable[[str, Peer], None] | None = Non
     """
     turns, lock, previous = itertools.cycle(server.peers), threading.Lock(), server.peers[0]
 
-    class Handler(BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-        disable_nagle_algorithm = True
-
+    class Balancer(Handler):
         def do_POST(self) -> None:
             nonlocal previous
             body = self.rfile.read(int(self.headers["content-length"]))
@@ -137,25 +133,8 @@ def round_robin(server: Server, before: Callable[[str, Peer], None] | None = Non
                     before(self.headers.get("x-nano-op", "").split("/")[-1], previous)
                 previous = next(peer for peer in turns if peer.is_running)
                 response = previous.main.with_key(None).post("/", body, headers=headers)
-            self.send_response(response.status)
-            for name in ("content-type", "www-authenticate"):
-                if name in response.headers:
-                    self.send_header(name, response.headers[name])
-            self.send_header("content-length", str(len(response.body)))
-            self.end_headers()
-            self.wfile.write(response.body)
+            names = [name for name in ("content-type", "www-authenticate") if name in response.headers]
+            self.respond(response.status, response.body, {name: response.headers[name] for name in names})
 
-        def log_message(self, *_: Any, **__: Any) -> None:
-            pass
-
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(server.data / "pki/peer-1.pem", server.data / "pki/peer-1.key")
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as proxy:
-        proxy.socket = context.wrap_socket(proxy.socket, server_side=True)
-        thread = threading.Thread(target=proxy.serve_forever, args=(0.05,))
-        thread.start()
-        try:
-            yield Endpoint("127.0.0.1", proxy.server_port, server.ca)
-        finally:
-            proxy.shutdown()
-            thread.join()
+    with serve(Balancer, server.tls_for_mock()) as url:
+        yield Endpoint.of(url, server.ca)

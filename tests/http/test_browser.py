@@ -3,14 +3,15 @@
 import base64
 import json
 import re
-import subprocess
-import threading
 import time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from contextlib import ExitStack
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from cluster import ROOT, TIMEOUT_SECONDS, program
+from cluster import Server
+from launcher import ROOT, TIMEOUT_SECONDS, Handler, serve
+from plugin import program
 from test_caching_proxy import nginx
 
 pytestmark = pytest.mark.full
@@ -48,54 +49,44 @@ JWT_LEEWAY_SECONDS = 30
 
 
 class Issuer:
-    """Signs JWTs for the subject `page`. `flags` make a server accept them."""
+    """Signs JWTs for the subject `page`. `settings` make a server accept them."""
 
     def __init__(self, directory):
-        self._directory = directory
-        self._openssl("genpkey -algorithm ed25519 -out issuer.key")
-        public = self._openssl("pkey -in issuer.key -pubout -outform DER")[-32:]
+        self._key = Ed25519PrivateKey.generate()
+        public = self._key.public_key().public_bytes_raw()
         key = {"kty": "OKP", "crv": "Ed25519", "kid": "test", "x": base64url(public)}
         (directory / "jwks.json").write_text(json.dumps({"keys": [key]}))
-        settings = ["issuer=https://id.test", "audience=annals", f"jwks_file={directory / 'jwks.json'}"]
-        self.flags = [word for setting in settings for word in ("--set", f"jwt.{setting}")]
+        self.settings = (
+            f'jwt = {{ issuer = "https://id.test", audience = "annals", jwks_file = "{directory}/jwks.json" }}'
+        )
 
     def token(self, accepted_seconds):
         expiry = int(time.time()) + accepted_seconds - JWT_LEEWAY_SECONDS
         claims = {"iss": "https://id.test", "aud": "annals", "sub": "page", "exp": expiry}
         signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "EdDSA", "kid": "test"}, claims))
-        (self._directory / "signed").write_text(signed)
-        return f"{signed}.{base64url(self._openssl('pkeyutl -sign -rawin -inkey issuer.key -in signed'))}"
-
-    def _openssl(self, arguments):
-        command = [program("openssl"), *arguments.split()]
-        return subprocess.run(command, cwd=self._directory, capture_output=True, check=True).stdout
+        return f"{signed}.{base64url(self._key.sign(signed.encode()))}"
 
 
 def base64url(data):
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
-class BlankPage(BaseHTTPRequestHandler):
+class BlankPage(Handler):
     def do_GET(self):
-        self.send_response(200)
-        self.send_header("content-type", "text/html")
-        self.end_headers()
-        self.wfile.write(b"<!doctype html><title>An application</title>")
-
-    def log_message(self, *_):
-        pass
+        self.respond(200, b"<!doctype html><title>An application</title>", {"content-type": "text/html"})
 
 
 @pytest.fixture
 def origins():
     """Two origins that serve a blank page."""
-    servers = [ThreadingHTTPServer(("127.0.0.1", 0), BlankPage) for _ in range(2)]
-    for server in servers:
-        threading.Thread(target=server.serve_forever).start()
-    yield [f"http://127.0.0.1:{server.server_port}" for server in servers]
-    for server in servers:
-        server.shutdown()
-        server.server_close()
+    with serve(BlankPage) as first, serve(BlankPage) as second:
+        yield first, second
+
+
+@pytest.fixture
+def start_cluster(tmp_path):
+    with ExitStack() as stack:
+        yield lambda settings: stack.enter_context(Server.cluster(tmp_path / "cluster", settings))
 
 
 @pytest.fixture(scope="module")
@@ -146,8 +137,8 @@ def test_another_origin_cannot_write_to_a_server_without_authentication(start, o
     assert server.web.get(path).json["t"] == 1
 
 
-def test_an_event_source_resumes_after_a_restart(start, origins, page):
-    cluster = start("--peers", "2", "--set", f"http.cors_origins={origins[0]}")
+def test_an_event_source_resumes_after_a_restart(start_cluster, origins, page):
+    cluster = start_cluster(f'http.cors_origins = ["{origins[0]}"]')
     database, peer = cluster.create_database(SCHEMA), cluster.peers[0]
     page.goto(origins[0])
     page.evaluate(FOLLOW, f"{peer.web.url}/v1/databases/{database}/changes?access_token={cluster.key}")
@@ -160,11 +151,11 @@ def test_an_event_source_resumes_after_a_restart(start, origins, page):
     assert page.evaluate("received") == [["2", 10], ["3", 20], ["4", 30]]
 
 
-def test_the_manuals_feed_survives_a_restart_behind_nginx_and_an_expired_token(start, page, tmp_path):
+def test_the_manuals_feed_survives_a_restart_behind_nginx_and_an_expired_token(start_cluster, page, tmp_path):
     blocks = re.findall(r"```js\n(.*?)```", (ROOT / "docs/http.md").read_text(), re.DOTALL)
     [example] = [block for block in blocks if "function follow(" in block]
     issuer = Issuer(tmp_path)
-    cluster = start("--peers", "2", *issuer.flags)
+    cluster = start_cluster(issuer.settings)
     database, peer = cluster.create_database(SCHEMA), cluster.peers[0]
     cluster.annals("access", "grant", "create", "page", "--principal", "jwt:page", "--role", "reader")
     lifetime_seconds = 3600

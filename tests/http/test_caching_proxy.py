@@ -1,15 +1,15 @@
 """nginx as a shared cache in front of the web listener, with callers that may see different facts."""
 
 import json
-import socket
-import subprocess
 from collections import Counter
 from contextlib import closing, contextmanager
 from urllib.parse import urlencode
 
 import pytest
 
-from cluster import TIMEOUT_SECONDS, Endpoint, free_port, program, until
+from cluster import Endpoint
+from launcher import Process, reserve_address
+from plugin import program
 
 pytestmark = pytest.mark.full
 
@@ -50,22 +50,14 @@ http {
 
 @contextmanager
 def nginx(directory, upstream, locations=""):
-    proxy = Endpoint("127.0.0.1", free_port())
+    proxy = Endpoint.of(f"http://{reserve_address()}")
     text = CONFIGURATION.replace("LISTEN", proxy.address).replace("UPSTREAM", upstream)
     (directory / "nginx.conf").write_text(text.replace("LOCATIONS", locations))
-    process = subprocess.Popen([program("nginx"), "-p", directory, "-c", "nginx.conf", "-e", "stderr"])
-
-    def listens():
-        assert process.poll() is None, "nginx exited"
-        with socket.socket() as probe:
-            return probe.connect_ex((proxy.host, proxy.port)) == 0
-
-    try:
-        until(listens, "nginx listens")
+    with Process(
+        [program("nginx"), "-p", directory, "-c", "nginx.conf", "-e", "stderr"], directory / "nginx.log"
+    ) as process:
+        process.await_port(proxy.address)
         yield proxy
-    finally:
-        process.terminate()
-        process.wait(TIMEOUT_SECONDS)
 
 
 @pytest.fixture

@@ -1,13 +1,13 @@
 """Datahike's HTTP API under /datahike."""
 
 import json
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from cluster import ROOT, TIMEOUT_SECONDS, program
 from datahike import MEDIA_TYPES, POSTED, Client, Rejected, decode, edn, get, to_edn
+from launcher import ROOT
+from test_datomic_library import clojure_of
 from transit import Tagged, kw
 
 HERE = Path(__file__).parent
@@ -200,13 +200,7 @@ def test_the_document_is_valid_swagger(server):
 
 @pytest.mark.full
 def test_the_cases_and_the_migration_in_clojure(server, tmp_path):
-    directory, classpath = HERE / "datahike_client", tmp_path / "classpath"
-    resolve = [program("mvn"), "-B", "-q", "-f", directory / "pom.xml", "dependency:build-classpath"]
-    if subprocess.run([*resolve, f"-Dmdep.outputFile={classpath}"], capture_output=True).returncode:
-        pytest.skip("Maven cannot fetch Clojure")
-    java = [program("java"), "-XX:TieredStopAtLevel=1", "-cp", classpath.read_text(), "clojure.main"]
+    directory = HERE / "datahike_client"
     arguments = [f"{server.web.url}/datahike", server.key, HERE / "datahike_cases.edn", ROOT / "docs/from-datahike.md"]
-    done = subprocess.run(
-        [*java, directory / "check.clj", *arguments], capture_output=True, text=True, timeout=TIMEOUT_SECONDS
-    )
-    assert (done.returncode, done.stdout) == (0, f"{2 * len(CASES)} cases and the migration passed\n"), done.stderr
+    output = clojure_of(directory / "pom.xml", tmp_path)(directory / "check.clj", *arguments)
+    assert output == f"{2 * len(CASES)} cases and the migration passed\n"

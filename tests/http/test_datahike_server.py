@@ -2,13 +2,13 @@
 
 import re
 import socket
-import subprocess
 from contextlib import contextmanager
 
 import pytest
 
-from cluster import ANNALS, ENVIRONMENT, TIMEOUT_SECONDS, Endpoint, read_until, spawn
+from cluster import Endpoint
 from datahike import Client, edn, to_edn
+from launcher import ANNALS, Process, run
 
 TOKEN = "any string, even: annals_x"
 NAMES = edn("[:find ?name :where [_ :name ?name]]")
@@ -18,16 +18,12 @@ NAMES = edn("[:find ?name :where [_ :name ?name]]")
 def serve(directory, config, *flags):
     """Yields the endpoint and the banner of a server. Its log is `directory / "log"`."""
     (directory / "config.edn").write_bytes(config)
-    process = spawn(
-        ["server", str(directory / "config.edn"), "--data", str(directory / "data"), *flags], directory / "log"
-    )
-    try:
-        banner = read_until(process, "Press Ctrl-C", directory / "log")
+    with Process(
+        [ANNALS, "server", "config.edn", "--data", "data", *flags], directory / "log", cwd=directory
+    ) as process:
+        banner = process.await_line("Press Ctrl-C")
         yield Endpoint.of(re.search(r"url +(\S+)", banner)[1], directory / "data/pki/ca.pem"), banner
-    finally:
-        process.terminate()
-        process.communicate(timeout=TIMEOUT_SECONDS)
-    assert process.returncode == 0
+        process.stop()
 
 
 def is_allowed(endpoint, origin):
@@ -126,8 +122,5 @@ def test_without_authentication_a_token_is_checked_only_if_it_names_a_pair(tmp_p
 def test_an_invalid_file_is_explained_without_its_token(tmp_path, config, words):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         (tmp_path / "config.edn").write_text(config.replace("TAKEN", str(taken.getsockname()[1])))
-        command = [ANNALS, "server", "config.edn"]
-        done = subprocess.run(
-            command, cwd=tmp_path, env=ENVIRONMENT, capture_output=True, text=True, timeout=TIMEOUT_SECONDS
-        )
-    assert done.returncode != 0 and words in done.stderr and "hunter2" not in done.stderr, done.stderr
+        done = run(ANNALS, "server", "config.edn", cwd=tmp_path)
+    assert done.returncode != 0 and words in done.stderr.decode() and b"hunter2" not in done.stderr, done.stderr

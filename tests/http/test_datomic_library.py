@@ -5,21 +5,22 @@ import subprocess
 
 import pytest
 
-from cluster import PAIR_KEY, PAIR_SECRET, ROOT, program
+from cluster import PAIR_KEY, PAIR_SECRET
 from datomic_client import round_robin
+from launcher import ROOT
+from plugin import program
 
 pytestmark = pytest.mark.full
 
 PROGRAMS = ROOT / "tests/http/datomic"
 
 
-@pytest.fixture(scope="module")
-def clojure(tmp_path_factory):
-    """`clojure(script, *arguments)` runs a script, which must succeed, and returns its output."""
-    java, file = program("java"), tmp_path_factory.mktemp("maven") / "classpath"
-    maven = [program("mvn"), "-B", "-q", "-f", ROOT / "client/datomic/pom.xml", "dependency:build-classpath"]
-    if subprocess.run([*maven, f"-Dmdep.outputFile={file}"], capture_output=True).returncode != 0:
-        pytest.skip("Maven cannot fetch Datomic's libraries")
+def clojure_of(pom, directory):
+    """Returns a function that runs a script with its arguments, which must succeed, and returns its output."""
+    java, file = program("java"), directory / "classpath"
+    maven = [program("mvn"), "-B", "-q", "-f", pom, "dependency:build-classpath", f"-Dmdep.outputFile={file}"]
+    if subprocess.run(maven, capture_output=True).returncode != 0:
+        pytest.skip(f"Maven cannot download the dependencies of {pom}")
     command = [java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", file.read_text(), "clojure.main"]
 
     def run(*arguments):
@@ -28,6 +29,11 @@ def clojure(tmp_path_factory):
         return done.stdout
 
     return run
+
+
+@pytest.fixture(scope="module")
+def clojure(tmp_path_factory):
+    return clojure_of(ROOT / "client/datomic/pom.xml", tmp_path_factory.mktemp("maven"))
 
 
 def check_library(clojure, cluster, endpoint):

@@ -7,6 +7,7 @@ from contextlib import closing, suppress
 import pytest
 
 from cluster import Server
+from launcher import IS_LINUX, peak_memory_bytes
 
 LIMIT = 16 << 20
 # How far the peak of resident memory may rise above its value at the start.
@@ -51,16 +52,18 @@ MALFORMED = [b"", b" ", b"\xff\xfe\x00", b"\xc1", b"}", b'["a', b"[1] [2]", b"nu
 @pytest.fixture(scope="module")
 def target(tmp_path_factory):
     """A server of its own, whose memory only these tests affect."""
-    with Server(tmp_path_factory.mktemp("hostile"), "--memory") as server:
+    if not IS_LINUX:
+        pytest.skip("only Linux reports the peak memory of a process")
+    with Server.dev(tmp_path_factory.mktemp("hostile"), "--memory") as server:
         server.create_database(name="target")
-        server.initial_bytes = server.peers[0].peak_memory_bytes()
+        server.initial_bytes = peak_memory_bytes(server.peers[0].pid)
         yield server
 
 
 @pytest.fixture(autouse=True)
 def survives(target):
     yield
-    assert target.peers[0].peak_memory_bytes() - target.initial_bytes < CAP_BYTES
+    assert peak_memory_bytes(target.peers[0].pid) - target.initial_bytes < CAP_BYTES
     assert target.web.get("/v1/databases/target").json["t"] == 0
     assert "panicked" not in target.log()
 

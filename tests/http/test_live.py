@@ -5,7 +5,7 @@ import ssl
 
 import pytest
 
-from cluster import ROOT, TIMEOUT_SECONDS
+from launcher import ROOT, TIMEOUT_SECONDS
 from test_caching_proxy import nginx
 
 pytestmark = pytest.mark.full
@@ -40,8 +40,8 @@ def test_a_server_without_authentication_takes_an_empty_token(start):
 
 def test_the_web_listener_with_tls(start, tmp_path):
     owner = start("--memory")
-    owner.annals("cert", "node", "web", "--host", "127.0.0.1", "--dir", owner.data / "pki")
-    files = [f"web.cert={owner.data}/pki/node-web.pem", f"web.key={owner.data}/pki/node-web.key"]
+    owner.annals("cert", "node", "web", "--host", "127.0.0.1", "--dir", owner.directory / "pki")
+    files = [f"web.cert={owner.directory}/pki/node-web.pem", f"web.key={owner.directory}/pki/node-web.key"]
     server = start("--memory", *(word for setting in files for word in ("--set", setting)))
     check_updates(server, server.web.url, server.key, ssl=ssl.create_default_context(cafile=owner.ca))
 

@@ -4,7 +4,8 @@ import os
 import re
 import subprocess
 
-from cluster import ROOT, TIMEOUT_SECONDS, program
+from launcher import ROOT, TIMEOUT_SECONDS
+from plugin import program
 
 SEPARATOR = "=== next command"
 

@@ -8,8 +8,9 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from cluster import TIMEOUT_SECONDS, program, until
+from launcher import TIMEOUT_SECONDS, wait_for
 from native import BOOK_SCHEMA, OF_TENANT, TENANT_POLICY, Database, blocks, ok, problem
+from plugin import program
 
 ISBNS = "[:find [?isbn ...] :where [_ :book/isbn ?isbn] :order-by ?isbn]"
 
@@ -195,7 +196,7 @@ def test_idle_feeds_hold_no_worker_and_end_on_drain(cluster):
     peer = cluster.peers[1]
     with ExitStack() as stack:
         feeds = [stack.enter_context(feed(books.at(peer.web)))[1] for _ in range(20)]
-        until(lambda: f'"{books.name}"' not in cluster.annals("top", "--format", "json"), "no read is running")
+        wait_for("no read is running", lambda: f'"{books.name}"' not in cluster.annals("top", "--format", "json"))
         books.transact(book("b1"))
         assert [next(events)["id"] for events in feeds] == ["2"] * 20
         peer.stop()

@@ -5,8 +5,9 @@ import subprocess
 
 import pytest
 
-from cluster import TIMEOUT_SECONDS, program
+from launcher import TIMEOUT_SECONDS
 from native import Database, attribute, ok, problem
+from plugin import program
 
 UUID = "f81d4fae-7dec-11d0-a765-00a0c91e6bf6"
 INSTANT = "2026-01-31T12:00:00.123Z"

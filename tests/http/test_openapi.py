@@ -7,7 +7,8 @@ import subprocess
 
 import pytest
 
-from cluster import ENVIRONMENT, ROOT, program
+from launcher import ENVIRONMENT, ROOT
+from plugin import program
 
 FILE = ROOT / "docs/openapi.json"
 SCHEMATHESIS = """

@@ -13,7 +13,7 @@ from uuid import UUID
 import duckdb
 import pytest
 
-from cluster import ANNALS, ENVIRONMENT
+from launcher import ANNALS, ENVIRONMENT
 
 ID = UUID("f81d4fae-7dec-11d0-a765-00a0c91e6bf6")
 # By value type: a value in EDN, DuckDB's type, and the value that is read back.

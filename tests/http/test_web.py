@@ -9,13 +9,15 @@ import stat
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 
-from cluster import ANNALS, ENVIRONMENT, TIMEOUT_SECONDS, Endpoint, Server, program, until
+from cluster import Endpoint, Server
+from launcher import ANNALS, ENVIRONMENT, IS_LINUX, TIMEOUT_SECONDS, wait_for
+from plugin import program
 
 Start = Callable[..., Server]
 MINIMAL = "cluster_id='c'\nlisten='127.0.0.1:0'\ntransactors=['127.0.0.1:1']\ntls={ca='a',cert='b',key='c'}\n"
@@ -26,6 +28,15 @@ def run(*words: str | Path, cwd: Path | None = None) -> subprocess.CompletedProc
     return subprocess.run(
         words, cwd=cwd, env=environment, input="", capture_output=True, text=True, timeout=TIMEOUT_SECONDS
     )
+
+
+def command_lines() -> Iterator[str]:
+    """Of all processes. A minimal Linux has no ps."""
+    if not IS_LINUX:
+        yield from run("ps", "-xww", "-o", "args=").stdout.splitlines()
+    for file in Path("/proc").glob("[0-9]*/cmdline"):
+        with suppress(OSError):
+            yield file.read_text(errors="replace").replace("\0", " ")
 
 
 def paste(server: Server) -> dict:
@@ -72,7 +83,7 @@ def tls_flags(cert: Path, key: Path) -> list[str]:
 @pytest.fixture(scope="module")
 def secure(pki: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     flags = tls_flags(pki / "fullchain.pem", pki / "privkey.pem")
-    with Server(tmp_path_factory.mktemp("secure"), "--memory", *flags) as server:
+    with Server.dev(tmp_path_factory.mktemp("secure"), "--memory", *flags) as server:
         server.web = Endpoint.of(server.web.url, pki / "root.pem").with_key(server.key)
         yield server
 
@@ -81,37 +92,43 @@ def test_the_curl_line_queries_the_sample(server: Server) -> None:
     assert ["Rua Nova", 1989] in paste(server)["result"]
     assert f"{server.web.url}/v1/docs" in server.banner and server.web.with_key(None).get("/v1/docs").status == 200
     assert server.web.with_key(None).get("/v1/databases").status == 401
-    assert '"CreateDatabase"' in (server.data / "audit.log").read_text()
-    assert '"CreateDatabase"' not in (server.data.parent / "dev.log").read_text()
+    assert '"CreateDatabase"' in (server.directory / "audit.log").read_text()
+    assert '"CreateDatabase"' not in (server.directory / "dev.log").read_text()
 
 
 def test_the_key_is_a_private_admin_that_survives_restarts(tmp_path: Path) -> None:
     def key_of(server: Server) -> str:
-        return json.loads((server.data / "web.json").read_text())["key"]
+        return json.loads((server.directory / "web.json").read_text())["key"]
 
-    with Server(tmp_path) as server:
+    with Server.dev(tmp_path) as server:
         key = key_of(server)
         assert paste(server) == {"databases": []}
         assert server.web.with_key(key).request("PUT", "/v1/databases/notes").status == 201
         assert "admin-pair" not in server.annals("access", "export")
-        assert {stat.S_IMODE((server.data / name).stat().st_mode) for name in ("web.json", "admin-pair")} == {0o600}
+        assert {stat.S_IMODE((server.directory / name).stat().st_mode) for name in ("web.json", "admin-pair")} == {
+            0o600
+        }
         assert key.split(":")[1] not in server.log()
-    assert not (server.data / "web.json").exists()
-    with Server(tmp_path) as server:
+    assert not (server.directory / "web.json").exists()
+    with Server.dev(tmp_path) as server:
         assert key_of(server) == key and [each["name"] for each in paste(server)["databases"]] == ["notes"]
-    (server.data / "admin-pair").write_text("damaged")
-    with Server(tmp_path) as server:
+    (server.directory / "admin-pair").write_text("damaged")
+    with Server.dev(tmp_path) as server:
         assert server.web.with_key(key).get("/v1/databases").status == 401
         assert server.web.with_key(key_of(server)).request("DELETE", "/v1/databases/notes").status == 200
 
 
-def test_every_peer_server_accepts_the_key(cluster: Server) -> None:
-    key = json.loads((cluster.data / "web.json").read_text())["key"]
+def test_every_peer_server_accepts_the_key(start: Start) -> None:
+    cluster = start("--peers", "2")
+    key = json.loads((cluster.directory / "web.json").read_text())["key"]
     for number, peer in enumerate(cluster.peers):
         assert peer.web.with_key(key).request("PUT", f"/v1/databases/web-{number}").status == 201
-        assert key.split(":")[1] not in Path(f"/proc/{peer.pid}/cmdline").read_text()
     # Other pairs remain writers.
     assert cluster.web.with_key("key:secret").request("PUT", "/v1/databases/web-denied").status == 403
+    # Other users can read the arguments of a process.
+    is_peer = f"peer-server --config {cluster.directory}"
+    lines = [line for line in command_lines() if is_peer in line]
+    assert len(lines) == 2 and key.split(":")[1] not in "".join(lines)
 
 
 def test_without_authentication_only_loopback_names_are_served(start: Start) -> None:
@@ -153,10 +170,10 @@ def test_a_new_certificate_is_loaded_and_a_broken_one_is_not(secure: Server, pki
             return connection.sock.getpeercert()["subject"][0][0][1]
 
     (pki / "privkey.pem").write_text((pki / "second.key").read_text())
-    until(lambda: secure.peers[0].metric("annals_certificate_reloads_failed_total"), "the reload fails")
+    wait_for("the reload fails", lambda: secure.peers[0].metric("annals_certificate_reloads_failed_total"))
     assert served() == "first"
     install(pki, "second")
-    until(lambda: served() == "second", "the new certificate is served")
+    wait_for("the new certificate is served", lambda: served() == "second")
     assert "does not match the key" in secure.log()
 
 
@@ -185,7 +202,7 @@ def test_only_an_authenticated_connection_may_stay_idle(server: Server) -> None:
         with socket.create_connection((server.web.host, server.web.port), TIMEOUT_SECONDS) as silent:
             assert silent.recv(1) == anonymous.sock.recv(1) == b""
         assert status(known, server.key) == 200
-    until(lambda: count() > before, "it is counted")
+    wait_for("it is counted", lambda: count() > before)
 
 
 def test_http_10_can_tell_a_broken_result_from_a_complete_one(start: Start) -> None:
@@ -220,7 +237,7 @@ def test_a_drain_finishes_running_requests(cluster: Server) -> None:
         assert running.sock.recv(25, socket.MSG_WAITALL) == b"HTTP/1.1 100 Continue\r\n\r\n"
         stack.callback(peer.stop)
         os.kill(peer.pid, signal.SIGTERM)
-        until(lambda: peer.web.get("/readyz").status == 503, "it drains")
+        wait_for("it drains", lambda: peer.web.get("/readyz").status == 503)
         assert peer.web.get("/v1/databases").status == 503
         running.send(body)
         response = running.getresponse()

@@ -1,36 +1,28 @@
 // A page follows a store that `annals follow` writes, and that a web server on another origin serves.
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
-import { readFile } from "node:fs/promises";
-import { createServer } from "node:http";
-import { join } from "node:path";
+import { spawn } from "node:child_process";
 import { after, test } from "node:test";
 import { attribute, connect } from "annalsdb";
 import { preview } from "vite";
 import { launch } from "./browser.js";
-import { background } from "./servers.js";
+import { ANNALS, serveFiles, startDev } from "./launcher.mjs";
 
-const { ANNALS } = process.env;
 const ITEMS = 5000;
-const PROFILE = "shop-data/profile.toml";
 
-const annals = await background(ANNALS, ["dev", "--listen", "127.0.0.1:0", "--data", "shop-data"], {}, /annals is ready/);
-const client = await connect({ profile: PROFILE });
+const { profile, annals, stop, terminate } = await startDev("shop-data");
+after(stop);
+const client = await connect({ profile });
 const db = await client.createDatabase("shop");
 await db.transact([attribute("item/name", "string", { unique: "identity" })]);
 await db.transact(Array.from({ length: ITEMS }, (_, n) => ({ "item/name": `item ${n}` })));
-execFileSync(ANNALS, ["backup", "shop", "published", "--profile", PROFILE]);
+await annals("backup", "shop", "published");
 
 // It lets the browser cache every response, as a careless CDN does.
-const files = createServer(async ({ url }, response) => {
-  const { pathname, search } = new URL(url, "http://localhost");
-  const content = await readFile(join("published", pathname)).catch(() => undefined);
+const files = await serveFiles("published", (response, { search }, content) => {
   if (search !== "?private") response.setHeader("Access-Control-Allow-Origin", "*");
   response.writeHead(content ? 200 : 404, { "Cache-Control": "max-age=3600" }).end(content);
 });
-await once(files.listen(0, "127.0.0.1"), "listening");
-const store = `http://127.0.0.1:${files.address().port}`;
+const store = files.url;
 const pages = await preview({ logLevel: "silent", preview: { host: "127.0.0.1", port: 0 } });
 const browser = await launch("follower");
 after(() => (client.close(), files.close(), Promise.all([pages.close(), browser.close()])));
@@ -49,13 +41,13 @@ test("a subscription follows the store, and reads need no server", async (t) => 
   }, store);
   assert.deepEqual(await page.evaluate("count.current.rows"), [ITEMS]);
 
-  const follow = spawn(ANNALS, ["follow", "cluster", "published", "--every", "1s", "--profile", PROFILE], { stdio: "ignore" });
+  const follow = spawn(ANNALS, ["follow", "cluster", "published", "--every", "1s", "--profile", profile], { stdio: "ignore" });
   t.after(() => follow.kill());
   for (const added of [1, 2]) {
     await db.transact([{ "item/name": `new ${added}` }]);
     await page.waitForFunction(`count.current.rows[0] === ${ITEMS + added}`);
   }
-  await annals.stop();
+  await terminate();
   const named = (name) => page.evaluate((name) => window.shop.pull("[:item/name]", ["item/name", name]), name);
   for (const name of ["item 4321", "new 2"]) assert.deepEqual((await named(name)).value, { "item/name": name });
 });

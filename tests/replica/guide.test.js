@@ -8,9 +8,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { launch } from "./browser.js";
+import { ANNALS, env } from "./launcher.mjs";
 import { background } from "./servers.js";
 
-const { ANNALS, ROOT } = process.env;
+const { ROOT } = process.env;
 const [mainPort, webPort, pagePort] = await freePorts(3);
 const guide = (await readFile(`${ROOT}/docs/replica.md`, "utf8"))
   .replaceAll("/path/to/annals", ROOT).replaceAll("7090", webPort).replaceAll("5173", pagePort);
@@ -18,7 +19,6 @@ const blocks = (language) => [...guide.matchAll(new RegExp(`^\`\`\`${language}\n
 const [serve, setUp, startPage] = blocks("sh");
 
 const folder = await mkdtemp(join(tmpdir(), "guide-"));
-const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("ANNALS_")));
 const shell = (script) => ["-ec", `annals() { "${ANNALS}" "$@"; }\n${script}`];
 const run = (script, cwd = folder) => execFileSync("bash", shell(script), { cwd, env, encoding: "utf8" });
 const startAnnals = () =>

@@ -1,14 +1,11 @@
 // The servers of the tests. All of them listen on loopback.
-import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFile } from "node:fs/promises";
 import { connect, createServer } from "node:net";
-import { dirname, join } from "node:path";
 import { after } from "node:test";
-import { stripVTControlCharacters } from "node:util";
 import { attribute } from "annalsdb";
 import { startServer } from "annalsdb/testing";
 import { preview } from "vite";
+import { attach, start } from "./launcher.mjs";
 
 /** Starts Annals with the database of page/page.js, and a web server for that page. */
 export async function startNotes() {
@@ -22,8 +19,8 @@ export async function startNotes() {
     attribute("note/parent", "ref"),
     attribute("edit/serial", "string"),
   ]);
-  const { urls, key } = JSON.parse(await readFile(join(dirname(server.profile), "web.json"), "utf8"));
-  return { db, key, port: Number(new URL(urls[0]).port) };
+  const { url, key } = attach(server.profile);
+  return { db, key, port: Number(new URL(url).port) };
 }
 
 /** Serves the page, whose connection to Annals can be cut. Playwright's offline mode leaves open WebSockets alone. */
@@ -57,20 +54,9 @@ export async function startSite({ key, port }) {
   };
 }
 
-/** Starts a command that keeps running, and resolves when its output matches `ready`. */
-export function background(command, args, options, ready) {
-  const child = spawn(command, args, { ...options, detached: true });
-  const closed = once(child, "close");
-  let stopped;
-  const stop = () => (stopped ??= (child.exitCode === null && process.kill(-child.pid, "SIGINT"), closed));
-  after(stop);
-  let output = "";
-  return new Promise((resolve, reject) => {
-    const read = (text) => {
-      const match = ready.exec(stripVTControlCharacters((output += text)));
-      if (match) resolve({ match, stop });
-    };
-    for (const stream of [child.stdout, child.stderr]) stream.on("data", read);
-    closed.then(() => reject(new Error(`${command} has ended:\n${output}`)), reject);
-  });
+/** Starts a script in its own process group, until the tests end. */
+export async function background(command, args, options, ready) {
+  const started = await start(command, args, ready, { ...options, detached: true });
+  after(started.stop);
+  return started;
 }

@@ -1,17 +1,15 @@
 // A server, a network that can fail, and databases of tasks.
-import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after } from "node:test";
-import { promisify } from "node:util";
 import { startServer } from "annalsdb/testing";
 import { WebSocket } from "ws";
+import { attach } from "../../../tests/support/launcher.mjs";
 import { attribute, memoryStore, openReplica } from "../dist/index.js";
 
 export const server = await startServer();
 after(() => server.close());
-export const { urls: [url], key } = JSON.parse(readFileSync(join(dirname(server.profile), "web.json"), "utf8"));
+export const { url, key, annals } = attach(server.profile);
 
 export const TASKS = "[:find ?e :where [?e :task/title]]";
 export const TITLES = "[:find [?title ...] :where [_ :task/title ?title]]";
@@ -22,12 +20,6 @@ export const SCHEMA = [
   attribute("task/points", "long"),
   attribute("task/parent", "ref"),
 ];
-
-/** Runs a command against the server, and returns its output. */
-export async function annals(...args) {
-  const env = { ...process.env, ANNALS_PROFILE: server.profile };
-  return (await promisify(execFile)(process.env.ANNALS ?? "annals", args, { env })).stdout.trim();
-}
 
 export async function database(data = [], name = `test-${randomUUID()}`) {
   const db = await server.client.createDatabase(name);

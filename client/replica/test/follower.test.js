@@ -1,64 +1,37 @@
 // Follows a store that `annals` writes, served from loopback.
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, readFile, rm } from "node:fs/promises";
-import { createServer } from "node:http";
+import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, before, test } from "node:test";
-import { promisify } from "node:util";
+import { after, test } from "node:test";
 import { connect } from "annalsdb";
+import { ANNALS, serveFiles, startDev } from "../../../tests/support/launcher.mjs";
 import { attribute, followStore, lookup } from "../dist/index.js";
 
-const ANNALS = process.env.ANNALS || "annals";
 const ITEMS = 20_000;
 const TOTAL = "[:find (sum ?n) :with ?e :where [?e :item/n ?n]]";
 const VALUE = "[:find ?n :in $ ?id :where [?e :item/id ?id] [?e :item/n ?n]]";
-let server, profile, client, db, directory, web, url;
 /** The paths that were requested, and a function that can answer a request first. */
 let [requests, intercept] = [[], undefined];
 
-const annals = (...args) => promisify(execFile)(ANNALS, [...args, "--profile", profile]);
+const directory = await mkdtemp(join(tmpdir(), "annals-follower-"));
+const { profile, annals, stop } = await startDev(join(directory, "data"));
+after(() => stop().then(() => rm(directory, { recursive: true, force: true })));
+const client = await connect({ profile });
+after(() => client.close());
+const db = await client.createDatabase("shop");
+await db.transact([attribute("item/id", "long", { unique: "identity" }), attribute("item/n", "long")]);
+await db.transact(Array.from({ length: ITEMS }, (_, id) => ({ "item/id": id, "item/n": id % 10 })));
+await annals("backup", "shop", join(directory, "store"));
+const web = await serveFiles(directory, (response, { pathname, search }, content) => {
+  requests.push(pathname + search);
+  if (!intercept?.(pathname, response, content)) response.writeHead(content ? 200 : 404).end(content);
+});
+after(web.close);
+const url = `${web.url}/store`;
 const setItem = (id, n) => db.transact([{ "item/id": id, "item/n": n }]);
-
-/** The server of annalsdb/testing runs in memory, and cannot be backed up. */
-async function startServer(data) {
-  const child = spawn(ANNALS, ["dev", "--listen", "127.0.0.1:0", "--data", data], { stdio: ["ignore", "pipe", "ignore"] });
-  [server, profile] = [{ child, closed: once(child, "close") }, join(data, "profile.toml")];
-  let output = "";
-  await new Promise((resolve, reject) => {
-    child.stdout.on("data", (text) => (output += text).includes("annals is ready") && resolve());
-    server.closed.then(() => reject(new Error(`annals dev did not start: ${output}`)), reject);
-  });
-}
-
-before(async () => {
-  directory = await mkdtemp(join(tmpdir(), "annals-follower-"));
-  await startServer(join(directory, "data"));
-  client = await connect({ profile });
-  db = await client.createDatabase("shop");
-  await db.transact([attribute("item/id", "long", { unique: "identity" }), attribute("item/n", "long")]);
-  await db.transact(Array.from({ length: ITEMS }, (_, id) => ({ "item/id": id, "item/n": id % 10 })));
-  await annals("backup", "shop", join(directory, "store"));
-  web = createServer(async (request, response) => {
-    requests.push(request.url);
-    const path = new URL(request.url, url).pathname;
-    const content = await readFile(join(directory, path)).catch(() => undefined);
-    if (!intercept?.(path, response, content)) response.writeHead(content ? 200 : 404).end(content);
-  });
-  await once(web.listen(0, "127.0.0.1"), "listening");
-  url = `http://127.0.0.1:${web.address().port}/store`;
-});
-
-after(async () => {
-  web?.closeAllConnections();
-  web?.close();
-  client?.close();
-  server?.child.kill("SIGKILL");
-  await server?.closed;
-  await rm(directory, { recursive: true, force: true });
-});
 
 async function open(t, options, at = url) {
   [requests, intercept] = [[], undefined];

@@ -1,19 +1,18 @@
 // The packed library in a new Vite project without a configuration. `check full` runs this.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { startServer } from "annalsdb/testing";
 import { chromium } from "playwright-core";
 import { build, createServer, preview } from "vite";
+import { attach } from "./launcher.mjs";
 
 const server = await startServer();
 after(() => server.close());
-const { urls, key } = JSON.parse(readFileSync(join(dirname(server.profile), "web.json"), "utf8"));
+const { url: target, key } = attach(server.profile);
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
 after(() => browser.close());
 
-const proxy = { "/v1": { target: urls[0], ws: true, rewriteWsOrigin: true, changeOrigin: true } };
+const proxy = { "/v1": { target, ws: true, rewriteWsOrigin: true, changeOrigin: true } };
 const address = { host: "127.0.0.1", port: 0, proxy };
 const SITES = {
   dev: async () => (await createServer({ logLevel: "error", server: address })).listen(),

@@ -9,7 +9,7 @@ import { Edn, add, attribute, connect, lookup, retract } from "annalsdb";
 import { chromium } from "playwright-core";
 import { build } from "vite";
 import { LiveRequestSchema } from "./node_modules/annalsdb/dist/generated/annals/v1/live_pb.js";
-import { TOKEN_SECONDS, annals, servePage, startAnnals } from "./servers.js";
+import { TOKEN_SECONDS, servePage, startAnnals } from "./servers.js";
 
 const MAX_BUNDLE_BYTES = 40_000;
 /** The server accepts a JWT for this long after its expiry. */
@@ -20,7 +20,7 @@ const READ = `[{:db/ident :app/read? :db/fn {:params [?e ?sub]
 // StrictMode repeats effects only in a development build of React.
 await build({ logLevel: "error", define: { "process.env.NODE_ENV": '"development"' } });
 let server = await startAnnals();
-after(() => server.kill());
+after(() => server.stop());
 const client = await connect({ profile: ".annals/profile.toml" });
 after(() => client.close());
 const db = await client.createDatabase("todos");
@@ -38,7 +38,7 @@ await db.transact([
 ]);
 await db.transact([{ "todo/title": "report", "todo/list": lookup("list/name", "work") }]);
 const policy = ["--read-policy", "(app/read? ?e ?claim/sub)"];
-await annals("access", "grant", "create", "users", "--principal", "jwt:*", "--role", "writer", ...policy);
+await server.annals("access", "grant", "create", "users", "--principal", "jwt:*", "--role", "writer", ...policy);
 
 const site = await servePage("dist");
 after(() => site.close());
@@ -124,7 +124,7 @@ test("the browser entry point is small", async (t) => {
 
 test("the quick start of the manual works", async (t) => {
   await client.createDatabase("chat").then((chat) => chat.transact([attribute("message/text", "string")]));
-  const [key] = /annals_\S+/.exec(await annals("access", "key", "create", "web", "--role", "writer", "--database", "chat"));
+  const [key] = /annals_\S+/.exec(await server.annals("access", "key", "create", "web", "--role", "writer", "--database", "chat"));
   const source = await readFile("quickstart.tsx", "utf8");
   await mkdir("quickstart");
   await writeFile("quickstart/app.tsx", source.replace("http://127.0.0.1:7090", server.url));
@@ -148,7 +148,7 @@ test("a socket outlives its first token", async () => {
 
 test("pages keep their rows during a restart of the server, and then commit what was entered", async () => {
   const commits = await bob.evaluate("observed.commits.milk");
-  await server.kill();
+  await server.stop();
   await shows(ana, "#state", "reconnecting");
   await shows(ana, "li", "bread", "milk", "tea");
   await enter(ana, "salt");

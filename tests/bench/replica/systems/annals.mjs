@@ -1,11 +1,7 @@
 // The package annalsdb-replica, with a durable server.
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
-import { createInterface } from "node:readline";
 import { add, attribute, lookup, memoryStore, openReplica } from "annalsdb-replica";
 import { fileStore } from "annalsdb-replica/node";
+import { startDev } from "../../../support/launcher.mjs";
 import { temporaryDirectory } from "../directory.mjs";
 import { ObservedSocket, network } from "../socket.mjs";
 import { PROJECTS, SHOWN, tasks } from "../tasks.mjs";
@@ -33,35 +29,19 @@ export const titleAndNumber = ([, title, number]) => [title, number];
 export async function serve() {
   // These variables would override the profile, and could name another server.
   for (const name of Object.keys(process.env)) if (name.startsWith("ANNALS_")) delete process.env[name];
-  const data = temporaryDirectory();
-  const stop = await startServer(data);
-  const profile = join(data, "profile.toml");
+  const { profile, url, key, annals, stop } = await startDev(temporaryDirectory(), "--log-level", "error");
   const { connect } = await import("annalsdb");
   const db = await (await connect({ profile })).createDatabase(DATABASE);
   await db.transact(SCHEMA);
   const entityOf = (task) => Object.fromEntries(Object.entries(task).map(([key, value]) => [`task/${key}`, value]));
   for (const entities = tasks(PROJECTS).map(entityOf); entities.length; ) await db.transact(entities.splice(0, BATCH));
   // A backup waits for an index job.
-  const backup = ["backup", "--profile", profile, DATABASE, temporaryDirectory()];
-  execFileSync(process.env.ANNALS, backup, { encoding: "utf8", stdio: "pipe" });
-  const { urls, key } = JSON.parse(readFileSync(join(data, "web.json"), "utf8"));
+  await annals("backup", DATABASE, temporaryDirectory());
   return {
-    address: { url: urls[0], token: key },
+    address: { url, token: key },
     write: ({ id, number }) => db.transact([add(lookup("task/id", id), "task/number", number)]),
     close: stop,
   };
-}
-
-/** Returns a function that stops it. It also ends with this process. */
-async function startServer(data) {
-  const args = ["dev", "--listen", "127.0.0.1:0", "--data", data, "--log-level", "error"];
-  const server = spawn(process.env.ANNALS, args, { stdio: ["ignore", "pipe", "inherit"] });
-  const [kill, ended] = [() => server.kill("SIGKILL"), once(server, "exit")];
-  process.prependListener("exit", kill);
-  for await (const line of createInterface(server.stdout)) {
-    if (line.startsWith("annals is ready")) return () => kill() && ended;
-  }
-  throw new Error("annals dev did not start");
 }
 
 /** Never connects. */

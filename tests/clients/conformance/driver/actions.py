@@ -4,10 +4,12 @@ import json
 import shutil
 import time
 
-from . import balancer, edn, faulty, keys, pem
-from .edn import Form
+import edn
+from edn import Form
+from launcher import IS_LINUX, peak_memory_bytes, reserve_address, tls
+
+from . import balancer, faulty, keys, pem
 from .relay import Relay
-from .servers import PEERS, tls
 from .session import TIMEOUT_MS, Mismatch, Session, Step, plain
 
 WAIT_TIMEOUT_S = 120
@@ -48,10 +50,10 @@ def _address_of(session: Session, name: str, detail: str | None) -> str:
         session.relay = Relay(servers.endpoints())
         return session.relay.address
     if name == "nobody":
-        return servers.reserve_address()
+        return reserve_address()
     if name.endswith("-balancer"):
         return balancer.start(servers, name.removesuffix("-balancer"))
-    return faulty.start(servers.certificate_for_mock(), detail)
+    return faulty.start(servers.tls_for_mock(), detail)
 
 
 def environment(session: Session, variables: Form) -> None:
@@ -60,7 +62,7 @@ def environment(session: Session, variables: Form) -> None:
     renew(session, "reader")
     values = {
         "PROFILE": servers.profile,
-        "ENDPOINTS": ",".join(servers.addresses[name] for name in PEERS),
+        "ENDPOINTS": ",".join(servers.endpoints()),
         "CA": servers.directory / "pki/ca.pem",
         "CERT": servers.directory / "pki/case.pem",
         "KEY": servers.directory / "pki/case.key",
@@ -72,7 +74,7 @@ def environment(session: Session, variables: Form) -> None:
 def renew(session: Session, role: Form) -> None:
     """Replaces the certificate files of the last `:connect` by those of `:role`."""
     pki = session.servers.directory / "pki"
-    session.servers.cli("cert", "client", "renewed", "--role", plain(role))
+    session.servers.annals("cert", "client", "renewed", "--role", plain(role))
     for suffix in ("pem", "key"):
         shutil.move(pki / f"client-renewed.{suffix}", pki / f"case.{suffix}")
 
@@ -111,7 +113,7 @@ def pipeline(session: Session, times: Form, data: Form, when: Form, then: Form, 
     expected = [{"long": str(n + 2)} for n in range(len(numbers))]
     session.send({"op": "pipeline", "transactions": transactions, "lockstep": lockstep, "expect": expected})
     deadline = time.monotonic() + WAIT_TIMEOUT_S
-    while session.servers.cli("query", session.database, edn.write(when)).strip() == "#{}":
+    while session.servers.annals("query", session.database, edn.write(when)).strip() == "#{}":
         if time.monotonic() > deadline:
             break
     for action in then:
@@ -133,7 +135,7 @@ def interrupt(session: Session, steps: Form, after_bytes: Form, times: Form = 1,
         if not (endpoint := relay.await_limit(WAIT_TIMEOUT_S)):
             raise Mismatch(f"the client received fewer than {plain(after_bytes)} bytes")
         if kill:
-            servers.kill(next(name for name in PEERS if servers.addresses[name] == endpoint))
+            servers.kill(next(name for name, address in servers.addresses.items() if address == endpoint))
         relay.cut(plain(after_bytes) if remaining else None)
     while session.outstanding:
         session.check_next()
@@ -162,7 +164,10 @@ def eventually(session: Session, step: Form) -> None:
 
 def memory(session: Session, grown_mib_max: Form = None) -> None:
     """Records the runner's peak memory, or checks how much it has grown since."""
-    before, session.memory_mib = session.memory_mib, session.runner.peak_memory_mib()
+    if not IS_LINUX:
+        print("SKIPPED the memory limit of a client: it needs Linux")
+        return
+    before, session.memory_mib = session.memory_mib, peak_memory_bytes(session.runner.process.pid) >> 20
     if grown_mib_max and session.memory_mib - before > plain(grown_mib_max):
         raise Mismatch(f"peak memory grew from {before} MiB to {session.memory_mib} MiB")
 

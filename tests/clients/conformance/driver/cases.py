@@ -6,10 +6,12 @@ from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from pathlib import Path
 
-from . import compare, edn
+import edn
+from edn import Form
+from launcher import ROOT
+
+from . import compare
 from .actions import step_of
-from .edn import Form
-from .servers import ROOT
 from .session import Step, plain
 
 SUITE = Path(__file__).resolve().parents[1] / "suite"

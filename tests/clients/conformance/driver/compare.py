@@ -4,8 +4,8 @@ import struct
 from collections.abc import Callable
 from decimal import Decimal
 
-from . import edn
-from .edn import Form
+import edn
+from edn import Form
 
 ANY = {"keyword": "any"}
 ANY_ENTITY = {"tagged": ["annals/id", "?"]}

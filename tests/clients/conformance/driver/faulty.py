@@ -8,7 +8,6 @@ import time
 from base64 import b64encode
 from collections.abc import Iterator
 from itertools import repeat
-from pathlib import Path
 
 HEADERS, SETTINGS, PING = 1, 4, 6
 ACK, END_STREAM_AND_HEADERS = 1, 5
@@ -21,16 +20,14 @@ GRPC_DENIALS = {"POLICY_DENIED": 7, "UNAUTHENTICATED": 16}
 DELAY_MS = 600
 
 
-def start(certificate: Path, detail: str | None) -> str:
+def start(context: ssl.SSLContext, detail: str | None) -> str:
     """Serves on a loopback port until the driver exits, and returns the address.
 
-    With `detail`, the first call fails with OVERLOADED and a delay under that name, and a premature retry with TOO_EARLY.
-    With `cancelled-by`, it fails with CANCELLED instead, and with a code of `GRPC_DENIALS` with that code. With
-    ACCESS_STALE, every call fails with that code.
+    With `detail`, the first call fails with OVERLOADED and a delay under that name, and a premature retry with
+    TOO_EARLY. With `cancelled-by`, it fails with CANCELLED instead, and with a code of `GRPC_DENIALS` with that code.
+    With ACCESS_STALE, every call fails with that code.
     """
     responses = _responses(detail)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(certificate, certificate.with_suffix(".key"))
     context.set_alpn_protocols(["h2"])
     listener = socket.create_server(("127.0.0.1", 0))
 

@@ -1,13 +1,12 @@
 """The actions for access keys."""
 
 import json
-import time
-from contextlib import suppress
+
+from edn import Form
+from launcher import Servers, tls, wait_for
 
 from . import faulty
-from .edn import Form
-from .servers import tls
-from .session import TIMEOUT_MS, Mismatch, Session, Step
+from .session import TIMEOUT_MS, Session, Step
 
 REVOCATION_TIMEOUT_S = 30
 
@@ -15,7 +14,7 @@ REVOCATION_TIMEOUT_S = 30
 def create_key(session: Session, name: str, flags: Form = (), like: str | None = None) -> None:
     """Creates the key `:name` for the database of the case, or `:like` another, and writes it to key.txt."""
     scope = ["--like", like] if like else ["--database", session.database]
-    session.keys[name] = printed = session.servers.cli("access", "key", "create", name, *scope, *flags)
+    session.keys[name] = printed = session.servers.annals("access", "key", "create", name, *scope, *flags)
     draft = session.servers.directory / "key.new"
     draft.write_text(printed)
     draft.replace(draft.with_suffix(".txt"))
@@ -24,21 +23,22 @@ def create_key(session: Session, name: str, flags: Form = (), like: str | None =
 
 def revoke_key(session: Session, name: str) -> None:
     """Revokes a key, and waits until every peer server rejects it."""
-    session.servers.cli("access", "key", "revoke", name)
+    session.servers.annals("access", "key", "revoke", name)
     _await_peers(session, session.keys[name], accepted=False)
 
 
 def _await_peers(session: Session, key: str, accepted: bool) -> None:
-    def accepts(endpoint: str) -> bool:
-        with suppress(RuntimeError):
-            return bool(session.servers.cli("access", "whoami", ANNALS_ENDPOINTS=endpoint, ANNALS_ACCESS_KEY=key))
-        return False
+    endpoints = session.servers.endpoints()
 
-    deadline = time.monotonic() + REVOCATION_TIMEOUT_S
-    for endpoint in session.servers.endpoints():
-        while accepts(endpoint) != accepted:
-            if time.monotonic() > deadline:
-                raise Mismatch(f"{endpoint} still {'rejects' if accepted else 'accepts'} the key")
+    def agrees(endpoint: str) -> bool:
+        done = session.servers.run("access", "whoami", ANNALS_ENDPOINTS=endpoint, ANNALS_ACCESS_KEY=key)
+        return (done.returncode == 0) == accepted
+
+    wait_for(
+        f"the key is {'accepted' if accepted else 'rejected'}",
+        lambda: all(map(agrees, endpoints)),
+        REVOCATION_TIMEOUT_S,
+    )
 
 
 def use_key(session: Session, certificate: bool = False, first: Form = None, error: Form = None, **given: Form) -> None:
@@ -49,14 +49,14 @@ def use_key(session: Session, certificate: bool = False, first: Form = None, err
     is the expected error of the connect request.
     """
     servers, callback, file = session.servers, given.pop("callback", None), given.pop("file", None)
-    keys = {place: session.keys.get(name, name) for place, name in given.items()}
+    keys: dict[str, str] = {place: session.keys.get(name) or name for place, name in given.items()}
     endpoints = servers.endpoints()
     if first:
-        failing = faulty.start(servers.certificate_for_mock(), first)
+        failing = faulty.start(servers.tls_for_mock(), first)
         endpoints = [failing, *endpoints] if first == "ACCESS_STALE" else [failing, failing]
     text = f"endpoints = {json.dumps(endpoints)}\n"
     if certificate and not (servers.directory / "pki/client-unused.pem").exists():
-        servers.cli("cert", "client", "unused", "--role", "admin")
+        servers.annals("cert", "client", "unused", "--role", "admin")
     text += tls("client-unused") if certificate else 'ca = "pki/ca.pem"\n'
     if "profile" in keys:
         text += f"access_key = {json.dumps(keys['profile'])}\n"
@@ -86,4 +86,8 @@ def use_profile(session: Session, text: str, error: Form) -> None:
 
 def use_open_server(session: Session) -> None:
     """Connects without a credential to a new server that requires none."""
-    session.connect(session.servers.start_open())
+    session.servers.start_dev("--memory", "--no-auth", "--data", "open", name="open")
+    server = Servers(session.servers.directory / "open")
+    saved, profile = server.saved_profile(), server.directory / "anonymous.toml"
+    profile.write_text("".join(f"{name} = {json.dumps(saved[name])}\n" for name in ("endpoints", "ca")))
+    session.connect(profile)

@@ -1,9 +1,9 @@
 """The actions for certificates and keys that are given as text, and for keys in the wrong place."""
 
 import json
-import socket
-import tomllib
 from collections.abc import Callable
+
+from launcher import reserve_address
 
 from .session import TIMEOUT_MS, Mismatch, Session
 
@@ -55,18 +55,15 @@ def misplace_keys(session: Session) -> None:
 
 def bypass_proxy(session: Session) -> None:
     """Expects a call to succeed although the environment names a proxy that refuses connections."""
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        proxy = f"http://127.0.0.1:{closed.getsockname()[1]}"
-        session.runner.restart({"https_proxy": proxy, "HTTPS_PROXY": proxy, "no_proxy": "", "NO_PROXY": ""})
-        session.connect(session.servers.profile)
-        session.call({"op": "list"})
+    proxy = f"http://{reserve_address()}"
+    session.runner.restart({"https_proxy": proxy, "HTTPS_PROXY": proxy, "no_proxy": "", "NO_PROXY": ""})
+    session.connect(session.servers.profile)
+    session.call({"op": "list"})
 
 
 def _texts(session: Session) -> dict[str, str]:
-    profile = session.servers.profile
-    saved = tomllib.loads(profile.read_text())
-    return {name: (profile.parent / saved[name]).read_text() for name in ("ca", "cert", "key")}
+    saved = session.servers.saved_profile()
+    return {name: (session.servers.directory / saved[name]).read_text() for name in ("ca", "cert", "key")}
 
 
 def _connect(

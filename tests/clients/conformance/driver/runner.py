@@ -1,13 +1,12 @@
 """The process under test."""
 
 import json
-import os
 import queue
-import re
 import subprocess
 import threading
-from pathlib import Path
 from typing import IO, Any
+
+from launcher import ENVIRONMENT
 
 RESPONSE_TIMEOUT_S = 300
 
@@ -41,24 +40,19 @@ class Runner:
         except ValueError:
             raise RunnerLost(f"the runner printed {line!r}" if line else "the runner exited") from None
 
-    def peak_memory_mib(self) -> int:
-        """Returns the largest resident set that the runner has had."""
-        status = Path(f"/proc/{self._process.pid}/status").read_text()
-        return int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) // 1024
-
     def stop(self) -> None:
         """Kills the runner."""
-        self._process.kill()
-        self._process.wait()
+        self.process.kill()
+        self.process.wait()
 
     def _start(self, variables: dict[str, str]) -> None:
         self.variables = variables
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("ANNALS_")} | variables
-        self._process = subprocess.Popen(self._command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        environment = ENVIRONMENT | variables
+        self.process = subprocess.Popen(self._command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self._requests: queue.Queue[dict[str, Any]] = queue.Queue()
         self._lines: queue.Queue[bytes] = queue.Queue()
-        threading.Thread(target=_write, args=(self._requests, self._process.stdin), daemon=True).start()
-        threading.Thread(target=_read, args=(self._process.stdout, self._lines), daemon=True).start()
+        threading.Thread(target=_write, args=(self._requests, self.process.stdin), daemon=True).start()
+        threading.Thread(target=_read, args=(self.process.stdout, self._lines), daemon=True).start()
 
 
 def _write(requests: queue.Queue[dict[str, Any]], stream: IO[bytes]) -> None:

@@ -5,11 +5,13 @@ from collections import deque
 from functools import partial
 from typing import Any
 
-from . import compare, edn, snapshots
-from .edn import Form
+import edn
+from edn import Form
+from launcher import Servers
+
+from . import compare, snapshots
 from .relay import Relay
 from .runner import Runner
-from .servers import Servers
 
 Step = dict[str, Form]
 
@@ -29,7 +31,8 @@ class Mismatch(Exception):
 class Session:
     """A runner, the database of a case, and the names that its transactions have defined."""
 
-    def __init__(self, runner: Runner, servers: Servers, database: str) -> None:
+    def __init__(self, runner: Runner, servers: Servers, target: str | None, database: str) -> None:
+        self._target = target
         self.runner, self.servers, self.database = runner, servers, database
         self.variables: dict[str, Form] = {"database": database}
         self.keys: dict[str, str] = {}
@@ -77,7 +80,7 @@ class Session:
 
     def connect(self, profile: object, timeout_ms: int = TIMEOUT_MS) -> None:
         """Gives the runner a new client."""
-        target = self.servers.target if profile == self.servers.profile else None
+        target = self._target if profile == self.servers.profile else None
         where: Step = {"target": target} if target else {"profile": str(profile)}
         self.call({"op": "connect", **where, "timeout_ms": {"long": str(timeout_ms)}})
 

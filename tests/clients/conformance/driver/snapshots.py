@@ -4,8 +4,10 @@ import json
 from collections import Counter
 from typing import Any
 
-from . import compare, edn
-from .edn import Form
+import edn
+from edn import Form
+
+from . import compare
 
 Snapshot = dict[str, Any]
 

@@ -1,21 +1,24 @@
 """Selects cases, runs them, and reports."""
 
 import argparse
+import json
+import shutil
 import signal
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from . import actions, balancer, cases
+from launcher import Servers, tls
+
+from . import actions, cases
 from .runner import Runner, RunnerLost
-from .servers import Servers
 from .session import Mismatch, Session
 
 
 def main() -> int:
     """Returns the exit code."""
-    parser = argparse.ArgumentParser(description="Runs the client conformance suite against a runner.")
+    parser = argparse.ArgumentParser("run", description="Runs the client conformance suite against a runner.")
     parser.add_argument("--smoke", action="store_true", help="run only the cases that need no cluster")
     parser.add_argument("--in-process", choices=("peer", "standalone"), help="run the engine in the runner (Rust only)")
     parser.add_argument("--only", action="append", metavar="PREFIX", help="run the cases whose id starts with this")
@@ -32,13 +35,9 @@ def main() -> int:
         selected += [*cases.scripted("positions"), *cases.queries()]
     selected = [case for case in selected if case.id not in arguments.skip]
     selected = [case for case in selected if case.id.startswith(tuple(arguments.only or [""]))]
-    with tempfile.TemporaryDirectory(prefix="annals-clients-") as directory:
-        servers = Servers(Path(directory))
-        try:
-            _start(servers, arguments.smoke, arguments.in_process)
-            failed = _run(selected, servers, arguments.runner, arguments.verbose)
-        finally:
-            servers.stop()
+    with tempfile.TemporaryDirectory(prefix="annals-clients-") as directory, Servers(Path(directory)) as servers:
+        target = _start(servers, arguments.smoke, arguments.in_process)
+        failed = _run(selected, servers, target, arguments.runner, arguments.verbose)
     print(f"conformance: {len(selected) - failed} passed; {failed} failed")
     return 1 if failed or not selected else 0
 
@@ -47,29 +46,36 @@ def _network_cases(smoke: bool) -> list[cases.Case]:
     """Returns the cases about credentials and failing peer servers, which only a thin client has."""
     names = ["credentials"] if smoke else ["credentials", "access", "faults", "live-faults"]
     if not smoke:
-        if balancer.HAPROXY:
+        if shutil.which("haproxy"):
             names.append("balancers")
         else:
-            print("SKIPPED clients behind a load balancer: haproxy is missing")
+            print("SKIPPED clients behind a load balancer: install haproxy")
     return [case for name in names for case in cases.scripted(name)]
 
 
-def _start(servers: Servers, smoke: bool, in_process: str | None) -> None:
+def _start(servers: Servers, smoke: bool, in_process: str | None) -> str | None:
+    """Returns what the runner connects to instead of the profile, if it runs the engine itself."""
     if in_process == "standalone":
-        servers.target = str(servers.directory / "store")
-        return
-    (servers.start_dev if smoke else servers.start_cluster)()
-    if in_process == "peer":
-        servers.target = f"peer:{servers.profile_for_peer()}"
+        return str(servers.directory / "store")
+    if smoke:
+        servers.start_dev("--memory")
+    else:
+        servers.start_cluster(nodes=3, peers=2)
+    if not in_process:
+        return None
+    servers.annals("cert", "node", "embedded")
+    profile, transactors = servers.directory / "embedded.toml", json.dumps(servers.saved_profile()["transactors"])
+    profile.write_text(f"endpoints = []\ntransactors = {transactors}\n{tls('node-embedded')}")
+    return f"peer:{profile}"
 
 
-def _run(selected: list[cases.Case], servers: Servers, command: list[str], verbose: bool) -> int:
+def _run(selected: list[cases.Case], servers: Servers, target: str | None, command: list[str], verbose: bool) -> int:
     failed, runner = 0, Runner(command)
     session: Session | None = None
     try:
         for number, (case, following) in enumerate(zip(selected, [*selected[1:], None], strict=True)):
             started, is_new = time.monotonic(), session is None
-            session = session or Session(runner, servers, f"case-{number}")
+            session = session or Session(runner, servers, target, f"case-{number}")
             try:
                 if is_new:
                     _set_up(session, case)
@@ -78,7 +84,7 @@ def _run(selected: list[cases.Case], servers: Servers, command: list[str], verbo
                 if not (following and following.shares_with(case)):
                     _tear_down(session, case)
                     session = None
-            except (Mismatch, RunnerLost) as failure:
+            except (AssertionError, Mismatch, RunnerLost) as failure:
                 print(f"FAILED {case.id}: {failure}", flush=True)
                 runner.restart({})
                 failed, session = failed + 1, None
@@ -103,3 +109,6 @@ def _tear_down(session: Session, case: cases.Case) -> None:
     # The other cases are few, and may end with a client that cannot delete.
     if case.id.startswith("queries/"):
         session.call({"op": "delete"})
+
+
+sys.exit(main())

@@ -1,5 +1,6 @@
 """Eight writers, one-shot readers and a garbage collector on one bucket that fails, checked for linearizability."""
 
+import os
 import random
 import subprocess
 import threading
@@ -9,10 +10,13 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
+from bucket import SLOW_STORE, Bucket, Healthy, bucket, finish, next_line
+from history import QUERY, SCHEMA, History, Read, Write, check
+from launcher import TIMEOUT_SECONDS
 from server import Request
-from standalone.bucket import SLOW_STORE, TIMEOUT_SECONDS, Bucket, Healthy, Setup, bucket, finish, next_line
-from standalone.history import QUERY, SCHEMA, History, Read, Write, check
 
+# Selects the faults, whose timing still varies.
+SEED = int(os.environ.get("ANNALS_SEED", 1))
 WRITERS = 8
 # These writers keep a shell running, so that they commit from a state that others have made stale.
 WARM_WRITERS = 3
@@ -160,25 +164,21 @@ def ask(shell: subprocess.Popen[str], statement: str) -> str:
         watchdog.cancel()
 
 
-def concurrent_writers_and_readers_are_linearizable(setup: Setup) -> None:
-    readers, pause = (50, 4.0) if setup.is_full else (2, 1.0)
-    goal = (
-        Counter(acknowledged=100, read=250, collected=5)
-        if setup.is_full
-        else Counter(acknowledged=8, read=5, collected=1)
-    )
-    chaos = Chaos(setup.seed, commits_per_round=28 if setup.is_full else 14)
-    with bucket(setup, chaos) as store, ThreadPoolExecutor(WRITERS + readers + 1) as pool:
+def test_concurrent_writers_and_readers_are_linearizable(is_full: bool) -> None:
+    readers, pause = (50, 4.0) if is_full else (2, 1.0)
+    goal = Counter(acknowledged=100, read=250, collected=5) if is_full else Counter(acknowledged=8, read=5, collected=1)
+    chaos = Chaos(SEED, commits_per_round=28 if is_full else 14)
+    with bucket(chaos) as store, ThreadPoolExecutor(WRITERS + readers + 1) as pool:
         store.run("admin", "db", "create", "db")
         store.run("admin", "transact", "db", text=SCHEMA)
-        load = Workload(store, chaos, setup.seed)
+        load = Workload(store, chaos, SEED)
         clients = [
             pool.submit(load.write_warm if n < WARM_WRITERS else load.write_cold, f"w{n}") for n in range(WRITERS)
         ]
         clients += [pool.submit(load.read, f"reader{n}") for n in range(readers)]
         # The gate has no time for a collector that is killed again and again.
-        clients.append(pool.submit(load.collect, "collector", pause, has_faults=setup.is_full))
-        deadline = time.monotonic() + (1800 if setup.is_full else 180)
+        clients.append(pool.submit(load.collect, "collector", pause, has_faults=is_full))
+        deadline = time.monotonic() + (1800 if is_full else 180)
         try:
             while goal - Counter(load.outcomes[:]) or not all(chaos.seen[fault] for fault in COMMIT_FAULTS):
                 assert time.monotonic() < deadline, f"too little progress: {Counter(load.outcomes[:])}"

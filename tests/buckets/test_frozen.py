@@ -4,10 +4,13 @@ import signal
 import subprocess
 import time
 
+import pytest
+
+from bucket import Bucket, Healthy, Hold, bucket, finish
+from history import SCHEMA, History, Write
+from launcher import TIMEOUT_SECONDS
 from server import Request
-from standalone.bucket import TIMEOUT_SECONDS, Bucket, Healthy, Hold, Setup, bucket, finish
-from standalone.history import SCHEMA, History, Write
-from standalone.workload import ask, check_store
+from test_workload import ask, check_store
 
 
 def is_commit(request: Request) -> bool:
@@ -48,9 +51,9 @@ def resume(hold: Hold, process: subprocess.Popen[str], write: Write) -> None:
     write.report = None if write.is_rejected else output
 
 
-def a_write_to_a_collected_position_is_not_acknowledged(setup: Setup) -> None:
+def test_a_write_to_a_collected_position_is_not_acknowledged() -> None:
     hold = Hold(is_commit)
-    with bucket(setup, hold) as store:
+    with bucket(hold) as store:
         history = create(store)
         late = begin(history, "late", expected="initial")
         process = start_held(store, hold, late)
@@ -62,9 +65,10 @@ def a_write_to_a_collected_position_is_not_acknowledged(setup: Setup) -> None:
         assert check_store(store, history) == 1
 
 
-def a_commit_that_is_collected_before_its_response_is_applied_once(setup: Setup) -> None:
+@pytest.mark.full
+def test_a_commit_that_is_collected_before_its_response_is_applied_once() -> None:
     hold = Hold(is_commit, response_only=True)
-    with bucket(setup, hold) as store:
+    with bucket(hold) as store:
         history = create(store)
         early = begin(history, "early", expected="initial")
         process = start_held(store, hold, early)
@@ -75,9 +79,10 @@ def a_commit_that_is_collected_before_its_response_is_applied_once(setup: Setup)
         assert check_store(store, history) == 2
 
 
-def the_entry_of_a_late_writer_that_dies_is_never_visible(setup: Setup) -> None:
+@pytest.mark.full
+def test_the_entry_of_a_late_writer_that_dies_is_never_visible() -> None:
     hold = Hold(is_commit)
-    with bucket(setup, hold) as store:
+    with bucket(hold) as store:
         history = create(store)
         process = start_held(store, hold, begin(history, "late"))
         commit(store, history, "first")
@@ -92,8 +97,9 @@ def the_entry_of_a_late_writer_that_dies_is_never_visible(setup: Setup) -> None:
         assert check_store(store, history) == 2
 
 
-def a_stopped_writer_continues_after_its_index_is_collected(setup: Setup) -> None:
-    with bucket(setup, Healthy()) as store:
+@pytest.mark.full
+def test_a_stopped_writer_continues_after_its_index_is_collected() -> None:
+    with bucket(Healthy()) as store:
         history = create(store)
         store.run("admin", "gc", "--retain", "0s")
         with store.start("frozen", "repl", "db") as shell:
@@ -110,7 +116,8 @@ def a_stopped_writer_continues_after_its_index_is_collected(setup: Setup) -> Non
         assert check_store(store, history) == 9
 
 
-def a_late_index_job_changes_nothing(setup: Setup) -> None:
+@pytest.mark.full
+def test_a_late_index_job_changes_nothing() -> None:
     """The collector stops before it publishes its root, after that, and before it deletes."""
     for method, path, response_only in [("PUT", "/roots/", False), ("PUT", "/roots/", True), ("POST", "", False)]:
 
@@ -118,7 +125,7 @@ def a_late_index_job_changes_nothing(setup: Setup) -> None:
             return request.client == "frozen" and request.method == method and path in request.path
 
         hold = Hold(matches, response_only)
-        with bucket(setup, hold) as store:
+        with bucket(hold) as store:
             history = create(store)
             collector = store.start("frozen", "gc", "--retain", "0s")
             assert hold.reached.wait(TIMEOUT_SECONDS), finish(collector)
@@ -132,9 +139,10 @@ def a_late_index_job_changes_nothing(setup: Setup) -> None:
             store.run("reader", "verify", store.url)
 
 
-def a_slow_bucket_gives_no_warning_of_a_stale_result(setup: Setup) -> None:
+@pytest.mark.full
+def test_a_slow_bucket_gives_no_warning_of_a_stale_result() -> None:
     hold = Hold(lambda request: request.client == "reader" and "list-type" in request.path)
-    with bucket(setup, hold) as store:
+    with bucket(hold) as store:
         create(store)
         reader = store.start("reader", "query", "db", "[:find ?n . :where [:state :state/counter ?n]]")
         assert hold.reached.wait(TIMEOUT_SECONDS), finish(reader)

@@ -5,11 +5,13 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
+import pytest
+
+from bucket import Healthy, Hold, bucket
+from history import History, Read, Violation, check
 from server import Request
-from standalone.bucket import Healthy, Hold, Setup, bucket
-from standalone.frozen import begin, commit, create, is_commit, resume, start_held
-from standalone.history import History, Read, Violation, check
-from standalone.workload import check_store
+from test_frozen import begin, commit, create, is_commit, resume, start_held
+from test_workload import check_store
 
 
 class Unconditional(Hold):
@@ -20,26 +22,26 @@ class Unconditional(Hold):
         return "condition ignored" if request.is_conditional and request.client == "frozen" else None
 
 
-def one_of_concurrent_conditional_writes_succeeds(setup: Setup) -> None:
+def test_one_of_concurrent_conditional_writes_succeeds(is_full: bool) -> None:
     interval = sys.getswitchinterval()
     # Frequent thread switches expose the race in Moto within some dozens of rounds, unless the proxy prevents it.
     sys.setswitchinterval(1e-5)
     try:
-        with bucket(setup, Healthy()) as store, ThreadPoolExecutor(8) as pool:
+        with bucket(Healthy()) as store, ThreadPoolExecutor(8) as pool:
 
             def put(name: int) -> int:
                 return store.create_object(str(name), b"x" * 200_000)
 
-            for name in range(200 if setup.is_full else 5):
+            for name in range(200 if is_full else 5):
                 statuses = sorted(pool.map(put, [name] * 8))
                 assert statuses == [200] + [412] * 7, statuses
     finally:
         sys.setswitchinterval(interval)
 
 
-def a_provider_that_ignores_conditions_is_rejected_and_fails_the_checker(setup: Setup) -> None:
+def test_a_provider_that_ignores_conditions_is_rejected_and_fails_the_checker() -> None:
     provider = Unconditional(is_commit)
-    with bucket(setup, provider) as store:
+    with bucket(provider) as store:
         code, output = store.attempt("frozen", "db", "create", "db")
         assert code != 0 and "error CONFIG" in output and "If-None-Match" in output, output
 
@@ -49,16 +51,13 @@ def a_provider_that_ignores_conditions_is_rejected_and_fails_the_checker(setup: 
         process = start_held(store, provider, late)
         commit(store, history, "overwritten")
         resume(provider, process, late)
-        try:
+        with pytest.raises(Violation, match=r"^acknowledged but lost: Write\(name='overwritten'"):
             check_store(store, history)
-        except Violation as violation:
-            assert str(violation).startswith("acknowledged but lost: Write(name='overwritten'"), violation
-        else:
-            raise AssertionError("the checker accepted a lost transaction")
 
 
-def the_checker_rejects_altered_histories(setup: Setup) -> None:
-    with bucket(setup, Healthy()) as store:
+@pytest.mark.full
+def test_the_checker_rejects_altered_histories() -> None:
+    with bucket(Healthy()) as store:
         history = create(store)
         check_store(store, history)
         commit(store, history, "a", expected="initial")
@@ -81,9 +80,5 @@ def the_checker_rejects_altered_histories(setup: Setup) -> None:
         ("evaluated against an old counter", history, log.replace(":state/counter 2", ":state/counter 1")),
     ]
     for expected, altered, altered_log in cases:
-        try:
+        with pytest.raises(Violation, match=f"^{expected}"):
             check(altered, altered_log)
-        except Violation as violation:
-            assert str(violation).startswith(expected), (expected, violation)
-        else:
-            raise AssertionError(f"the checker did not report: {expected}")

@@ -1,23 +1,25 @@
-"""Compares what reader.py and 'annals' say of stores, and what docs/format.md says of segments with their bytes.
-
-check.py ANNALS PAGE SHOWN STORE...    SHOWN is the store whose segments the page shows
-"""
+"""Compares the output of reader.py with that of `annals`, and the segments in docs/format.md with their bytes."""
 
 import re
-import subprocess
-import sys
-import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterable
 from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
-import edn
+import pytest
+
+import printing
 import segments
+from launcher import ANNALS, ROOT, Servers, command
 from reader import Database, Store
 from segments import Bytes, Value
 
+COMPATIBILITY = ROOT / "tests/compatibility"
+# The store whose segments the page shows.
+SHOWN = COMPATIBILITY / "vectors"
+FROZEN = [SHOWN, COMPATIBILITY / "symbols-by-code-point"]
+FROZEN += sorted([*COMPATIBILITY.glob("format-*/*/store"), *COMPATIBILITY.glob("standalone-*")])
 VIEWS = ("log", "eavt", "eavt --history", "aevt --history", "avet --history")
 READS: dict[int, Callable[[Bytes], Iterable[Any]]] = {
     segments.LEAF: segments.read_leaf,
@@ -71,10 +73,39 @@ def read_whole(store: Store, file: Path) -> Traced:
     return data
 
 
-def check_store(annals: str, folder: Path) -> None:
+def more_than_a_leaf() -> str:
+    """Many rows, and a long string that is added and retracted until its history fills two leaves."""
+    schema = """[{:db/ident :row/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
+                 {:db/ident :row/word :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]"""
+    rows = "".join(f'{{:row/number {at * at} :row/word "word {at % 7}"}}' for at in range(1, 1001))
+    fact = f'[:thing/key "a"] :thing/string "{"0" * 70_000}"'
+    return f"{schema} [{rows}]" + 6 * f"[[:db/add {fact}]] [[:db/retract {fact}]]"
+
+
+def test_a_new_backup(tmp_path: Path) -> None:
+    files = [COMPATIBILITY / f"transactions/{part}/things.edn" for part in ("indexed", "tail")]
+    texts = [file.read_text() for file in (*files, Path(__file__).with_name("values.edn"))]
+    with Servers(tmp_path / "server") as server:
+
+        def create(database: str, *transactions: str) -> None:
+            server.annals("db", "create", database)
+            for text in transactions:
+                server.annals("transact", database, input=text)
+                # Each backup runs an index job.
+                server.annals("backup", database, tmp_path / "backup")
+
+        server.start_dev()
+        create("things", *texts, more_than_a_leaf(), "[{:db/excise :row/word}]")
+        for word in ("first", "second"):  # Two databases of one name.
+            create("twin", f"[{{:db/ident :twin/{word}}}]")
+            server.annals("db", "delete", "twin")
+    test_a_store(tmp_path / "backup")
+
+
+@pytest.mark.parametrize("folder", FROZEN, ids=lambda folder: str(folder.relative_to(COMPATIBILITY)))
+def test_a_store(folder: Path) -> None:
     def annals_says(*arguments: str) -> list[str]:
-        command = [annals, "--store", str(folder), *arguments]
-        lines = subprocess.run(command, check=True, capture_output=True, text=True).stdout.split("\n")[:-1]
+        lines = command(ANNALS, "--store", folder, *arguments).split("\n")[:-1]
         return [line for line in lines if not line.endswith(f" {2 << 42} true]")]  # t 0 lies in no store
 
     store = Store(folder)
@@ -90,37 +121,30 @@ def check_store(annals: str, folder: Path) -> None:
         assert live == Counter(segments.read_statistics(store.segment(database.root.statistics, segments.STATISTICS)))
         for view in VIEWS:
             what, *history = view.split()
-            command = ["log", name] if what == "log" else ["datoms", name, what, *history]
+            words = ["log", name] if what == "log" else ["datoms", name, what, *history]
             for ours, theirs in zip_longest(
-                database.lines(what, *(["history"] if history else [])), annals_says(*command)
+                database.lines(what, *(["history"] if history else [])), annals_says(*words)
             ):
-                assert ours == theirs, f"{' '.join(command)}: the reader says\n{ours}\n'annals' says\n{theirs}"
+                assert ours == theirs, f"{' '.join(words)}: the reader says\n{ours}\n'annals' says\n{theirs}"
 
 
-def check_damage(shown: Path) -> None:
-    """One bit that flipped is found, in any segment."""
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        (folder / "format").write_bytes((shown / "format").read_bytes())
-        for file in shown.glob("seg/*/*"):
-            data = bytearray(file.read_bytes())
-            data[len(data) // 2] ^= 1
-            damaged = folder / file.relative_to(shown)
-            damaged.parent.mkdir(parents=True, exist_ok=True)
-            damaged.write_bytes(data)
-            try:
-                Store(folder).segment(bytes.fromhex(file.name), data[5])
-            except ValueError as error:
-                assert "damaged" in str(error), error
-            else:
-                raise AssertionError(f"nobody noticed the damage in {file.name}")
+def test_a_flipped_bit_is_found_in_any_segment(tmp_path: Path) -> None:
+    (tmp_path / "format").write_bytes((SHOWN / "format").read_bytes())
+    for file in SHOWN.glob("seg/*/*"):
+        data = bytearray(file.read_bytes())
+        data[len(data) // 2] ^= 1
+        damaged = tmp_path / file.relative_to(SHOWN)
+        damaged.parent.mkdir(parents=True, exist_ok=True)
+        damaged.write_bytes(data)
+        with pytest.raises(ValueError, match="damaged"):
+            Store(tmp_path).segment(bytes.fromhex(file.name), data[5])
 
 
-def check_page(page: Path, shown: Path) -> None:
-    """The page shows a segment of each kind: lines of an offset, fields, and what they mean, their values in order."""
-    kinds, store = set(), Store(shown)
+def test_the_page_shows_a_segment_of_each_kind() -> None:
+    """Its lines have an offset, fields, and their meaning, which has the values of the fields in order."""
+    kinds, store, page = set(), Store(SHOWN), ROOT / "docs/format.md"
     for name, lines in re.findall(r"^```\n([0-9a-f]{8})….*\n((?:.+\n)+?)```$", page.read_text(), re.MULTILINE):
-        [file] = shown.glob(f"seg/*/{name}*")
+        [file] = SHOWN.glob(f"seg/*/{name}*")
         data = read_whole(store, file)
         kinds.add(data.data[5])
         for line in re.sub(r"\n {20,}", "  ", lines).splitlines():
@@ -147,29 +171,7 @@ def check_line(data: Traced, line: str) -> None:
 def told(value: Any) -> str:
     """As the page writes it; bytes speak for themselves."""
     if isinstance(value, Value):
-        return edn.text(*value)
+        return printing.text(*value)
     if isinstance(value, list):
         return " ".join(map(told, value))
     return "" if isinstance(value, bytes) else str(value)
-
-
-def main(annals: str, page: str, shown: str, *stores: str) -> int:
-    checks: dict[str, Callable[[], None]] = {
-        page: lambda: check_page(Path(page), Path(shown)),
-        "damage": lambda: check_damage(Path(shown)),
-    }
-    checks |= {store: lambda store=store: check_store(annals, Path(store)) for store in (shown, *stores)}
-    failed = 0
-    for name, check in checks.items():
-        try:
-            check()
-            print(f"{name}: ok")
-        except Exception as error:
-            failed += 1
-            print(f"{name}: FAILED, {type(error).__name__}: {error}")
-    print(f"test result: {len(checks) - failed} passed; {failed} failed; 0 skipped")
-    return min(failed, 1)
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))

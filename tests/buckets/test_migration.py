@@ -2,11 +2,13 @@
 
 import uuid
 from dataclasses import replace
+from pathlib import Path
 
-from check import Cluster
-from standalone.bucket import Bucket, Healthy, Setup, bucket
-from standalone.frozen import begin, commit, create
-from standalone.history import QUERY, check
+import pytest
+
+from bucket import Bucket, Healthy, bucket
+from history import QUERY, check
+from test_frozen import begin, commit, create
 
 WRITES = [
     ("transact", "db"),
@@ -16,9 +18,10 @@ WRITES = [
 ]
 
 
-def a_database_moves_into_a_cluster_whose_stores_are_never_written(setup: Setup) -> None:
+@pytest.mark.full
+def test_a_database_moves_into_a_cluster_whose_stores_are_never_written(tmp_path: Path) -> None:
     faults = Healthy()
-    with bucket(setup, faults) as store:
+    with bucket(faults) as store:
         history = create(store)
         indexed, same_id = begin(history, "indexed"), ("transact", "db", "--id", str(uuid.uuid4()))
         indexed.report = store.run("other", *same_id, text=indexed.text())
@@ -26,23 +29,18 @@ def a_database_moves_into_a_cluster_whose_stores_are_never_written(setup: Setup)
         commit(store, history, "not-indexed")
         clusters, backup, copy = (replace(store, url=f"{store.url}-{name}") for name in ("cluster", "backup", "copy"))
 
-        # `restore` stages its upload in a temporary directory.
-        environment = store.environment("cluster") | {"TMPDIR": str(setup.directory)}
-        cluster = Cluster(setup.annals, setup.directory / "cluster", clusters.url, environment)
-        try:
-            cluster.environment["AWS_ACCESS_KEY_ID"] = "reader"
-            cluster.run("restore", store.url, "db")
-            assert cluster.run("log", "db") == store.run("reader", "log", "db")
-            assert cluster.run(*same_id, text=indexed.text()) == indexed.report
+        with clusters.cluster(tmp_path) as cluster:
+            cluster.env["AWS_ACCESS_KEY_ID"] = "reader"
+            cluster.annals("restore", store.url, "db")
+            assert cluster.annals("log", "db").strip() == store.run("reader", "log", "db")
+            assert cluster.annals(*same_id, input=indexed.text()).strip() == indexed.report
             later = begin(history, "in-the-cluster")
-            later.report = cluster.run("transact", "db", text=later.text())
-            assert check(history, cluster.run("log", "db")) == 3
-            cluster.environment["AWS_ACCESS_KEY_ID"] = "admin"
-            cluster.run("backup", "db", backup.url)
-            cluster.run("clone", "cluster", copy.url)
-            expected = cluster.run("query", "db", QUERY)
-        finally:
-            cluster.kill()
+            later.report = cluster.annals("transact", "db", input=later.text()).strip()
+            assert check(history, cluster.annals("log", "db").strip()) == 3
+            cluster.env["AWS_ACCESS_KEY_ID"] = "admin"
+            cluster.annals("backup", "db", backup.url)
+            cluster.annals("clone", "cluster", copy.url)
+            expected = cluster.annals("query", "db", QUERY).strip()
         for other in (clusters, backup, copy):
             expect_read_only(other, expected)
     assert not [request for request in faults.log if request.is_write and request.client in ("reader", "mistaken")]

@@ -12,24 +12,12 @@ from itertools import count
 from pathlib import Path
 from subprocess import PIPE, STDOUT
 
+from launcher import ANNALS, TIMEOUT_SECONDS, Servers
 from server import Faults, Request, proxy
 
-TIMEOUT_SECONDS = 180
 NUMBERS = count()
 # A command prints this if the store is very slow. Its result is checked all the same.
 SLOW_STORE = re.compile(r"^the result may be stale: .*\n", re.MULTILINE)
-
-
-@dataclass
-class Setup:
-    """What all tests share."""
-
-    annals: str
-    lambda_example: str
-    directory: Path
-    port: int
-    is_full: bool
-    seed: int
 
 
 class Healthy(Faults):
@@ -73,7 +61,6 @@ class Hold(Healthy):
 
 @dataclass
 class Bucket:
-    annals: str
     endpoint: str
     url: str
 
@@ -90,7 +77,7 @@ class Bucket:
 
     def start(self, client: str, *arguments: str) -> subprocess.Popen[str]:
         """Starts a command, with `--store` unless it names the bucket's URL itself."""
-        command = [self.annals, *([] if self.url in arguments else ["--store", self.url]), *arguments]
+        command = [ANNALS, *([] if self.url in arguments else ["--store", self.url]), *arguments]
         environment = self.environment(client)
         return subprocess.Popen(command, env=environment, stdin=PIPE, stdout=PIPE, stderr=STDOUT, text=True)
 
@@ -103,6 +90,14 @@ class Bucket:
         code, output = self.attempt(client, *arguments, text=text)
         assert code == 0, f"{' '.join(arguments)}: exit code {code}: {output}"
         return output.strip()
+
+    @contextmanager
+    def cluster(self, directory: Path, nodes: int = 1) -> Iterator[Servers]:
+        """Runs transactors and a peer server on this store. `restore` stages its upload in a temporary directory."""
+        own = {"node": "index.retain_seconds = 1", "peer": 'cache.disk = "1GiB"'}
+        with Servers(directory, self.environment("cluster") | {"TMPDIR": str(directory)}) as servers:
+            servers.start_cluster(nodes, 1, lambda name: f'store = "{self.url}"\n{own[name[:4]]}')
+            yield servers
 
     def create_object(self, name: str, content: bytes) -> int:
         """The status of a conditional write. The local server does not verify signatures."""
@@ -128,8 +123,8 @@ def next_line(process: subprocess.Popen[str]) -> str:
 
 
 @contextmanager
-def bucket(setup: Setup, faults: Faults) -> Iterator[Bucket]:
+def bucket(faults: Faults) -> Iterator[Bucket]:
     """A new bucket."""
     name = f"bucket-{next(NUMBERS)}"
-    with proxy(setup.port, name, faults, caches=True) as endpoint:
-        yield Bucket(setup.annals, endpoint, f"s3://{name}/store")
+    with proxy(name, faults) as endpoint:
+        yield Bucket(endpoint, f"s3://{name}/store")

@@ -1,4 +1,7 @@
-"""Reads and prints EDN. Forms are held in the JSON encoding of README.md, with {"list": […]} for lists."""
+"""Reads and prints EDN. Forms are held in the JSON encoding of the client conformance suite.
+
+A list is {"list": […]}.
+"""
 
 import base64
 import json
@@ -24,9 +27,11 @@ CHARACTERS = {"newline": "\n", "space": " ", "tab": "\t", "return": "\r", "formf
 
 
 def read(text: str) -> Form:
-    """Returns the first form of `text`."""
+    """Returns the only form of `text`."""
     tokens = (match[1] for match in TOKEN.finditer(text) if match[1])
-    return _form(next(tokens), tokens)
+    form = _form(next(tokens), tokens)
+    assert next(tokens, None) is None, text
+    return form
 
 
 def _form(token: str, rest: Iterator[str]) -> Form:
@@ -133,5 +138,5 @@ def walk(form: Form, change: Callable[[Form], Form]) -> Form:
         case {"tagged": [tag, inner]}:
             form = {"tagged": [tag, walk(inner, change)]}
         case {"list": items} | {"set": items}:
-            form = dict.fromkeys(form, [walk(item, change) for item in items])
+            form = {kind: [walk(item, change) for item in items] for kind in form}
     return change(form)

@@ -1,6 +1,6 @@
 """Counts the sequential round trips of a cold process, from the log of a proxy that adds latency.
 
-    python -m standalone.round_trips ANNALS DIRECTORY [DATOMS]
+    python test_round_trips.py DIRECTORY [DATOMS]
 
 reports them for a database of ten million datoms, which it builds in DIRECTORY unless it is there.
 """
@@ -11,8 +11,9 @@ import time
 import uuid
 from pathlib import Path
 
-from server import Request, s3
-from standalone.bucket import Bucket, Healthy, Setup, bucket, finish, next_line
+from bucket import Bucket, Healthy, bucket, finish, next_line
+from launcher import ANNALS
+from server import Request
 
 # Three to open the database, one for each leaf, and two to commit. The planner must read no further leaves.
 LOOKUP_TRIPS, UPDATE_TRIPS = 5, 8
@@ -74,9 +75,9 @@ def describe(trips: list[list[Request]]) -> str:
     return " -> ".join(", ".join(f"{trip.count(name)} {name}" for name in sorted(set(trip))) for trip in kinds)
 
 
-def load(annals: str, directory: Path, items: int) -> None:
+def load(directory: Path, items: int) -> None:
     """Builds an indexed database in a directory, which is faster than in the local S3 server."""
-    command = [annals, "--store", str(directory)]
+    command = [ANNALS, "--store", str(directory)]
     subprocess.run([*command, "db", "create", "db"], check=True, stdout=subprocess.DEVNULL)
     with subprocess.Popen(
         [*command, "transact", "db"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True
@@ -108,11 +109,11 @@ def update(store: Bucket, latency: Latency, item: int) -> list[list[Request]]:
     return measure(store, latency, arguments, f"[{{:item/id {item} :item/price -1}}]", ":item/price -1")
 
 
-def a_cold_process_needs_few_round_trips(setup: Setup) -> None:
-    load(setup.annals, setup.directory / "items", 100)
+def test_a_cold_process_needs_few_round_trips(tmp_path: Path) -> None:
+    load(tmp_path / "items", 100)
     latency = Latency(0.05)
-    with bucket(setup, latency) as store:
-        upload(setup.directory / "items", store)
+    with bucket(latency) as store:
+        upload(tmp_path / "items", store)
         for operation, goal in ((update, UPDATE_TRIPS), (lookup, LOOKUP_TRIPS)):
             # A busy host can delay one of several concurrent requests, which then counts as a further round trip.
             for item, latency.seconds in enumerate((0.05, 0.3, 1.0)):
@@ -122,11 +123,11 @@ def a_cold_process_needs_few_round_trips(setup: Setup) -> None:
             assert len(trips) <= goal
 
 
-def main(annals: str, directory: Path, datoms: int) -> None:
+def main(directory: Path, datoms: int) -> None:
     items, latency = datoms // ATTRIBUTES, Latency(0.3)
     if not directory.exists():
-        load(annals, directory, items)
-    with s3() as port, bucket(Setup(annals, "", directory, port, True, 0), latency) as store:
+        load(directory, items)
+    with bucket(latency) as store:
         upload(directory, store)
         for state, entries in (("just indexed", 0), ("60 log entries after the index", 58)):
             store.run(
@@ -145,4 +146,4 @@ def main(annals: str, directory: Path, datoms: int) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], Path(sys.argv[2]), int(sys.argv[3]) if len(sys.argv) > 3 else 10**7)
+    main(Path(sys.argv[1]), int(sys.argv[2]) if len(sys.argv) > 2 else 10**7)

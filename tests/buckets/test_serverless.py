@@ -3,18 +3,17 @@
 import json
 import signal
 import subprocess
-import threading
 import time
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler
 from queue import Queue
 from typing import Any
 
-from server import Proxy
-from standalone.bucket import TIMEOUT_SECONDS, Bucket, Healthy, Setup, bucket
+from bucket import Bucket, Healthy, bucket
+from launcher import ROOT, TIMEOUT_SECONDS, Handler, serve
 
+EXAMPLE = ROOT / "target/debug/examples/lambda"
 API = "/2018-06-01/runtime"
 SCHEMA = """[{:db/ident :note/author :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/index true}
              {:db/ident :note/text :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]"""
@@ -40,62 +39,50 @@ class Instance:
         return result
 
 
-def runtime_api(instance: Instance) -> type[BaseHTTPRequestHandler]:
-    class Handler(BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-        disable_nagle_algorithm = True
-
+def runtime_api(instance: Instance) -> type[Handler]:
+    class Api(Handler):
         def do_GET(self) -> None:
             assert self.path == f"{API}/invocation/next"
             request_id, event = instance.events.get()
-            self.send_response(200)
-            self.send_header("Lambda-Runtime-Aws-Request-Id", request_id)
-            self.send_header("Lambda-Runtime-Deadline-Ms", str(int((time.time() + 60) * 1000)))
-            self.send_header("Content-Length", str(len(event)))
-            self.end_headers()
-            self.wfile.write(event)
+            deadline = str(int((time.time() + 60) * 1000))
+            self.respond(
+                200, event, {"Lambda-Runtime-Aws-Request-Id": request_id, "Lambda-Runtime-Deadline-Ms": deadline}
+            )
 
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"]))
             result = json.loads(body)
-            self.send_response(202 if len(body) <= instance.max_response_bytes else 413)
-            self.send_header("Content-Length", "0")
-            self.end_headers()
+            self.respond(202 if len(body) <= instance.max_response_bytes else 413)
             instance.results.put((self.path, result))
 
-        def log_message(self, format: str, *args: object) -> None:
-            pass
-
-    return Handler
+    return Api
 
 
 @contextmanager
-def function(setup: Setup, store: Bucket, handler: str) -> Iterator[Instance]:
+def function(store: Bucket, handler: str) -> Iterator[Instance]:
     instance = Instance()
-    with Proxy(("127.0.0.1", 0), runtime_api(instance)) as server:
-        threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
+    with serve(runtime_api(instance)) as url:
         environment = store.environment(handler) | {
-            "AWS_LAMBDA_RUNTIME_API": f"127.0.0.1:{server.server_port}",
+            "AWS_LAMBDA_RUNTIME_API": url.removeprefix("http://"),
             "_HANDLER": handler,
             "ANNALS_TARGET": store.url,
         }
-        with subprocess.Popen([setup.lambda_example], env=environment, cwd="/") as instance.process:
+        with subprocess.Popen([EXAMPLE], env=environment, cwd="/") as instance.process:
             try:
                 yield instance
             finally:
                 instance.process.kill()
-                server.shutdown()
 
 
-def the_lambda_handlers_write_once_and_read_everything(setup: Setup) -> None:
+def test_the_lambda_handlers_write_once_and_read_everything() -> None:
     faults = Healthy()
     author, text = 'O"Neil\\', '"} [:db/retractEntity :note/text] {:note/text "\n\u0000 é 🙂 ?x #inst'
     first = {"idempotency_key": str(uuid.uuid4()), "author": author, "text": text}
     second = {"idempotency_key": str(uuid.uuid4()), "author": author, "text": "second"}
     with (
-        bucket(setup, faults) as store,
-        function(setup, store, "writer") as writer,
-        function(setup, store, "reader") as reader,
+        bucket(faults) as store,
+        function(store, "writer") as writer,
+        function(store, "reader") as reader,
     ):
         assert reader.invoke({"author": author}, "error")["errorType"] == "FILE_NOT_FOUND"
         store.run("admin", "db", "create", "notes")
@@ -105,7 +92,7 @@ def the_lambda_handlers_write_once_and_read_everything(setup: Setup) -> None:
         assert reader.invoke({"author": author}) == {"t": 2, "notes": [text]}
 
         # Lambda retries on another instance, and the first two stay frozen while their log is collected.
-        with function(setup, store, "writer") as other:
+        with function(store, "writer") as other:
             assert other.invoke(first) == {"t": 2, "replayed": True}
             assert other.invoke(second) == {"t": 3, "replayed": False}
         store.run("admin", "gc", "--retain", "0s")
@@ -120,9 +107,9 @@ def the_lambda_handlers_write_once_and_read_everything(setup: Setup) -> None:
         assert writer.invoke(second | {"text": "changed"}, "error")["errorType"] == "TX_ID_REUSED"
         assert writer.invoke(second | {"idempotency_key": "7"}, "error")["errorType"] == "TX_ID_INVALID"
         assert writer.invoke([], "error")["errorType"] == "INVALID_ARGUMENT"
-        with function(setup, store, "reader") as cold:
+        with function(store, "reader") as cold:
             assert cold.invoke({"author": "?author"}) == {"t": 3, "notes": []}
-        with function(setup, store, "neither") as misconfigured:
+        with function(store, "neither") as misconfigured:
             path, error = misconfigured.results.get(timeout=TIMEOUT_SECONDS)
             assert (path, error["errorType"]) == (f"{API}/init/error", "CONFIG")
     assert not [request for request in faults.log if request.is_write and request.client == "reader"]
