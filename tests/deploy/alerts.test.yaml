@@ -1,7 +1,5 @@
 # Each alert on a series that raises it, then a healthy cluster, on which none is raised. Only names and labels are
-# compared. Run by promtool.
-rule_files: [alerts.yaml]
-evaluation_interval: 1m
+# compared. test_alerts.py passes each case to promtool, which evaluates the rules once a minute.
 tests:
   - interval: 1m
     input_series:

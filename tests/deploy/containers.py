@@ -2,12 +2,11 @@
 
 import os
 import shutil
-from collections.abc import Sequence
 from pathlib import Path
 
 from chart import Object
 from launcher import ANNALS, command
-from pods import DEADLINE, Cluster, Pod, answer
+from pods import Cluster, Pod
 
 USER = 65532
 
@@ -48,16 +47,3 @@ def new_volume(cluster: Cluster, name: str, path: str) -> None:
     if below.exists():
         shutil.copymode(below, volume)
         os.chown(volume, below.stat().st_uid, below.stat().st_gid)
-
-
-def annals(pod: Pod, arguments: Sequence[str]) -> str:
-    """What the pod's program prints with these arguments, as by `docker exec`; one call at a time."""
-    process = pod.start(pod.spec["containers"][0] | {"name": "exec", "args": list(arguments)})
-    try:
-        code = process.wait(DEADLINE)
-    finally:
-        process.kill()
-    said = pod.log("exec")
-    (pod.folder / "exec.log").unlink()
-    assert code == 0, f"annals {' '.join(arguments)} ended with {code}:\n{said}"
-    return answer(said)

@@ -3,16 +3,14 @@
 They take minutes, so they run only on request: `tests/deploy/run drills.py -s`. They share one cluster.
 """
 
-import http.client
 import subprocess
 from collections.abc import Iterator
-from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
 
 from launcher import Process, command, wait_for
-from pods import GATEWAY, Pod
+from pods import GATEWAY, Pod, fetch
 from release import CHANGE, JOB, Release, control_plane, needs_kubernetes
 from shop import Shop, transact
 
@@ -38,14 +36,8 @@ def shop(release: Release) -> Iterator[Shop]:
     shop.pod.stop()
 
 
-def ask(address: str, method: str, path: str) -> str:
-    with closing(http.client.HTTPConnection(address, timeout=10)) as connection:
-        connection.request(method, path)
-        return connection.getresponse().read().decode()
-
-
 def certificate_end(pod: Pod) -> str:
-    lines = ask(f"{pod.address}:7080", "GET", "/metrics").splitlines()
+    lines = fetch(f"{pod.address}:7080", "/metrics")[1].splitlines()
     return next(line for line in lines if line.startswith('annals_certificate_end_seconds{certificate="own"}'))
 
 
@@ -157,10 +149,8 @@ def bucket(tmp_path: Path) -> Iterator[str]:
     """The address of an S3 server with the bucket `annals`."""
 
     def is_made() -> bool:
-        with suppress(OSError):
-            ask(f"{GATEWAY}:9000", "PUT", "/annals")
-            return "<Name>annals</Name>" in ask(f"{GATEWAY}:9000", "GET", "/annals")
-        return False
+        fetch(f"{GATEWAY}:9000", "/annals", "PUT")
+        return "<Name>annals</Name>" in fetch(f"{GATEWAY}:9000", "/annals")[1]
 
     with Process(["moto_server", "--host", GATEWAY, "--port", "9000"], tmp_path / "moto.log") as server:
         server.wait_for("the bucket is made", is_made)

@@ -14,10 +14,11 @@ import subprocess
 import threading
 import time
 from base64 import b64decode
+from contextlib import closing, suppress
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, Self
 
 import pytest
 
@@ -51,6 +52,15 @@ exec setpriv --no-new-privs chroot ${user:+--userspec="$user"} "$root" "$@"
 """
 
 
+def fetch(address: str, path: str, method: str = "GET", seconds: float = 30) -> tuple[int, str]:
+    """The status and the body of a response over plain HTTP. The status is 0 if there is no response."""
+    with closing(http.client.HTTPConnection(address, timeout=seconds)) as connection, suppress(OSError):
+        connection.request(method, path)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+    return 0, ""
+
+
 def answer(log: str) -> str:
     """The log of a command has its standard error too, where a slow one says what it waits for."""
     notes = ("waiting: ", "could not get the latest ")
@@ -68,7 +78,7 @@ def built_image(program: str) -> TemporaryDirectory[str]:
 def image(folder: Path, program: str = ANNALS) -> Path:
     """A root for pods with the program, in a folder that their users reach."""
     # Other users reach it only if they may pass through the folders above.
-    for above in [folder, *folder.parents][:3]:
+    for above in [folder, *(above for above in folder.parents if above.name.startswith(("pytest-", "popen-")))]:
         above.chmod(0o755)
     root = folder / f"image-{len(list(folder.glob('image-*')))}"
     command("cp", "-a", f"{built_image(program).name}/root", root)
@@ -186,15 +196,8 @@ class Pod:
         for container in self.spec["containers"]:
             probe = container[kind]["httpGet"]
             port = next(port["containerPort"] for port in container["ports"] if port["name"] == probe["port"])
-            connection = http.client.HTTPConnection(self.address, port, timeout=container[kind]["timeoutSeconds"])
-            try:
-                connection.request("GET", probe["path"])
-                if connection.getresponse().status != 200:
-                    return False
-            except OSError:
+            if fetch(f"{self.address}:{port}", probe["path"], seconds=container[kind]["timeoutSeconds"])[0] != 200:
                 return False
-            finally:
-                connection.close()
         return True
 
     def ready(self) -> bool:
@@ -218,8 +221,8 @@ class Cluster:
     count = 1
     network = threading.RLock()
 
-    def __init__(self, folder: Path, image: Path) -> None:
-        self.folder, self.image = folder, image
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.image = folder, image(folder)
         self.objects = Objects()
         self.members: dict[str, Pod] = {}
         self.peers: dict[str, Pod] = {}
@@ -236,6 +239,14 @@ class Cluster:
         command("ip", "link", "add", "pods", "address", "02:00:00:00:00:01", "type", "bridge")
         command("ip", "address", "add", f"{GATEWAY}/16", "dev", "pods")
         command("ip", "link", "set", "pods", "up")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for pods in (self.peers, self.members):
+            while pods:
+                pods.popitem()[1].stop()
 
     def connect(self, pod: str) -> str:
         """Gives a pod a network of its own, and an address."""
@@ -367,11 +378,6 @@ class Cluster:
                 account = hook["spec"]["template"]["spec"]["serviceAccountName"]
                 assert account == "default" or self.objects.has("ServiceAccount", account), f"no account {account}"
                 self.run(hook["spec"]["template"], f"{hook['metadata']['name']}-{self.count}")
-
-    def stop(self) -> None:
-        for pods in (self.peers, self.members):
-            while pods:
-                pods.popitem()[1].stop()
 
     def annals(self, *arguments: str) -> str:
         """What `kubectl exec deploy/annals-peer -- annals …` prints."""

@@ -5,11 +5,10 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from urllib.parse import urlencode
-from urllib.request import ProxyHandler, build_opener
 
 from chart import Object
 from launcher import Process
-from pods import Cluster
+from pods import Cluster, fetch
 
 ADDRESS = "127.0.0.1:9090"
 VARIABLES = {"$namespace": "db", "$annals": "annals", "$__rate_interval": "5s"}
@@ -33,9 +32,5 @@ def series(expression: str, since: float) -> list[Object]:
     for variable, value in VARIABLES.items():
         expression = expression.replace(variable, value)
     asked = urlencode({"query": expression, "start": since, "end": time.time(), "step": 1})
-    try:
-        with build_opener(ProxyHandler({})).open(f"http://{ADDRESS}/api/v1/query_range?{asked}", timeout=30) as answer:
-            found: list[Object] = json.load(answer)["data"]["result"]
-    except OSError:
-        return []
-    return found
+    status, text = fetch(ADDRESS, f"/api/v1/query_range?{asked}")
+    return list(json.loads(text)["data"]["result"]) if status == 200 else []

@@ -107,9 +107,9 @@ class Release:
 @contextmanager
 def control_plane(folder: Path) -> Iterator[Release]:
     """Nothing is installed yet. The image with the tag `before` has $ANNALS_BEFORE if that is set; others $ANNALS."""
-    current = image(folder)
+    cluster = Cluster(folder)
+    current = cluster.image
     before = image(folder, os.environ["ANNALS_BEFORE"]) if "ANNALS_BEFORE" in os.environ else current
-    cluster = Cluster(folder, current)
     (folder / "server").mkdir()
     with ExitStack() as stack:
         server = ApiServer(folder / "server")

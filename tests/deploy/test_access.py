@@ -10,14 +10,19 @@ import helm_python as helm
 import pytest
 
 from chart import Object, Objects, render, texts
-from launcher import wait_for
-from pods import Cluster, Pod, image, needs_pods
+from launcher import ANNALS, command, wait_for
+from pods import Cluster, Pod, needs_pods
 
 JWT = {"issuer": "https://login.example/", "audience": "annals"}
 
 
 def settings(objects: Objects, part: str = "peer") -> Object:
     return tomllib.loads(objects.one("ConfigMap", f"annals-{part}")["data"][f"{part}.toml"])
+
+
+def check_settings(objects: Objects, directory: Path) -> None:
+    (directory / "peer.toml").write_text(objects.one("ConfigMap", "annals-peer")["data"]["peer.toml"])
+    command(ANNALS, "config", "check", directory / "peer.toml")
 
 
 def files(pod: Object) -> dict[str, tuple[str, str]]:
@@ -139,8 +144,7 @@ def test_keys_and_pairs_work_in_pods(tmp_path: Path) -> None:
         "jwt": JWT | {"issuer": "https://127.0.0.1:1", "algorithms": ["ES256"], "subjectClaim": "email"},
         "audit": {"level": "all"},
     }
-    cluster = Cluster(tmp_path, image(tmp_path))
-    try:
+    with Cluster(tmp_path) as cluster:
         cluster.apply(Objects([*render(values), secret]))
         (peer,) = cluster.peers.values()
         printed = peer.execute("access", "key", "create", "shop", "--role", "writer", "--database", "shop")
@@ -151,5 +155,3 @@ def test_keys_and_pairs_work_in_pods(tmp_path: Path) -> None:
         peer.project(peer.spec["volumes"][0], peer.volumes["files"])
         wait_for("the new pair is loaded", lambda: "pair:shop" in whoami(cluster, "shop:second"))
         assert "UNAUTHENTICATED" in whoami(cluster, "shop:first")
-    finally:
-        cluster.stop()

@@ -3,7 +3,6 @@
 import json
 import re
 import shutil
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +10,7 @@ import pytest
 import yaml
 
 from chart import CHART, render
-from launcher import ROOT
+from launcher import ROOT, command
 
 ALERTS = CHART / "files/alerts.yaml"
 DASHBOARD = CHART / "files/dashboard.json"
@@ -60,24 +59,22 @@ def test_the_alert_for_an_unfinalized_upgrade_has_the_latest_cluster_version() -
     assert f"(annals_cluster_version) < {version}\n" in ALERTS.read_text()
 
 
-def promtool(*arguments: str) -> None:
-    done = subprocess.run(["promtool", *arguments], text=True, capture_output=True)
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
-def run_cases(directory: Path, rules: dict[str, Any], cases: str) -> None:
-    # promtool would also compare the annotations, whose wording may change.
-    for rule in rules["groups"][0]["rules"]:
-        del rule["annotations"]
-    (directory / "alerts.yaml").write_text(yaml.safe_dump(rules))
-    (directory / "cases.yaml").write_text(cases)
-    promtool("test", "rules", str(directory / "cases.yaml"))
+def run_cases(directory: Path, rules: dict[str, Any], cases: list[dict[str, Any]]) -> None:
+    """Evaluates only the alerts that a case checks, because some cases last more than a day."""
+    (group,) = rules["groups"]
+    for case in cases:
+        names = {test["alertname"] for test in case["alert_rule_test"]}
+        # promtool would also compare the annotations, whose wording may change.
+        checked = [rule | {"annotations": {}} for rule in group["rules"] if rule["alert"] in names]
+        (directory / "alerts.yaml").write_text(yaml.safe_dump({"groups": [group | {"rules": checked}]}))
+        (directory / "cases.yaml").write_text(yaml.safe_dump({"rule_files": ["alerts.yaml"], "tests": [case]}))
+        command("promtool", "test", "rules", directory / "cases.yaml")
 
 
 @needs_promtool
 def test_alerts_are_raised_when_they_should_and_only_then(tmp_path: Path) -> None:
-    promtool("check", "rules", str(ALERTS))
-    run_cases(tmp_path, yaml.safe_load(ALERTS.read_text()), CASES.read_text())
+    command("promtool", "check", "rules", str(ALERTS))
+    run_cases(tmp_path, yaml.safe_load(ALERTS.read_text()), yaml.safe_load(CASES.read_text())["tests"])
 
 
 @needs_promtool
@@ -93,11 +90,7 @@ def test_a_release_without_any_target_has_no_leader(tmp_path: Path, monitor: str
         }
         for name, expected in (("staging", fired), ("annals", []))
     ]
-    run_cases(
-        tmp_path,
-        objects.one("PrometheusRule", "annals")["spec"],
-        yaml.safe_dump({"rule_files": ["alerts.yaml"], "tests": tests}),
-    )
+    run_cases(tmp_path, objects.one("PrometheusRule", "annals")["spec"], tests)
 
 
 @needs_promtool
@@ -105,7 +98,7 @@ def test_the_dashboard_asks_what_prometheus_understands(tmp_path: Path) -> None:
     asked = [text.replace("$__rate_interval", "1m") for text in expressions()]
     rules = [{"record": f"panel_{at}", "expr": expression} for at, expression in enumerate(asked)]
     (tmp_path / "rules.yaml").write_text(yaml.safe_dump({"groups": [{"name": "dashboard", "rules": rules}]}))
-    promtool("check", "rules", str(tmp_path / "rules.yaml"))
+    command("promtool", "check", "rules", str(tmp_path / "rules.yaml"))
 
 
 def test_no_panel_lies_on_another() -> None:

@@ -7,7 +7,7 @@ import pytest
 from chart import render
 from issuer import Issuer, secret
 from launcher import Handler, serve, server_tls
-from pods import GATEWAY, Cluster, image, needs_pods
+from pods import GATEWAY, Cluster, needs_pods
 
 pytestmark = needs_pods
 
@@ -22,7 +22,7 @@ def test_endpoint_authority_region_and_credentials_reach_the_program(tmp_path: P
 
         do_GET = do_HEAD = refuse
 
-    cluster, issuer = Cluster(tmp_path, image(tmp_path)), Issuer()
+    cluster, issuer = Cluster(tmp_path), Issuer()
     files = issuer.files({"commonName": "bucket", "ipAddresses": [GATEWAY], "usages": ["server auth"]})
     (tmp_path / "bucket.pem").write_bytes(files["tls.crt"] + files["tls.key"])
     with serve(Refusing, server_tls(tmp_path / "bucket.pem"), GATEWAY) as endpoint:

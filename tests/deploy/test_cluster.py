@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from chart import Object, Objects, render
-from pods import Cluster, image, needs_pods
+from pods import Cluster, needs_pods
 from shop import transact
 
 pytestmark = needs_pods
@@ -17,10 +17,8 @@ pytestmark = needs_pods
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    folder = tmp_path_factory.mktemp("cluster")
-    cluster = Cluster(folder, image(folder))
-    yield cluster
-    cluster.stop()
+    with Cluster(tmp_path_factory.mktemp("cluster")) as cluster:
+        yield cluster
 
 
 def members(*numbers: int) -> list[str]:

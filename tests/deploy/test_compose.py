@@ -10,9 +10,9 @@ import pytest
 import yaml
 
 from chart import Object
-from containers import annals, container
+from containers import container
 from launcher import ROOT, command
-from pods import Cluster, image, needs_pods
+from pods import Cluster, needs_pods
 
 FILE = ROOT / "deploy/compose.yaml"
 SERVICES: dict[str, Object] = yaml.safe_load(FILE.read_text())["services"]
@@ -45,20 +45,20 @@ def test_containers_are_read_only_and_ask_compose_to_write_no_file() -> None:
 
 @needs_pods
 def test_the_compose_file_starts_a_cluster(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, image(tmp_path))
+    cluster = Cluster(tmp_path)
     cert = container(cluster, "cert", SERVICES["cert"])
     for arguments in certificates():
         # Pods work in the root, and containers in /data.
-        annals(cert, ["/data" if word == "." else word for word in arguments])
+        cert.execute(*("/data" if word == "." else word for word in arguments))
     cert.stop()
     running = {name: container(cluster, name, service) for name, service in SERVICES.items() if name != "cert"}
     assert len(running) == 5
     try:
         for each in running.values():
             each.serve()
-        annals(running["peer-1"], ["db", "create", "notes"])
-        assert "notes" in annals(running["peer-2"], SERVICES["peer-2"]["healthcheck"]["test"][2:])
-        assert ":db/ident" in annals(running["peer-2"], ["query", "notes", "[:find ?name :where [_ :db/ident ?name]]"])
+        running["peer-1"].execute("db", "create", "notes")
+        assert "notes" in running["peer-2"].execute(*SERVICES["peer-2"]["healthcheck"]["test"][2:])
+        assert ":db/ident" in running["peer-2"].execute("query", "notes", "[:find ?name :where [_ :db/ident ?name]]")
     finally:
         for each in running.values():
             each.stop()

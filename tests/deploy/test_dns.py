@@ -3,7 +3,6 @@
 `ANNALS_DNS_SECONDS=30 tests/deploy/run -s -k dns` makes each phase last that long, and prints its figures.
 """
 
-import http.client
 import os
 import re
 import threading
@@ -11,9 +10,9 @@ import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
-from containers import annals, container
+from containers import container
 from launcher import command, wait_for
-from pods import DEADLINE, Cluster, Pod, image, needs_pods
+from pods import DEADLINE, Cluster, Pod, fetch, needs_pods
 
 pytestmark = needs_pods
 
@@ -53,7 +52,7 @@ def client(cluster: Cluster, name: str) -> Pod:
 
 def transact(pod: Pod, data: str) -> None:
     (pod.volumes["tmp"] / "data.edn").write_text(data)
-    annals(pod, ["transact", "rows", "/tmp/data.edn"])
+    pod.execute("transact", "rows", "/tmp/data.edn")
 
 
 def numbers(csv: str) -> list[int]:
@@ -64,14 +63,7 @@ def numbers(csv: str) -> list[int]:
 
 def queries(peer: Pod) -> int:
     """How many it has answered; none while it does not listen."""
-    connection = http.client.HTTPConnection(peer.address, PROBES, timeout=10)
-    try:
-        connection.request("GET", "/metrics")
-        text = connection.getresponse().read().decode()
-    except ConnectionError:
-        return 0
-    finally:
-        connection.close()
+    text = fetch(f"{peer.address}:{PROBES}", "/metrics")[1]
     return sum(map(int, re.findall(r'^annals_calls_total\{method="[^"]*Query",status="OK"\} (\d+)$', text, re.M)))
 
 
@@ -92,7 +84,7 @@ class Load:
             transact(pod, f"[{{:row/client {own} :row/number {written}}}]")
             between = time.monotonic()
             # A read warns if catching up takes over a second, which a busy host can cause. Its rows are then a prefix.
-            while (said := annals(pod, query)).startswith(STALE):
+            while (said := pod.execute(*query)).startswith(STALE):
                 self.stale += 1
                 assert (seen := numbers(said.partition("\n")[2])) == list(range(1, written + 1))[: len(seen)], said
                 assert time.monotonic() < between + DEADLINE, said
@@ -162,10 +154,10 @@ def come_and_go(peers: Peers, load: Load) -> None:
 
 
 def test_calls_spread_over_the_addresses_of_a_name_and_none_fails(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, image(tmp_path))
+    cluster = Cluster(tmp_path)
     cert = container(cluster, "dns-cert", {"volumes": ["pki:/data"]})
     for words in ("ca --cluster dns", "node node-1 --host dns-member", f"node peer --host {NAME}", "client me"):
-        annals(cert, ["cert", *words.split(), "--dir", "/data"])
+        cert.execute("cert", *words.split(), "--dir", "/data")
     settings = {"node_id": "1", "data_dir": "/data", "bootstrap": "true", "advertise": "dns-member:7071"}
     member = server(cluster, "dns-member", "transactor", "node-node-1", **settings)
     clients = [client(cluster, f"dns-client-{number}") for number in range(CLIENTS)]
@@ -173,7 +165,7 @@ def test_calls_spread_over_the_addresses_of_a_name_and_none_fails(tmp_path: Path
     try:
         peers.add(1)
         wait_for("the first peer server is ready", lambda: "ready at" in peers.alive[0].log("main"))
-        annals(clients[0], ["db", "create", "rows"])
+        clients[0].execute("db", "create", "rows")
         transact(clients[0], SCHEMA)
         with ThreadPoolExecutor(CLIENTS) as pool:
             load = Load(pool, clients)

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from containers import USER, annals, container, program_with_few_symbols
+from containers import USER, container, program_with_few_symbols
 from launcher import ROOT, command, wait_for
 from name_server import name_server
-from pods import Cluster, image, needs_pods
+from pods import Cluster, needs_pods
 
 pytestmark = needs_pods
 
@@ -21,7 +21,7 @@ RELEASES = ["query", "sample", "[:find (count ?r) . :where [?r :release/title]]"
 
 
 def test_the_user_of_the_image_serves_from_a_new_volume_and_finds_names_in_dns(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, image(tmp_path))
+    cluster = Cluster(tmp_path)
     assert [path.name for path in (cluster.image / "usr/bin").iterdir()] == ["annals"]
     words = ["dev", "--sample", "--data", "/data/dev", "--listen", "127.0.0.1:7071"]
     dev = container(cluster, "dev", {"command": words, "volumes": ["dev:/data"]})
@@ -37,7 +37,7 @@ def test_the_user_of_the_image_serves_from_a_new_volume_and_finds_names_in_dns(t
         assert count
         profile.write_text(named)
         with name_server("10.96.0.1", 53, lambda: "127.0.0.1"):
-            assert int(annals(dev, ["--profile", "/data/dev/profile.toml", *RELEASES])) > 10
+            assert int(dev.execute("--profile", "/data/dev/profile.toml", *RELEASES)) > 10
     finally:
         dev.stop()
 
@@ -62,9 +62,7 @@ def test_two_builds_give_one_digest(tmp_path: Path) -> None:
 
     def buildah(*words: str) -> str:
         storage = ["--root", str(tmp_path / "storage"), "--runroot", str(tmp_path / "run"), "--storage-driver", "vfs"]
-        done = subprocess.run(["buildah", *storage, *words], capture_output=True, text=True)
-        assert done.returncode == 0, done.stderr
-        return done.stdout.strip()
+        return command("buildah", *storage, *words).strip()
 
     def build(name: str, umask: int) -> Path:
         """From a new checkout, of what is read without a compiler."""

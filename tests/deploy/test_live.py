@@ -1,14 +1,12 @@
 """The values for the limits of live queries."""
 
-import subprocess
 from pathlib import Path
 
 import helm_python as helm
 import pytest
 
 from chart import Object, render
-from launcher import ANNALS
-from test_access import settings
+from test_access import check_settings, settings
 
 LIVE = {
     "subscriptions": 2_000_000,
@@ -30,9 +28,7 @@ def test_the_server_accepts_the_limits_next_to_other_quotas(tmp_path: Path) -> N
     live = {"subscriptions": 2_000_000, "memory": 3 << 30, "rows": 10, "reads": 20, "timeout_ms": 30}
     assert settings(objects)["live"] == live
     assert settings(objects)["quotas"] == {"subscriptions": 40, "subscription_memory": 64 << 20, "queue": 5}
-    file = tmp_path / "peer.toml"
-    file.write_text(objects.one("ConfigMap", "annals-peer")["data"]["peer.toml"])
-    subprocess.run([ANNALS, "config", "check", file], check=True)
+    check_settings(objects, tmp_path)
 
 
 @pytest.mark.parametrize("live", [{"memory": "3 GB"}, {"rows": -1}, {"perPrincipal": {"rows": 1}}])

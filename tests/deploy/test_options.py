@@ -13,7 +13,7 @@ import pytest
 from chart import CHART, Object, render
 from issuer import Issuer
 from launcher import wait_for
-from pods import DEADLINE, Cluster, image, needs_pods
+from pods import DEADLINE, Cluster, needs_pods
 from prometheus import scraping, series
 from shop import NUMBERS, Shop, client, transact
 
@@ -39,11 +39,9 @@ STILL = {
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    folder = tmp_path_factory.mktemp("options")
-    cluster = Cluster(folder, image(folder))
-    cluster.apply(Issuer().issue(render(VALUES)))
-    yield cluster
-    cluster.stop()
+    with Cluster(tmp_path_factory.mktemp("options")) as cluster:
+        cluster.apply(Issuer().issue(render(VALUES)))
+        yield cluster
 
 
 @pytest.fixture(scope="module")

@@ -2,7 +2,6 @@
 
 import json
 import re
-import subprocess
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
@@ -10,9 +9,8 @@ import helm_python as helm
 import pytest
 
 from chart import Object, render, texts
-from launcher import ANNALS
-from pods import Cluster, image, needs_pods
-from test_access import files, settings
+from pods import Cluster, needs_pods
+from test_access import check_settings, files, settings
 
 ROUTED = {"enabled": True, "hostNames": ["db.example.com", "*.db.example.com"]}
 HTTP = {
@@ -91,9 +89,7 @@ def test_the_server_accepts_the_settings(tmp_path: Path) -> None:
     names = ["cors_origins", "cors_origin_patterns", "cache_max_age_seconds", "cache_public"]
     names += ["cache_key_has_authorization", "datahike_at_root"]
     assert settings(objects)["http"] == dict(zip(names, HTTP.values(), strict=True))
-    file = tmp_path / "peer.toml"
-    file.write_text(objects.one("ConfigMap", "annals-peer")["data"]["peer.toml"])
-    subprocess.run([ANNALS, "config", "check", file], check=True)
+    check_settings(objects, tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -116,8 +112,7 @@ def test_invalid_values_are_rejected_with_the_reason(values: Object, why: str) -
 @needs_pods
 def test_a_pod_serves_the_http_api(tmp_path: Path) -> None:
     values = {"transactor": {"replicas": 1}, "peer": {"replicas": 1}, "web": {"enabled": True}, "http": HTTP}
-    cluster = Cluster(tmp_path, image(tmp_path))
-    try:
+    with Cluster(tmp_path) as cluster:
         cluster.apply(render(values))
         (peer,) = cluster.peers.values()
         (key,) = re.findall(r"annals_\w{81}", peer.execute("access", "key", "create", "me", "--role", "admin"))
@@ -126,5 +121,3 @@ def test_a_pod_serves_the_http_api(tmp_path: Path) -> None:
         with build_opener(ProxyHandler({})).open(request, timeout=60) as response:
             assert json.load(response)["name"] == "shop"
             assert response.headers["access-control-allow-origin"] == "https://shop.example.com"
-    finally:
-        cluster.stop()

@@ -198,7 +198,7 @@ def test_a_failure_leaves_no_file(server, tmp_path):
     failing = "[:find ?q :where [(range 20000) [?i ...]] [(- ?i 19999) ?d] [(quot 1 ?d) ?q]]"
     done = server.run("query", "sample", failing, "--format", "parquet")
     assert (done.stdout, b"DIVISION_BY_ZERO" in done.stderr) == (b"", True)
-    done = server.run("export", "sample", tmp_path / "a.parquet", env={"TMPDIR": str(tmp_path / "missing")})
+    done = server.run("export", "sample", tmp_path / "a.parquet", TMPDIR=str(tmp_path / "missing"))
     assert (done.returncode != 0, b"set TMPDIR" in done.stderr, list(tmp_path.iterdir())) == (True, True, [])
 
 
