@@ -74,7 +74,9 @@ def run_cases(directory: Path, rules: dict[str, Any], cases: list[dict[str, Any]
 @needs_promtool
 def test_alerts_are_raised_when_they_should_and_only_then(tmp_path: Path) -> None:
     command("promtool", "check", "rules", str(ALERTS))
-    run_cases(tmp_path, yaml.safe_load(ALERTS.read_text()), yaml.safe_load(CASES.read_text())["tests"])
+    # As strings, because the series 0x10 is not a hexadecimal number.
+    cases = yaml.load(CASES.read_text(), yaml.BaseLoader)["tests"]
+    run_cases(tmp_path, yaml.safe_load(ALERTS.read_text()), cases)
 
 
 @needs_promtool

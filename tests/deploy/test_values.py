@@ -186,7 +186,8 @@ def test_tracing_does_not_close_the_way_to_a_bucket() -> None:
 
 
 def test_pods_are_replaced_for_their_configuration_and_not_for_certificates() -> None:
-    first, second, changed = render(), render(), render({"store": {"url": "s3://a/b"}})
+    # Different arguments, because equal ones are rendered only once.
+    first, second, changed = render(), render({}), render({"store": {"url": "s3://a/b"}})
     assert first.one("Secret", "annals-peer-tls")["data"] != second.one("Secret", "annals-peer-tls")["data"]
     for part in WORKLOADS:
         assert template(first, part) == template(second, part)

@@ -81,6 +81,8 @@ def from_json(tree: Any) -> Any:
     match tree:
         case dict():
             return {kw(key): from_json(item) for key, item in tree.items()}
+        case int() if not -(2**63) <= tree < 2**63:
+            return BigInt(tree)
         case ["!kw", name]:
             return kw(name)
         case ["!sym", name]:
