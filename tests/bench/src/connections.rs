@@ -160,8 +160,6 @@ impl Target {
     }
 
     fn resident_mib(&self) -> Result<f64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-        Ok(line.trim_end_matches("kB").trim().parse::<f64>()? / 1024.0)
+        Ok(crate::process::memory_mib(self.pid, "VmRSS")?)
     }
 }

@@ -15,7 +15,8 @@ use clap::Args;
 use crate::data::Scratch;
 use crate::generate;
 use crate::measure::Figure;
-use crate::node::{Node, memory_mib};
+use crate::node::Node;
+use crate::process::memory_mib;
 use crate::report::Report;
 
 const SUITE: &str = "import-memory";

@@ -23,6 +23,9 @@ mod orders;
 mod overload;
 mod places;
 mod point_queries;
+#[path = "../../suite/src/harness/process.rs"]
+#[expect(dead_code, reason = "the tests use the rest")]
+mod process;
 mod random;
 mod report;
 mod standalone;

@@ -1,29 +1,27 @@
 //! `annals dev` as a child process with its own data directory, and the transactors that it starts.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Profile};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::data::Scratch;
+use crate::process::{PATIENCE, Process, Signal, is_running, signal};
 
-/// How long the node may take until it serves.
-const START: Duration = Duration::from_secs(30);
 /// Lines of the node's log that an error shows.
 const LAST_WORDS: usize = 20;
-/// Between two looks whether it does.
-const LOOK: Duration = Duration::from_millis(20);
+/// The interval between two checks whether a server has exited.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A running node; killed and wiped when dropped.
 pub struct Node {
     annals: PathBuf,
-    child: Child,
-    /// of transactors that were started again: they stop when it closes
+    _dev: Process,
+    /// The inputs of the servers that were restarted. Each stops when its input closes.
     inputs: Mutex<Vec<ChildStdin>>,
     folder: Scratch,
 }
@@ -52,19 +50,21 @@ impl Node {
         let program = program.unwrap_or(&annals);
         let beside = annals.parent().context("an executable is in a folder")?;
         let folder = Scratch::new_in(beside, "node")?;
-        let log = File::create(folder.path().join("node.log"))?;
-        let child = Command::new(program)
-            .args(["dev", "--listen", "127.0.0.1:0", "--data"])
-            .arg(folder.path().join("data"))
-            .args(options)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .with_context(|| format!("cannot start {}", program.display()))?;
-        let mut node = Node { annals, child, inputs: Mutex::default(), folder };
-        node.wait()?;
-        Ok(node)
+        let log = folder.path().join("node.log");
+        let mut dev = Command::new(program);
+        dev.args(["dev", "--listen", "127.0.0.1:0", "--data"]).arg(folder.path().join("data")).args(options);
+        dev.stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(File::options().create(true).append(true).open(&log)?);
+        let failed = || {
+            format!(
+                "cannot start {}:\n{}",
+                program.display(),
+                std::fs::read_to_string(&log).unwrap_or_default()
+            )
+        };
+        let _dev = Process::spawn(&mut dev).and_then(Process::ready).with_context(failed)?;
+        Ok(Node { annals, _dev, inputs: Mutex::default(), folder })
     }
 
     /// A client of it.
@@ -134,14 +134,12 @@ impl Node {
     }
 
     /// Sends a signal to a server and waits until its process is gone.
-    pub async fn end(&self, server: &Server, signal: &str) -> Result<()> {
-        let process = server.process.to_string();
-        let sent = Command::new("kill").args(["-s", signal, &process]).status()?;
-        ensure!(sent.success(), "{} does not run", server.name);
-        let deadline = Instant::now() + START;
-        while Path::new("/proc").join(&process).exists() {
+    pub async fn end(&self, server: &Server, how: Signal) -> Result<()> {
+        signal(how, server.process);
+        let deadline = Instant::now() + PATIENCE;
+        while is_running(server.process) {
             ensure!(Instant::now() < deadline, "{} does not end", server.name);
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -149,19 +147,16 @@ impl Node {
     /// Starts a server that has ended, and waits until it is ready.
     pub async fn run(&self, server: &Server) -> Result<()> {
         let log = File::options().append(true).open(self.log())?;
-        let mut child = Command::new(&self.annals)
+        let mut command = Command::new(&self.annals);
+        command
             .args([server.role, "--stop-with-input", "--config"])
-            .arg(self.data_of(server).with_extension("toml"))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(log)
-            .spawn()?;
+            .arg(self.data_of(server).with_extension("toml"));
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn()?;
         self.inputs.lock().expect("no holder panics").extend(child.stdin.take());
-        let output = child.stdout.take().context("the output is piped")?;
-        // Whoever ends is waited for, else it would stay among the processes.
-        std::thread::spawn(move || child.wait());
-        let said = tokio::task::spawn_blocking(move || BufReader::new(output).lines().next()).await?;
-        ensure!(said.is_some(), "{} ended before it was ready", server.name);
+        let process = tokio::task::spawn_blocking(|| Process::of(child).ready()).await?;
+        let process = process.with_context(|| format!("{} did not start", server.name))?;
+        // Without a wait, it would remain a zombie after its exit.
+        std::thread::spawn(|| process.wait());
         Ok(())
     }
 
@@ -190,35 +185,6 @@ impl Node {
     pub fn profile(&self) -> PathBuf {
         self.folder.path().join("data/profile.toml")
     }
-
-    fn wait(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START;
-        while !self.profile().exists() {
-            if let Some(status) = self.child.try_wait()? {
-                bail!("the node ended with {status}: {}", std::fs::read_to_string(self.log())?);
-            }
-            if Instant::now() > deadline {
-                bail!("the node does not serve after {} s:\n{}", START.as_secs(), self.last_words());
-            }
-            std::thread::sleep(LOOK);
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// A size in `/proc/PID/status`, in MiB: `VmRSS` is the resident size, and `VmHWM` its peak.
-pub fn memory_mib(process: u32, field: &str) -> Result<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
-    let kib =
-        status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.strip_suffix(" kB"));
-    Ok(kib.with_context(|| format!("the process has no {field}"))?.trim().parse::<f64>()? / 1024.0)
 }
 
 /// `$ANNALS` if that is set. Otherwise the command beside this one, built now with the same profile and sources.

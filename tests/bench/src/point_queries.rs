@@ -110,7 +110,7 @@ impl Target {
 
     /// A field of the peer server's `/proc/PID/status`, in MiB.
     pub fn memory_mib(&self, field: &str) -> Result<f64> {
-        crate::node::memory_mib(self.pid, field)
+        crate::process::memory_mib(self.pid, field)
             .with_context(|| format!("the peer server has exited:\n{}", self.node.last_words()))
     }
 }

@@ -15,7 +15,8 @@ use tokio::runtime::Runtime;
 
 use crate::data::Scratch;
 use crate::measure::Figure;
-use crate::node::{Node, memory_mib};
+use crate::node::Node;
+use crate::process::memory_mib;
 use crate::report::Report;
 
 /// The name of the suite.

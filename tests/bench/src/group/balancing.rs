@@ -1,8 +1,7 @@
 //! Load balancing of reads while peer servers are killed and added: by the client, and by HAProxy with
 //! `deploy/haproxy.cfg`.
 
-use std::net::TcpListener;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use annals_client::{Client, Profile};
@@ -10,6 +9,7 @@ use anyhow::{Context, Result};
 
 use super::load::Load;
 use crate::node::Node;
+use crate::process::{Process, Signal, free_addresses};
 use crate::report::Report;
 
 const SUITE: &str = "operation";
@@ -18,16 +18,6 @@ pub const WAYS: [(&str, Option<&str>); 3] =
     [("client", None), ("level 4", Some("bind :7071")), ("HTTP/2", Some("bind :7072"))];
 const HAPROXY: &str = include_str!("../../../../deploy/haproxy.cfg");
 const PHASE: Duration = Duration::from_secs(10);
-
-/// Killed when dropped.
-struct Balancer(Child);
-
-impl Drop for Balancer {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 pub async fn balancing(
     report: &mut Report,
@@ -45,7 +35,7 @@ pub async fn balancing(
     let mut running = peers.len();
     for (phase, wanted) in [("4 peers", 4), ("2 left", 2), ("1 left", 1), ("4 again", 4)] {
         for peer in peers.iter().take(running).skip(wanted) {
-            node.end(peer, "KILL").await?;
+            node.end(peer, Signal::KILL).await?;
         }
         for peer in peers.iter().take(wanted).skip(running) {
             node.run(peer).await?;
@@ -58,14 +48,14 @@ pub async fn balancing(
 }
 
 /// Starts HAProxy before the endpoints of `profile`, with the section that has `bind`, and puts it in their place.
-fn haproxy(node: &Node, profile: &mut Profile, bind: &str) -> Result<Balancer> {
+fn haproxy(node: &Node, profile: &mut Profile, bind: &str) -> Result<Process> {
     let pki = profile.ca.parent().context("certificates are in a folder")?;
     node.annals(&["cert", "node", "balancer", "--dir"], &[pki.into()])?;
     node.annals(&["cert", "client", "balancer", "--role", "writer", "--dir"], &[pki.into()])?;
     for name in ["node-balancer", "client-balancer"] {
         std::fs::rename(pki.join(format!("{name}.key")), pki.join(format!("{name}.pem.key")))?;
     }
-    let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+    let [address] = free_addresses();
     let sections =
         HAPROXY.split("\n\n").filter(|section| section.contains(bind) || !section.contains("listen "));
     let lines = sections.flat_map(str::lines).filter(|line| !line.trim_start().starts_with("server "));
@@ -76,5 +66,5 @@ fn haproxy(node: &Node, profile: &mut Profile, bind: &str) -> Result<Balancer> {
     }
     let file = node.folder().join("haproxy.cfg");
     std::fs::write(&file, config)?;
-    Ok(Balancer(Command::new("haproxy").args(["-db", "-f"]).arg(file).stdout(Stdio::null()).spawn()?))
+    Ok(Process::spawn(Command::new("haproxy").args(["-db", "-f"]).arg(file).stdout(Stdio::null()))?)
 }

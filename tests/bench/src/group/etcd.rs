@@ -1,9 +1,8 @@
 //! Three etcd members with mutual TLS, and a minimal client for them.
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use annals_transport::{Authority, Channel, ConnectOptions, Identity, TlsFiles, TlsIdentity, connect};
@@ -12,6 +11,7 @@ use tonic::Request;
 use tonic::codegen::http::uri::PathAndQuery;
 
 use super::Puts;
+use crate::process::{Process, free_addresses};
 
 const CLUSTER: &str = "etcd";
 const MEMBERS: usize = 3;
@@ -22,7 +22,7 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// The members; killed when dropped.
 pub struct Etcd {
-    children: Vec<Child>,
+    children: Vec<Process>,
     identity: TlsIdentity,
     /// where the leader serves clients
     leader: String,
@@ -34,7 +34,7 @@ impl Etcd {
         let pki = folder.join("etcd-pki");
         let authority = Authority::create(&pki, CLUSTER)?;
         let files = authority.issue(&Identity::node(CLUSTER, "member")?, &[], &pki, "member")?;
-        let addresses = addresses(2 * MEMBERS)?;
+        let addresses = free_addresses::<{ 2 * MEMBERS }>();
         let (clients, peers) = addresses.split_at(MEMBERS);
         let group: Vec<_> =
             peers.iter().enumerate().map(|(n, peer)| format!("m{n}=https://{peer}")).collect();
@@ -56,7 +56,7 @@ impl Etcd {
             }
             secure(&mut command, &files);
             command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-            etcd.children.push(command.spawn().context("cannot start etcd")?);
+            etcd.children.push(Process::spawn(&mut command).context("cannot start etcd")?);
         }
         etcd.leader = etcd.find_leader(clients).await?;
         Ok(etcd)
@@ -85,15 +85,6 @@ impl Etcd {
     }
 }
 
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        for child in &mut self.children {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
 /// Certificates for both of its ports; who has none is refused, as at ours.
 fn secure(command: &mut Command, files: &TlsFiles) {
     for port in ["", "peer-"] {
@@ -102,13 +93,6 @@ fn secure(command: &mut Command, files: &TlsFiles) {
         command.arg(format!("--{port}cert-file")).arg(&files.cert);
         command.arg(format!("--{port}key-file")).arg(&files.key);
     }
-}
-
-/// Free addresses of this machine.
-fn addresses(count: usize) -> Result<Vec<String>> {
-    // All are held until the last is found, so that none comes twice.
-    let held = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<std::io::Result<Vec<_>>>()?;
-    held.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect()
 }
 
 impl Puts for Channel {

@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use super::{DATABASE, SCHEMA, put};
 use crate::measure::{Figure, percentile};
 use crate::node::Node;
+use crate::process::Signal;
 use crate::report::Report;
 
 const SUITE: &str = "operation";
@@ -40,7 +41,7 @@ pub async fn failover(report: &mut Report, node: &Node, client: &Client) -> Resu
         });
     }
     let losses = async {
-        for (row, signal) in [("leader killed", "KILL"), ("leader stopped", "TERM")] {
+        for (row, signal) in [("leader killed", Signal::KILL), ("leader stopped", Signal::TERM)] {
             let mut gaps = Vec::new();
             for _ in 0..TIMES {
                 gaps.push(lose(node, client, signal, &acknowledged).await?);
@@ -62,7 +63,7 @@ pub async fn failover(report: &mut Report, node: &Node, client: &Client) -> Resu
 }
 
 /// Ends the leader's process and starts it again; the longest time without an acknowledgement, milliseconds.
-async fn lose(node: &Node, client: &Client, signal: &str, acknowledged: &Acknowledged) -> Result<f64> {
+async fn lose(node: &Node, client: &Client, signal: Signal, acknowledged: &Acknowledged) -> Result<f64> {
     let leader =
         node.transactors(client).await?.into_iter().find(|member| member.leads).context("no leader")?;
     acknowledged.lock().expect("no holder panics").clear();

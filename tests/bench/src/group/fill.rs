@@ -12,6 +12,7 @@ use crate::data::Scratch;
 use crate::generate;
 use crate::measure::Figure;
 use crate::node::Node;
+use crate::process::Signal;
 use crate::report::Report;
 
 const SUITE: &str = "operation";
@@ -27,7 +28,7 @@ pub async fn fill(report: &mut Report, node: &Node, client: &Client, datoms: u64
     report.figure(SUITE, "import", Figure::of(vec![rate]), "datoms/s");
     let members = node.transactors(client).await?;
     let follower = members.into_iter().find(|member| !member.leads).context("no follower")?;
-    node.end(&follower, "KILL").await?;
+    node.end(&follower, Signal::KILL).await?;
     std::fs::remove_dir_all(node.data_of(&follower))?;
     let started = Instant::now();
     node.run(&follower).await?;

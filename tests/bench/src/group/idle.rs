@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use super::{DATABASE, PUTS, SCHEMA, put};
 use crate::measure::{Figure, percentile};
 use crate::node::Node;
+use crate::process::cpu_seconds;
 use crate::report::Report;
 
 const SUITE: &str = "operation";
@@ -17,8 +18,6 @@ const DATABASES: usize = 10_000;
 const AT_ONCE: usize = 64;
 /// How long the idle processes are watched.
 const WATCHED: Duration = Duration::from_secs(20);
-/// The kernel counts the time of processes in hundredths of a second.
-const TICKS_A_SECOND: f64 = 100.0;
 
 /// Commits before and right after ten thousand databases are created, then the processes' time while nothing happens.
 pub async fn idle(report: &mut Report, node: &Node, client: &Client) -> Result<()> {
@@ -43,7 +42,7 @@ pub async fn idle(report: &mut Report, node: &Node, client: &Client) -> Result<(
 async fn busiest(node: &Node, client: &Client) -> Result<f64> {
     let processes = node.processes(client).await?;
     let started = Instant::now();
-    let used = processes.iter().map(|id| cpu_seconds(*id)).collect::<Result<Vec<f64>>>()?;
+    let used = processes.iter().map(|id| cpu_seconds(*id)).collect::<Result<Vec<f64>, _>>()?;
     tokio::time::sleep(WATCHED).await;
     let mut shares = Vec::new();
     for (id, before) in processes.iter().zip(used) {
@@ -77,14 +76,4 @@ async fn puts(client: &Client) -> Result<f64> {
         times.push(started.elapsed().as_secs_f64() * 1e6);
     }
     Ok(percentile(times, 0.5))
-}
-
-/// The time that a process has used, in user mode and for it in the kernel.
-fn cpu_seconds(process: u32) -> Result<f64> {
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
-    // Behind the name, which is in brackets and may have spaces, these are the 12th and the 13th field.
-    let (_, fields) = stat.rsplit_once(')').context("no name in a process's stat")?;
-    let ticks: f64 =
-        fields.split_whitespace().skip(11).take(2).filter_map(|field| field.parse::<f64>().ok()).sum();
-    Ok(ticks / TICKS_A_SECOND)
 }

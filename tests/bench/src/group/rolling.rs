@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use super::DATABASE;
 use super::load::Load;
 use crate::node::Node;
+use crate::process::Signal;
 use crate::report::Report;
 
 /// Of load before the first restart, and behind each.
@@ -20,7 +21,7 @@ pub async fn rolling(report: &mut Report, node: &Node, client: &Client) -> Resul
     tokio::time::sleep(PAUSE).await;
     load.tell(report, "steady")?;
     for server in node.transactors(client).await?.iter().chain(&node.peers(client).await?) {
-        node.end(server, "TERM").await?;
+        node.end(server, Signal::TERM).await?;
         node.run(server).await?;
         tokio::time::sleep(PAUSE).await;
         match client.checkpoint(DATABASE, PATIENCE).await {

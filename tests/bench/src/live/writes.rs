@@ -16,6 +16,7 @@ use super::subscriber::{Subscribers, Update};
 use super::tasks::Tasks;
 use super::{DATABASE, SUITE, single};
 use crate::measure::percentile;
+use crate::process::cpu_seconds;
 use crate::random::Random;
 use crate::report::Report;
 
@@ -25,8 +26,6 @@ const PAUSE: Duration = Duration::from_millis(5);
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The most transactions that a transaction stream has in flight.
 const MAX_IN_FLIGHT: usize = 1024;
-/// The unit of CPU times in `/proc`.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 /// A connection that sends transactions.
 pub enum Writer {
@@ -124,10 +123,10 @@ impl Load<'_> {
     ) -> Result<()> {
         self.run(in_flight, time / 5).await?;
         let (before, own_before, started) =
-            (self.server.metrics().await?, own_cpu_seconds()?, Instant::now());
+            (self.server.metrics().await?, cpu_seconds(std::process::id())?, Instant::now());
         let latencies = self.run(in_flight, time).await?;
         let (seconds, writes) = (started.elapsed().as_secs_f64(), latencies.len() as f64);
-        let (own, after) = (own_cpu_seconds()? - own_before, self.server.metrics().await?);
+        let (own, after) = (cpu_seconds(std::process::id())? - own_before, self.server.metrics().await?);
         if after.evaluations == before.evaluations {
             report.note(
                 SUITE,
@@ -195,12 +194,4 @@ impl Deliveries {
         }
         Ok(())
     }
-}
-
-/// The user and system time of this process.
-fn own_cpu_seconds() -> Result<f64> {
-    let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let (_, fields) = stat.rsplit_once(") ").context("/proc/self/stat has no command name")?;
-    let ticks = fields.split(' ').skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()?;
-    Ok(ticks / TICKS_PER_SECOND)
 }

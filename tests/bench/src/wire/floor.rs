@@ -1,8 +1,8 @@
 //! The lower bound: an empty unary tonic call over rustls, with messages the size of a point query's.
 
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use tonic::transport::{Channel, Server};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::socket::Socket;
+use crate::process::Process;
 
 const CLUSTER: &str = "floor";
 /// Bytes of an answer: a small row, its header and its trailer.
@@ -35,7 +36,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
 /// A floor server in a process of its own, and a client of it.
 pub struct Floor {
-    child: Child,
+    _server: Process,
     client: TransactServiceClient<Channel>,
 }
 
@@ -46,19 +47,14 @@ impl Floor {
         let authority = Authority::open_or_create(&pki, CLUSTER)?;
         authority.ensure(&Identity::node(CLUSTER, "floor-1")?, &[], &pki, "server")?;
         let files = authority.ensure(&Identity::client(CLUSTER, "bench", &[])?, &[], &pki, "client")?;
-        let mut child = Command::new(std::env::current_exe()?)
-            .arg("floor")
-            .arg(&pki)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let mut address = String::new();
-        let output = child.stdout.take().context("the output is piped")?;
-        BufReader::new(output).read_line(&mut address)?;
+        let mut command = Command::new(std::env::current_exe()?);
+        let server =
+            Process::spawn(command.arg("floor").arg(&pki).stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        let address = server.output.line()?;
         let identity = TlsIdentity::load(files)?;
         let channel = connect(address.trim(), &identity, &ConnectOptions::client())?;
         let client = TransactServiceClient::new(channel);
-        Ok(Floor { child, client })
+        Ok(Floor { _server: server, client })
     }
 
     /// One call with a request of about `bytes` bytes.
@@ -73,13 +69,6 @@ impl Floor {
         request.set_timeout(Duration::from_secs(60));
         self.client.transact(request).await?;
         Ok(())
-    }
-}
-
-impl Drop for Floor {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -2,18 +2,15 @@
 
 mod tokens;
 
-use std::io::{BufRead, BufReader};
-use std::path::Path;
-use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use annals_client::{Bearer, Client, Code, Outcome, Profile, Read, StreamOptions, TxId};
+use annals_suite::harness::{Cli, Folder, Process, assert_exit, errors, eventually, wait_until};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 use serde_json::{Value, json};
 
-use crate::server::{Folder, PATIENCE, Process, annals, errors};
+use crate::issuer::Issuer;
 
 const SCHEMA: &str = r#"
 [{:db/ident :doc/title :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
@@ -22,131 +19,64 @@ const SCHEMA: &str = r#"
 [{:doc/title "a" :doc/tenant "acme"} {:doc/title "b" :doc/tenant "beta"}]"#;
 const TITLES: &str = "[:find [?title ...] :where [_ :doc/title ?title]]";
 
-/// A shell in a directory, with an optional `ANNALS_ACCESS_KEY`.
-#[derive(Clone, Copy)]
-struct Shell<'a> {
-    directory: &'a Path,
-    key: Option<&'a str>,
+/// Checks the exit code and the message of a command that fails. No error shows the secret `hunter2`.
+#[track_caller]
+fn fails(shell: &Cli, line: &str, code: i32, expected: &str) {
+    let output = shell.output(line);
+    assert_exit(&output, code, expected);
+    assert!(output.stdout.is_empty() && !errors(&output).contains("hunter2"), "{line}: {output:?}");
 }
 
-impl<'a> Shell<'a> {
-    fn of(folder: &'a Folder) -> Self {
-        Shell { directory: folder.path(), key: None }
-    }
+/// Waits until a change has reached the server, and `line` has this exit code.
+fn until(shell: &Cli, line: &str, code: i32) {
+    wait_until(&format!("'{line}' exits with {code}"), || shell.output(line).status.code() == Some(code));
+}
 
-    fn with(self, key: &'a str) -> Self {
-        Shell { key: Some(key), ..self }
-    }
+/// Starts a server, and returns it with its announcement.
+fn announced(shell: &Cli, line: &str) -> (Process, String) {
+    let server = shell.launch(line);
+    let announcement = server.output.until("Ctrl-C").expect(line);
+    (server, announcement)
+}
 
-    /// `line` is split at spaces, except between single quotes.
-    fn command(self, line: &str) -> Command {
-        let mut command = Command::new(annals());
-        for (at, part) in line.split('\'').enumerate() {
-            command.args(if at % 2 == 1 { vec![part] } else { part.split_whitespace().collect() });
-        }
-        command.current_dir(self.directory).envs(self.key.map(|key| ("ANNALS_ACCESS_KEY", key)));
-        command.stdin(Stdio::null());
-        command
+/// Starts `annals dev` with the database `docs` in a new directory. The server stops before that is removed.
+fn cluster(flags: &str) -> (Folder, Cli, Process) {
+    let folder = Folder::empty();
+    let admin = folder.shell();
+    for name in ["main", "pool"] {
+        admin.write(&format!("{name}.json"), Issuer(name).key_set());
     }
+    let server = admin.start(&format!("dev --listen 127.0.0.1:0 {flags}"));
+    admin.create("docs", SCHEMA);
+    (folder, admin, server)
+}
 
-    fn output(self, line: &str) -> Output {
-        self.command(line).output().expect("annals starts")
-    }
-
-    /// The standard output of a command that succeeds.
-    fn ok(self, line: &str) -> String {
-        let output = self.output(line);
-        assert!(
-            output.status.success(),
-            "{line}: {}{}",
-            errors(&output),
-            String::from_utf8_lossy(&output.stdout)
-        );
-        String::from_utf8(output.stdout).expect("the output is UTF-8")
-    }
-
-    fn json(self, line: &str) -> Value {
-        serde_json::from_str(&self.ok(&format!("{line} --format json"))).expect("the output is JSON")
-    }
-
-    /// Checks the exit code and the message of a command that fails. No error shows the secret `hunter2`.
-    fn fails(self, line: &str, code: i32, expected: &str) {
-        let output = self.output(line);
-        let errors = errors(&output);
-        assert!(
-            output.status.code() == Some(code) && errors.contains(expected),
-            "{line}: {}: {errors}",
-            output.status
-        );
-        assert!(output.stdout.is_empty() && !errors.contains("hunter2"), "{line}: {errors}");
-    }
-
-    /// Waits until a change has reached the server, and `line` has this exit code.
-    fn until(self, line: &str, code: i32) {
-        let deadline = Instant::now() + PATIENCE;
-        while self.output(line).status.code() != Some(code) {
-            assert!(Instant::now() < deadline, "{line}: {}", errors(&self.output(line)));
-            std::thread::sleep(Duration::from_millis(50));
-        }
-    }
-
-    /// Starts a server, and returns it with its announcement.
-    fn start(self, line: &str) -> (Process, String) {
-        let mut child =
-            self.command(line).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("annals starts");
-        let lines =
-            BufReader::new(child.stdout.take().expect("its output is a pipe")).lines().map_while(Result::ok);
-        let process = Process::of(child);
-        let announcement: Vec<String> = lines.take_while(|line| !line.contains("Ctrl-C")).collect();
-        assert!(!announcement.is_empty(), "{line} ended before it was ready");
-        (process, announcement.join("\n"))
-    }
-
-    fn write(self, file: &str, text: impl AsRef<[u8]>) {
-        std::fs::write(self.directory.join(file), text).expect("the directory is writable");
-    }
-
-    /// Starts `annals dev` with the database `docs`.
-    fn cluster(self) -> Process {
-        let (server, _) = self.start("dev --memory --listen 127.0.0.1:0");
-        self.ok("db create docs");
-        self.write("schema.edn", SCHEMA);
-        self.ok("transact docs schema.edn");
-        server
-    }
-
-    fn profile(self) -> Profile {
-        Profile::load(&self.directory.join(".annals/profile.toml")).expect("the server is ready")
-    }
-
-    /// Writes a profile with the endpoints and the CA of the running server.
-    fn write_profile(self, file: &str, credential: &str) {
-        let Profile { endpoints, transactors, ca, .. } = self.profile();
-        self.write(
-            file,
-            format!("endpoints = {endpoints:?}\ntransactors = {transactors:?}\nca = {ca:?}\n{credential}\n"),
-        );
-    }
+/// Writes a profile with the endpoints and the CA of the running server.
+fn write_profile(shell: &Cli, file: &str, credential: &str) {
+    let profile = Profile::load(&shell.path().join(".annals/profile.toml"));
+    let Profile { endpoints, transactors, ca, .. } = profile.expect("the server is ready");
+    shell.write(
+        file,
+        format!("endpoints = {endpoints:?}\ntransactors = {transactors:?}\nca = {ca:?}\n{credential}\n"),
+    );
 }
 
 #[test]
 fn a_key_reads_one_tenant_until_it_is_revoked() {
-    let folder = Folder::new("access-keys");
-    let admin = Shell::of(&folder);
-    let _server = admin.cluster();
+    let (_folder, admin, _server) = cluster("--memory");
     let create = "access key create acme --role reader --database docs --expires 90d --claim tenant=acme \
                   --read-policy '(doc/read? ?e ?claim/tenant)'";
     let created = admin.output(create);
     assert!(!errors(&created).contains("warning"), "{}", errors(&created));
     let key = String::from_utf8(created.stdout).unwrap();
     assert!(key.starts_with("annals_") && key.split_whitespace().count() == 1, "{key}");
-    let (acme, titles) = (admin.with(&key), format!("query docs '{TITLES}'"));
+    let (acme, titles) = (admin.with_key(&key), format!("query docs '{TITLES}'"));
     assert_eq!(acme.ok(&titles), "[\"a\"]\n");
     assert_eq!(acme.json("access whoami")["principal"], "key:acme");
     assert_eq!(acme.ok("db list"), "docs\n");
-    acme.fails("access key list", 13, "ROLE_MISSING");
-    admin.with("").fails(&titles, 12, "ANNALS_ACCESS_KEY: the access key is empty");
-    admin.with("annals_hunter2").fails(&titles, 13, "UNAUTHENTICATED");
+    fails(&acme, "access key list", 13, "ROLE_MISSING");
+    fails(&admin.with_key(""), &titles, 12, "ANNALS_ACCESS_KEY: the access key is empty");
+    fails(&admin.with_key("annals_hunter2"), &titles, 13, "UNAUTHENTICATED");
 
     let checked =
         admin.json(r#"access check key:acme docs --entity '[:doc/title "a"]' --entity '[:doc/title "b"]'"#);
@@ -154,14 +84,14 @@ fn a_key_reads_one_tenant_until_it_is_revoked() {
         checked["facts"].as_array().unwrap().iter().map(|fact| &fact["visible"]).collect();
     assert_eq!((&checked["role"], json!(visible)), (&json!("reader"), json!([true, true, false, false])));
 
-    admin.fails(create, 16, "--like acme");
+    fails(&admin, create, 16, "--like acme");
     let next = admin.ok("access key create acme-2 --like acme");
     admin.ok("access key revoke acme");
-    acme.until(&titles, 13);
-    assert_eq!(admin.with(&next).ok(&titles), "[\"a\"]\n");
-    admin.fails("access key create acme --role admin", 16, "belongs to the key acme-2");
-    admin.fails("access key revoke acme2", 15, "did you mean acme-2?");
-    admin.fails("access key revoke annals_hunter2", 15, "ACCESS_NOT_FOUND");
+    until(&acme, &titles, 13);
+    assert_eq!(admin.with_key(&next).ok(&titles), "[\"a\"]\n");
+    fails(&admin, "access key create acme --role admin", 16, "belongs to the key acme-2");
+    fails(&admin, "access key revoke acme2", 15, "did you mean acme-2?");
+    fails(&admin, "access key revoke annals_hunter2", 15, "ACCESS_NOT_FOUND");
     let listed = &admin.json("access key list")[0];
     assert_eq!((&listed["name"], &listed["principal"]), (&json!("acme-2"), &json!("key:acme")));
     assert_eq!((&listed["databases"], &listed["claims"]), (&json!(["docs"]), &json!({"tenant": "acme"})));
@@ -170,19 +100,17 @@ fn a_key_reads_one_tenant_until_it_is_revoked() {
     // The key takes precedence over the certificate in the same file.
     let credential =
         format!("cert = '.annals/pki/client.pem'\nkey = '.annals/pki/client.key'\naccess_key = {next:?}");
-    admin.write_profile("app.toml", &credential);
+    write_profile(&admin, "app.toml", &credential);
     assert_eq!(admin.json("--profile app.toml access whoami")["credential"], "access key acme-2");
     let shown = admin.ok("config show app.toml") + &admin.ok("doctor --config app.toml");
     assert!(shown.contains("responds in") && !shown.contains(next.trim()), "{shown}");
-    admin.write_profile("nobody.toml", "");
-    admin.fails("--profile nobody.toml db list", 13, "the profile has no credential");
+    write_profile(&admin, "nobody.toml", "");
+    fails(&admin, "--profile nobody.toml db list", 13, "the profile has no credential");
 }
 
 #[test]
 fn policy_mistakes_and_widened_rights_get_a_warning() {
-    let folder = Folder::new("access-widening");
-    let admin = Shell::of(&folder);
-    let _server = admin.cluster();
+    let (_folder, admin, _server) = cluster("--memory");
     admin.write(
         "typo.edn",
         "[{:db/ident :doc/typo? :db/fn {:params [?e ?tenant] :where [[?e :doc/tenant ?tennant]]}}]",
@@ -218,13 +146,8 @@ fn policy_mistakes_and_widened_rights_get_a_warning() {
 
 #[test]
 fn likely_mistakes_get_a_warning_or_an_error() {
-    let folder = Folder::new("access-mistakes");
-    let admin = Shell::of(&folder);
-    let _server = admin.cluster();
-    let warns = |line: &str, expected: &str| {
-        let output = admin.output(line);
-        assert!(output.status.success() && errors(&output).contains(expected), "{line}: {}", errors(&output));
-    };
+    let (_folder, admin, _server) = cluster("--memory");
+    let warns = |line: &str, expected: &str| assert_exit(&admin.output(line), 0, expected);
     warns("access grant create early --principal key:late --role admin", "no key has the principal key:late");
     warns(
         "access key create late --role reader --expires 90d",
@@ -239,13 +162,19 @@ fn likely_mistakes_get_a_warning_or_an_error() {
         &format!("access grant create few --principal jwt:* {rights} '(doc/read? ?e)'"),
         "cannot be evaluated",
     );
-    admin.fails("access grant create some --principal jwt:a* --role reader", 12, "only jwt:* is a wildcard");
+    fails(
+        &admin,
+        "access grant create some --principal jwt:a* --role reader",
+        12,
+        "only jwt:* is a wildcard",
+    );
 
-    admin.fails("access cert revoke .annals/pki/ca.pem", 12, "is a CA certificate");
-    admin.fails("access cert revoke cafe", 12, "--force");
+    fails(&admin, "access cert revoke .annals/pki/ca.pem", 12, "is a CA certificate");
+    fails(&admin, "access cert revoke cafe", 12, "--force");
     admin.ok("access cert revoke cafe --force");
     let entity = r#"[:doc/tenant "acme"]"#;
-    admin.fails(
+    fails(
+        &admin,
         &format!("access check key:typo docs --entity 1 --entity '{entity}'"),
         12,
         &format!("| {entity}"),
@@ -258,56 +187,59 @@ fn likely_mistakes_get_a_warning_or_an_error() {
     );
 
     let key = admin.ok(&format!("access key create acme --claim tenant=acme {rights} {policy}"));
-    let acme = admin.with(&key);
-    acme.fails("backup docs copy", 13, "--role admin --database ");
-    assert!(!folder.path().join("copy").exists());
-    acme.fails(&format!("query other '{TITLES}'"), 13, "--role reader --database other");
+    let acme = admin.with_key(&key);
+    fails(&acme, "backup docs copy", 13, "--role admin --database ");
+    assert!(!admin.path().join("copy").exists());
+    fails(&acme, &format!("query other '{TITLES}'"), 13, "--role reader --database other");
     acme.ok("export docs mine.csv --only doc");
-    assert_eq!(std::fs::read_to_string(folder.path().join("mine.csv")).unwrap().lines().count(), 2);
+    assert_eq!(admin.read("mine.csv").lines().count(), 2);
     acme.ok("import docs mine.csv");
 }
 
 #[test]
 fn grants_and_revocations_come_back_in_a_new_cluster() {
-    let (old, new) = (Folder::new("access-export"), Folder::new("access-import"));
-    let (admin, restored) = (Shell::of(&old), Shell::of(&new));
-    let _servers = (admin.cluster(), restored.start("dev --memory --listen 127.0.0.1:0"));
+    let ((_old, admin, _first), new) = (cluster("--memory"), Folder::empty());
+    let restored = new.shell();
+    let _second = restored.start("dev --memory --listen 127.0.0.1:0");
     admin.ok("cert client bob --dir .annals/pki --role none");
-    admin
-        .write_profile("bob.toml", "cert = '.annals/pki/client-bob.pem'\nkey = '.annals/pki/client-bob.key'");
+    write_profile(
+        &admin,
+        "bob.toml",
+        "cert = '.annals/pki/client-bob.pem'\nkey = '.annals/pki/client-bob.key'",
+    );
     let titles = format!("--profile bob.toml query docs '{TITLES}'");
-    admin.fails(&titles, 13, "ROLE_MISSING");
+    fails(&admin, &titles, 13, "ROLE_MISSING");
     let grant = "access grant create bob --principal cert:bob --role reader --database docs";
     let warned = errors(&admin.output(&format!("{grant} --database dcos --read-policy '(doc/raed? ?e)'")));
     assert!(
         warned.contains("no stored function doc/raed?") && warned.contains("dcos was not found"),
         "{warned}"
     );
-    admin.fails(grant, 16, "ACCESS_EXISTS");
+    fails(&admin, grant, 16, "ACCESS_EXISTS");
     admin.ok(&format!("{grant} --replace"));
-    admin.until(&titles, 0);
-    admin.fails("access cert revoke .annals/pki/client.pem", 12, "--force");
+    until(&admin, &titles, 0);
+    fails(&admin, "access cert revoke .annals/pki/client.pem", 12, "--force");
     admin.ok("access cert revoke .annals/pki/client-bob.pem");
-    admin.until(&titles, 13);
+    until(&admin, &titles, 13);
     admin.ok("access grant create eu --principal jwt:* --role writer --database eu-* --when level:=3 --read-policy '(a/b ?e)'");
-    admin.fails("access grant remove us", 15, "ACCESS_NOT_FOUND");
+    fails(&admin, "access grant remove us", 15, "ACCESS_NOT_FOUND");
     let key = admin.ok("access key create ops --role admin");
-    admin.with(&key).ok("access rotate-token-secret");
-    assert_eq!(admin.with(&key).ok("cluster finalize"), "the cluster version is already 2\n");
+    admin.with_key(&key).ok("access rotate-token-secret");
+    assert_eq!(admin.with_key(&key).ok("cluster finalize"), "the cluster version is already 2\n");
     assert_eq!(admin.json("cluster status")["cluster_version"], 2);
 
     let exported = admin.ok("access export");
     assert!(!exported.contains(key.trim()));
     restored.write("typo.json", exported.replace("\"when\"", "\"wehn\""));
-    restored.fails("access import typo.json", 12, "at line");
+    fails(&restored, "access import typo.json", 12, "at line");
     restored.write("role.json", exported.replace("\"writer\"", "\"owner\""));
-    restored.fails("access import role.json", 12, "entry 2 of grants");
+    fails(&restored, "access import role.json", 12, "entry 2 of grants");
     // As the redirection of Windows PowerShell saves it.
     let text = format!("\u{feff}{}", exported.replace('\n', "\r\n"));
     restored.write("access.json", text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>());
     assert_eq!(errors(&restored.output("access import access.json")), "added 5 entries; 0 already existed\n");
     assert_eq!(errors(&restored.output("access import access.json")), "added 0 entries; 5 already existed\n");
-    assert_eq!(restored.with(&key).ok("access export"), exported);
+    assert_eq!(restored.with_key(&key).ok("access export"), exported);
 
     let grant =
         |n| json!({"name": format!("{n:0100}"), "principal": "jwt:*", "role": "reader", "databases": []});
@@ -323,12 +255,12 @@ fn grants_and_revocations_come_back_in_a_new_cluster() {
 
 #[test]
 fn an_admin_key_backs_up_and_the_variable_does_not_affect_local_servers() {
-    let folder = Folder::new("access-backup");
-    let (admin, stray) = (Shell::of(&folder), Shell::of(&folder).with("stray:hunter2"));
+    let folder = Folder::empty();
+    let (admin, stray) = (folder.shell(), folder.shell().with_key("stray:hunter2"));
     let _server = stray.start("dev --listen 127.0.0.1:0 --peers 2 --sample -a app,s:1");
-    assert_eq!(admin.with("app:s:1").json("access whoami")["principal"], "pair:app");
+    assert_eq!(admin.with_key("app:s:1").json("access whoami")["principal"], "pair:app");
     let key = admin.ok("access key create backups --role admin");
-    admin.with(&key).ok("backup sample copy");
+    admin.with_key(&key).ok("backup sample copy");
     assert_eq!(
         stray.ok("--store copy query sample '[:find ?c . :where [?e :release/code ?c] [(= ?c \"BK-117\")]]'"),
         "\"BK-117\"\n"
@@ -340,32 +272,32 @@ fn an_admin_key_backs_up_and_the_variable_does_not_affect_local_servers() {
 
 #[test]
 fn datomics_command_starts_in_an_empty_directory() {
-    let folder = Folder::new("access-datomic");
-    let shell = Shell::of(&folder);
+    let folder = Folder::empty();
+    let shell = folder.shell();
     shell.write("pairs", "\u{feff}# applications\r\nold,hunter2\r\n");
     let line = "peer-server -h localhost -p 0 -a myaccesskey,mysecret --auth-file pairs -d hello,datomic:mem://hello";
-    let (server, announcement) = shell.start(line);
+    let (server, announcement) = announced(&shell, line);
     assert!(
         announcement.contains(".annals/pki/ca.pem") && !announcement.contains("mysecret"),
         "{announcement}"
     );
-    let user = shell.with("myaccesskey:mysecret");
+    let user = shell.with_key("myaccesskey:mysecret");
     shell.write("schema.edn", SCHEMA);
     user.ok("transact hello schema.edn");
     assert_eq!(user.ok("query hello '[:find (count ?e) . :where [?e :doc/title]]'"), "2\n");
     assert_eq!(user.ok("db list"), "hello\n");
     let status = user.ok("status");
     assert!(status.contains("hello") && !status.contains("unreachable"), "{status}");
-    user.fails("cluster status", 13, "not key pairs or JWTs");
-    user.fails("db create other", 13, "ROLE_MISSING");
-    shell.with("myaccesskey:hunter2").fails("db list", 13, "UNAUTHENTICATED");
-    shell.with("old:hunter2").ok("db list");
+    fails(&user, "cluster status", 13, "not key pairs or JWTs");
+    fails(&user, "db create other", 13, "ROLE_MISSING");
+    fails(&shell.with_key("myaccesskey:hunter2"), "db list", 13, "UNAUTHENTICATED");
+    shell.with_key("old:hunter2").ok("db list");
     shell.write("pairs", "new,hunter2\n");
-    shell.with("old:hunter2").until("db list", 13);
-    shell.with("new:hunter2").ok("db list");
+    until(&shell.with_key("old:hunter2"), "db list", 13);
+    shell.with_key("new:hunter2").ok("db list");
 
     // The directory is in use, so a second server must leave it alone.
-    let (_second, announcement) = shell.start("peer-server -p 0 --no-auth -d other,mem");
+    let (_second, announcement) = announced(&shell, "peer-server -p 0 --no-auth -d other,mem");
     assert!(announcement.contains("--profile"), "{announcement}");
     assert_eq!(user.ok("db list"), "hello\n");
     assert_eq!(server.terminate(), Some(0));
@@ -373,12 +305,13 @@ fn datomics_command_starts_in_an_empty_directory() {
 
 #[test]
 fn a_transient_server_leaves_the_data_of_annals_dev_alone() {
-    let folder = Folder::new("access-beside-dev");
-    let shell = Shell::of(&folder);
-    let (dev, _) = shell.start("dev --listen 127.0.0.1:0");
+    let folder = Folder::empty();
+    let shell = folder.shell();
+    let dev = shell.start("dev --listen 127.0.0.1:0");
     shell.ok("db create kept");
-    shell.write("peer.toml", std::fs::read(folder.path().join(".annals/peer-1.toml")).unwrap());
-    let (configured, announcement) = shell.start("peer-server --config peer.toml -a me,secret -d mine,mem");
+    shell.write("peer.toml", shell.read(".annals/peer-1.toml"));
+    let (configured, announcement) =
+        announced(&shell, "peer-server --config peer.toml -a me,secret -d mine,mem");
     let endpoint = announcement.lines().next().unwrap().strip_prefix("ready at ").unwrap();
     shell.write(
         "mine.toml",
@@ -387,11 +320,11 @@ fn a_transient_server_leaves_the_data_of_annals_dev_alone() {
     assert_eq!(shell.ok("--profile mine.toml db list"), "mine\n");
     assert_eq!((configured.terminate(), dev.terminate()), (Some(0), Some(0)));
 
-    let (transient, _) = shell.start("peer-server -p 0 -d hello,mem");
+    let transient = shell.start("peer-server -p 0 -d hello,mem");
     assert_eq!(shell.ok("db list"), "hello\n");
     assert_eq!(transient.terminate(), Some(0));
     let _dev = shell.start("dev --listen 127.0.0.1:0 --no-auth");
-    shell.write_profile("nobody.toml", "");
+    write_profile(&shell, "nobody.toml", "");
     shell.ok("--profile nobody.toml db create more");
     shell.ok("--profile nobody.toml query more '[:find ?e . :where [?e :db/ident :db/doc]]'");
     assert_eq!(shell.ok("--profile nobody.toml db list"), "kept\nmore\n");
@@ -399,30 +332,30 @@ fn a_transient_server_leaves_the_data_of_annals_dev_alone() {
 
 #[test]
 fn invalid_flags_are_rejected_without_showing_secrets() {
-    let folder = Folder::new("access-flags");
-    let shell = Shell::of(&folder).with("me:hunter2");
+    let folder = Folder::empty();
+    let shell = folder.shell().with_key("me:hunter2");
     for line in ["peer-server -h", "peer-server --help"] {
         let help = shell.ok(line);
         assert!(help.contains("--db <NAME[,URI]>") && !help.contains("hunter2"), "{help}");
     }
-    shell.fails(
+    fails(
+        &shell,
         "peer-server -p 0 -d a,datomic:dev://localhost:4334/a?password=hunter2",
         12,
         "Datomic's dev storage",
     );
-    shell.fails("peer-server -p 0 -d a_b,mem", 12, "DB_NAME");
-    shell.fails("peer-server -p 0 -d a,mem -d b", 12, "cannot serve both");
-    shell.fails("dev --listen 127.0.0.1:0 -a hunter2", 12, "key,secret");
-    shell.fails("dev --listen 127.0.0.1:0 -a a,hunter2,c", 12, "more than one comma");
-    shell.fails("access key create k --role reader --expires 90", 2, "90d");
-    shell.fails("access key create k --like j --database d", 2, "cannot be used with");
+    fails(&shell, "peer-server -p 0 -d a_b,mem", 12, "DB_NAME");
+    fails(&shell, "peer-server -p 0 -d a,mem -d b", 12, "cannot serve both");
+    fails(&shell, "dev --listen 127.0.0.1:0 -a hunter2", 12, "key,secret");
+    fails(&shell, "dev --listen 127.0.0.1:0 -a a,hunter2,c", 12, "more than one comma");
+    fails(&shell, "access key create k --role reader --expires 90", 2, "90d");
+    fails(&shell, "access key create k --like j --database d", 2, "cannot be used with");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refreshed_credential_applies_to_every_kind_of_call() {
-    let folder = Folder::new("access-refreshed");
-    let _server = folder.dev(&["--memory"]);
+    let folder = Folder::serving(&["--memory"]);
     let admin = folder.client();
     let options =
         v1::DatabaseOptions { schema_flexibility: v1::SchemaFlexibility::Read.into(), keep_history: None };
@@ -447,10 +380,7 @@ async fn a_refreshed_credential_applies_to_every_kind_of_call() {
 
     *current.lock().unwrap() = writer;
     admin.update_access(vec![Change::RevokeKey("writer".to_owned())]).await.unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    while client.who_am_i().await.is_ok() {
-        assert!(Instant::now() < deadline);
-    }
+    eventually("the key is revoked", async || client.who_am_i().await.err().ok_or("it is accepted")).await;
     let outcome = async {
         stream.send(TxId::random(), "[{:note/n 4}]").await?;
         stream.next().await

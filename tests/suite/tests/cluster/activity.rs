@@ -1,14 +1,11 @@
 //! `annals top`, `cancel` and `log-level`, and the slow-query log, on a cluster with two peer servers.
 
-use std::process::{Command, Output};
-use std::time::{Duration, Instant};
-
-use annals_client::activity::ServerCall;
 use annals_client::{Client, Code, Profile, Read};
-use annals_transport::{Authority, Identity, Role};
+use annals_suite::harness::{Cli, Folder, PATIENCE, errors, eventually};
+use annals_transport::Role;
 use serde_json::Value;
 
-use crate::server::{Folder, PATIENCE, Process, annals, errors};
+use crate::wire::{certificate, running_reads};
 
 /// Runs until it is cancelled, in little memory.
 const ENDLESS: &str = "[:find ?a :where [?a :db/ident] [?b :db/ident] [?c :db/ident] [?d :db/ident] [?e :db/ident]\n\
@@ -16,68 +13,39 @@ const ENDLESS: &str = "[:find ?a :where [?a :db/ident] [?b :db/ident] [?c :db/id
 const THRESHOLD_MS: f64 = 200.0;
 
 /// A principal whose profile lists one peer server and no transactor, like that of a load balancer.
-struct User(Profile);
+struct User(Profile, Cli);
 
 impl User {
     fn new(folder: &Folder, name: &str, role: Role, databases: &[&str], peer: usize) -> User {
-        let authority = Authority::open(&folder.path().join("pki")).expect("the cluster's CA");
-        let mut identity = Identity::client("annals-dev", name, &[role]).expect("a valid name");
-        if !databases.is_empty() {
-            let names: Vec<String> = databases.iter().map(|name| (*name).to_owned()).collect();
-            identity = identity.limited_to(&names).expect("valid names");
-        }
-        let files = authority.issue(&identity, &[], folder.path(), name).expect("a certificate");
+        let files = certificate(folder, name, role, databases);
         let endpoints = vec![folder.profile().endpoints[peer].clone()];
-        User(Profile { endpoints, transactors: Vec::new(), ca: files.ca, cert: files.cert, key: files.key })
+        let profile =
+            Profile { endpoints, transactors: Vec::new(), ca: files.ca, cert: files.cert, key: files.key };
+        let file = folder.file(&format!("{name}-{peer}.toml"));
+        profile.save(file.as_ref()).expect("a writable directory");
+        User(profile, folder.shell().with(&["--profile", &file]))
     }
 
     fn client(&self) -> Client {
         Client::new(&self.0).expect("valid certificates")
     }
 
-    fn run(&self, arguments: &[&str]) -> Output {
-        let file = self.0.cert.with_extension("toml");
-        self.0.save(&file).expect("a writable directory");
-        Command::new(annals()).arg("--profile").arg(file).args(arguments).output().expect("annals runs")
-    }
-
-    fn text(&self, arguments: &[&str]) -> String {
-        let output = self.run(arguments);
-        assert!(output.status.success(), "{arguments:?}: {}", errors(&output));
-        String::from_utf8(output.stdout).expect("text")
-    }
-
     /// The values of `keys` in each row, separated by spaces.
     fn rows(&self, arguments: &[&str], keys: &[&str]) -> Vec<String> {
-        let rows: Vec<Value> =
-            serde_json::from_str(&self.text(&[arguments, &["--format", "json"]].concat())).expect("JSON");
+        let rows: Vec<Value> = serde_json::from_value(self.1.json(arguments)).expect("a list");
         let value = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         rows.iter().map(|row| keys.iter().map(|key| value(&row[key])).collect::<Vec<_>>().join(" ")).collect()
     }
 }
 
-async fn eventually<T>(mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = probe().await {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "timed out");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 async fn log_line(folder: &Folder, server: &str, part: &str) -> String {
-    eventually(async || {
-        let log = std::fs::read_to_string(folder.path().join(format!("{server}.log"))).expect("a log");
-        log.lines().find(|line| line.contains(part)).map(str::to_owned)
-    })
-    .await
+    let find = |log: String| log.lines().find(|line| line.contains(part)).map(str::to_owned).ok_or(log);
+    eventually(part, async || find(folder.read(&format!("{server}.log")))).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operator_finds_and_cancels_a_query_on_another_server() {
-    let folder = Folder::new("activity");
+    let folder = Folder::empty();
     let threshold = format!("slow_queries.threshold_ms={THRESHOLD_MS}");
     let sets = [threshold.as_str(), "queries.threads=1", "limits.rows=1000000000000"];
     let _cluster = folder.dev(&[&["--peers", "2"][..], &sets.map(|set| ["--set", set]).concat()].concat());
@@ -103,10 +71,9 @@ async fn running_queries(folder: &Folder, root: &User, ann: &User, others: &[Use
     let query =
         tokio::spawn(async move { client.query("shop", ENDLESS, &[], &Read::default()).await?.next().await });
     let admin = root.client();
-    let running = eventually(async || {
-        let reports = admin.inspect(&ServerCall::ListQueries { id: None }).await.expect("reports");
-        let mut queries = reports.into_iter().flat_map(|report| report.queries);
-        queries.find(|query| query.elapsed_us as f64 > THRESHOLD_MS * 1e3)
+    let running = eventually("the query is slow", async || {
+        let mut queries = running_reads(&admin).await.into_iter();
+        queries.find(|query| query.elapsed_us as f64 > THRESHOLD_MS * 1e3).ok_or("none is")
     })
     .await;
     let (id, request_id) = (running.id.as_str(), running.request_id.as_str());
@@ -114,18 +81,18 @@ async fn running_queries(folder: &Folder, root: &User, ann: &User, others: &[Use
     let keys = ["id", "principal", "database", "server", "state", "text"];
     assert_eq!(root.rows(&["top"], &keys), [format!("{id} ann shop peer-2 running {ENDLESS}")]);
     assert_eq!(ann.rows(&["top"], &["id"]), [id]);
-    let shown = root.text(&["top", request_id, "--format", "table"]);
+    let shown = root.1.ok(&["top", request_id, "--format", "table"]);
     assert!(shown.contains("principal   ann\n") && shown.contains("every row with every other"), "{shown}");
     assert!(shown.contains("secret\\u001b[2J") && !shown.contains('\x1b'), "{shown}");
     for other in others {
         assert!(other.rows(&["top"], &["id"]).is_empty());
-        assert_eq!(other.run(&["top", id]).status.code(), Some(15));
-        assert_eq!(other.run(&["cancel", id]).status.code(), Some(15));
+        assert_eq!(other.1.output(&["top", id]).status.code(), Some(15));
+        assert_eq!(other.1.output(&["cancel", id]).status.code(), Some(15));
     }
-    assert!(errors(&root.run(&["cancel", ""])).contains("INVALID_ARGUMENT"));
+    root.1.fails(&["cancel", ""], "INVALID_ARGUMENT");
 
     let owner = User::new(folder, "owner", Role::Admin, &["shop"], 0);
-    assert_eq!(owner.text(&["cancel", request_id]), format!("cancelled query {id} of ann on peer-2\n"));
+    assert_eq!(owner.1.ok(&["cancel", request_id]), format!("cancelled query {id} of ann on peer-2\n"));
     let error = query.await.expect("no panic").expect_err("it was cancelled");
     assert_eq!((error.code(), error.message()), (Code::Cancelled, "the query was cancelled by owner"));
     assert!(error.details().contains(&("cancelled-by".into(), "owner".to_owned())), "{error:?}");
@@ -140,7 +107,7 @@ async fn running_queries(folder: &Folder, root: &User, ann: &User, others: &[Use
 async fn statistics(folder: &Folder, root: &User, ann: &User, others: &[User]) {
     let same = User::new(folder, "ann", Role::Reader, &[], 0);
     for (user, ident) in [(ann, ":db/doc"), (&same, ":db/ident")] {
-        user.text(&["query", "shop", &format!("[:find ?e :where [?e :db/ident {ident}]]")]);
+        user.1.ok(&["query", "shop", &format!("[:find ?e :where [?e :db/ident {ident}]]")]);
     }
     let keys = ["principal", "database", "calls", "errors", "rows-sent", "text"];
     let shapes = root.rows(&["top", "--stats", "--sort", "calls"], &keys);
@@ -149,19 +116,19 @@ async fn statistics(folder: &Folder, root: &User, ann: &User, others: &[User]) {
     for other in others {
         assert!(other.rows(&["top", "--stats"], &keys).is_empty());
     }
-    assert!(errors(&ann.run(&["top", "--reset"])).contains("ROLE_MISSING"));
-    others[1].text(&["top", "--reset"]);
+    ann.1.fails(&["top", "--reset"], "ROLE_MISSING");
+    others[1].1.ok(&["top", "--reset"]);
     assert_eq!(ann.rows(&["top", "--stats", "--by", "database"], &["database", "calls"]), ["shop 3"]);
-    root.text(&["top", "--reset"]);
+    root.1.ok(&["top", "--reset"]);
     assert!(root.rows(&["top", "--stats"], &keys).is_empty());
 }
 
 async fn log_levels(folder: &Folder, root: &User, others: &[User]) {
     let keys = ["server", "level"];
     for other in others {
-        assert!(errors(&other.run(&["log-level", "error"])).contains("ROLE_MISSING"));
+        other.1.fails(&["log-level", "error"], "ROLE_MISSING");
     }
-    assert!(errors(&root.run(&["log-level", "loud"])).contains("invalid log level"));
+    root.1.fails(&["log-level", "loud"], "invalid log level");
     assert_eq!(root.rows(&["log-level"], &keys), ["1 info", "peer-1 info", "peer-2 info"]);
     assert_eq!(root.rows(&["log-level", "warn"], &keys), ["1 warn", "peer-1 warn", "peer-2 warn"]);
     assert_eq!(root.rows(&["log-level", "info", "--server", "1"], &keys), ["1 info"]);
@@ -170,13 +137,10 @@ async fn log_levels(folder: &Folder, root: &User, others: &[User]) {
 }
 
 fn a_server_that_cannot_be_reached(folder: &Folder, root: &User) {
-    let config = folder.path().join("peer-2.toml");
-    let sets = ["id=lost", "listen=127.0.0.1:0", "advertise=0.0.0.0:1"].map(|set| ["--set", set]).concat();
-    let _lost =
-        Process::start(&[&["peer-server", "--config", config.to_str().expect("UTF-8")], &sets[..]].concat());
-    let output = root.run(&["top", "--reset"]);
+    let _lost = folder.start_server("peer-2", &["id=lost", "listen=127.0.0.1:0", "advertise=0.0.0.0:1"]);
+    let output = root.1.output(&["top", "--reset"]);
     assert!(errors(&output).starts_with("warning: peer server lost at 0.0.0.0:1 is missing: "), "{output:?}");
     assert_eq!(output.stdout, b"reset the statistics of peer-1\nreset the statistics of peer-2\n");
     assert!(output.status.success());
-    assert_eq!(root.run(&["cancel", "0123456789abcdef"]).status.code(), Some(10));
+    assert_eq!(root.1.output(&["cancel", "0123456789abcdef"]).status.code(), Some(10));
 }

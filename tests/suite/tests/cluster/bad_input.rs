@@ -1,6 +1,6 @@
 //! Invalid input on the command line gives a clear error and the exit code of its kind, and the server keeps running.
 
-use crate::server::{Folder, annals, errors};
+use annals_suite::harness::{Folder, assert_exit, errors};
 
 /// Arguments, standard input, exit code, and what the message says.
 type Case<'a> = (Vec<&'a str>, String, i32, &'a str);
@@ -27,10 +27,8 @@ fn cases<'a>(nested: &'a str) -> Vec<Case<'a>> {
 
 #[test]
 fn bad_input_is_refused_and_the_server_lives() {
-    let folder = Folder::new("bad");
-    let _dev = folder.dev(&[]);
-    let created = folder.run(&["db", "create", "items"], "");
-    assert!(created.status.success(), "{}", errors(&created));
+    let folder = Folder::serving(&[]);
+    folder.ok("db create items");
     let nested = "[".repeat(100_000);
     let mut failures = Vec::new();
     for (arguments, input, code, says) in cases(&nested) {
@@ -49,51 +47,34 @@ fn bad_input_is_refused_and_the_server_lives() {
 
 #[test]
 fn a_transaction_of_10_megabytes() {
-    let folder = Folder::new("big");
-    let _dev = folder.dev(&[]);
-    let created = folder.run(&["db", "create", "items"], "");
-    assert!(created.status.success(), "{}", errors(&created));
+    let folder = Folder::serving(&[]);
+    folder.ok("db create items");
     let text = format!("[{{:db/doc \"{}\"}}]", "x".repeat(10 << 20));
-    let output = folder.run(&["transact", "items"], &text);
-    let message: String = errors(&output).chars().take(300).collect();
-    assert_eq!(output.status.code(), Some(12), "{message}");
-    assert!(message.contains("TX_TOO_LARGE"), "{message}");
+    assert_exit(&folder.run(&["transact", "items"], &text), 12, "TX_TOO_LARGE");
     assert_lives(&folder);
 }
 
 #[test]
 fn a_certificate_of_another_authority() {
-    let folder = Folder::new("certificate");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let other = folder.path().join("other");
-    for arguments in [vec!["cert", "ca"], vec!["cert", "client", "me"]] {
-        let made = std::process::Command::new(annals()).args(arguments).arg("--dir").arg(&other).output();
-        let made = made.expect("annals starts");
-        assert!(made.status.success(), "{}", errors(&made));
-    }
+    folder.shell().ok("cert ca --dir other");
+    folder.shell().ok("cert client me --dir other");
     let mut profile = folder.profile();
     (profile.cert, profile.key) = (other.join("client-me.pem"), other.join("client-me.key"));
     // The client sees by itself that its certificate is not of the authority it trusts.
-    let message = refused(&folder, &profile, 12);
-    assert!(message.contains("client-me.pem"), "{message}");
+    assert_exit(&list_with(&folder, &profile), 12, "client-me.pem");
     // With the stranger's authority it does not trust the server either.
     profile.ca = other.join("ca.pem");
-    let message = refused(&folder, &profile, 13);
-    assert!(message.contains("certificate"), "{message}");
+    assert_exit(&list_with(&folder, &profile), 13, "certificate");
     assert_lives(&folder);
 }
 
 fn assert_lives(folder: &Folder) {
-    let list = folder.run(&["db", "list"], "");
-    assert!(list.status.success(), "the server is gone: {}", errors(&list));
+    folder.ok("db list");
 }
 
-/// What `db list` says with that profile, which must end with `code`.
-fn refused(folder: &Folder, profile: &annals_client::Profile, code: i32) -> String {
-    let file = folder.path().join("stranger.toml");
-    profile.save(&file).expect("the folder is writable");
-    let mut command = std::process::Command::new(annals());
-    let output = command.arg("--profile").arg(&file).args(["db", "list"]).output().expect("annals starts");
-    assert_eq!(output.status.code(), Some(code), "{}", errors(&output));
-    errors(&output)
+fn list_with(folder: &Folder, profile: &annals_client::Profile) -> std::process::Output {
+    profile.save(&folder.path().join("stranger.toml")).expect("the directory is writable");
+    folder.shell().output("--profile stranger.toml db list")
 }

@@ -2,11 +2,11 @@
 
 use annals_edn::{Code, Error};
 use annals_peer_server::{Config, PeerServer};
+use annals_suite::harness::Folder;
 use annals_transport::auth::CALLER_HEADER;
 use annals_transport::server::{Backlog, Outcomes, outcomes};
 use annals_transport::{
-    Authority, Caller, Channel, ConnectOptions, Identity, Limits, Role, Routes, Server, TlsIdentity,
-    Transactions, connect,
+    Authority, Caller, Identity, Limits, Role, Routes, Server, TlsIdentity, Transactions,
 };
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
@@ -16,7 +16,7 @@ use annals_wire::{from_status, to_status, v1};
 use tonic::codegen::{BoxStream, tokio_stream};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::server::Folder;
+use crate::wire::open;
 
 /// A transactor that rejects every request with the name of its caller.
 struct EchoCaller;
@@ -83,10 +83,6 @@ fn issue(authority: &Authority, identity: &Identity, folder: &Folder, name: &str
     TlsIdentity::load(files).expect("valid files")
 }
 
-fn open(endpoint: &str, identity: &TlsIdentity) -> Channel {
-    connect(endpoint, identity, &ConnectOptions::client()).expect("a valid endpoint")
-}
-
 fn transaction(database: &str, id: u8, caller: &str) -> v1::TransactRequest {
     v1::TransactRequest {
         database: database.into(),
@@ -114,21 +110,22 @@ fn code<T>(result: Result<T, Status>) -> Option<Code> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_server_forwards_each_caller_and_returns_the_exact_error() {
-    let folder = Folder::new("forwards-callers");
+    let folder = Folder::empty();
     let authority = Authority::create(folder.path(), "test").expect("a new CA");
     let node = Identity::node("test", "1").expect("a valid name");
     let tls = authority.issue(&node, &[], folder.path(), "node").expect("a certificate");
     let identity = TlsIdentity::load(tls.clone()).expect("valid files");
     let server = Server::bind("127.0.0.1:0", identity, Limits::clients()).expect("a free port");
     let transactor = server.serve(Routes::new(TransactServiceServer::new(EchoCaller))).expect("a listener");
-    let (file, address) = (folder.path().join("peer.toml"), transactor.local_addr());
+    let address = transactor.local_addr();
     let text = format!(
         "cluster_id = 'test'\nid = '1'\nlisten = '127.0.0.1:0'\ntransactors = ['{address}']\n\
          [tls]\nca = {:?}\ncert = {:?}\nkey = {:?}\n",
         tls.ca, tls.cert, tls.key
     );
-    std::fs::write(&file, text).expect("a writable directory");
-    let peer = PeerServer::start(Config::load(&file).expect("a valid file")).await.expect("a peer server");
+    let file = folder.write("peer.toml", text);
+    let peer =
+        PeerServer::start(Config::load(file.as_ref()).expect("a valid file")).await.expect("a peer server");
 
     for name in ["ann", "bob"] {
         let caller = clerk("test", name);
@@ -160,8 +157,7 @@ async fn a_peer_server_forwards_each_caller_and_returns_the_exact_error() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transactor_enforces_the_scope_of_a_caller_that_a_node_forwards() {
-    let folder = Folder::new("forwarded-scope");
-    let _dev = folder.dev(&["--nodes", "3", "--peers", "1"]);
+    let folder = Folder::serving(&["--nodes", "3", "--peers", "1"]);
     for name in ["shop", "wages"] {
         folder.client().create_database(name, Default::default(), false).await.expect("a new database");
     }

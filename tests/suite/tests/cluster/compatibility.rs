@@ -5,15 +5,13 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
 
 use annals_client::{Read, Results, Row};
+use annals_suite::harness::{Folder, Process, printed, wait_until};
 use annals_wire::v1;
 
 use crate::finalizing::{create_key, everywhere, servers};
 use crate::load;
-use crate::server::{Folder, PATIENCE, Process, annals, errors};
 
 /// How a member can leave its data: every database in an index and the process gone tidily, or killed with a tail of
 /// transactions that only the log has.
@@ -58,19 +56,12 @@ pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn run(folder: &Folder, arguments: &[&str]) -> String {
-    let output = folder.run(arguments, "");
-    assert!(output.status.success(), "{arguments:?}: {}", errors(&output));
-    String::from_utf8(output.stdout).expect("answers are text")
-}
-
 /// Every datom that was ever written, the log, and a query: a file name and its text each. What every database begins
 /// with, at t 0, may grow from version to version.
 fn answers(folder: &Folder) -> Vec<(String, String)> {
     let ask = |(name, _, query): &(&str, &[&str], &str)| {
-        let datoms = run(folder, &["datoms", name, "eavt", "--history", "--since", "0"]);
-        let (log, query) =
-            (run(folder, &["log", name]), run(folder, &["query", name, query, "--format", "edn"]));
+        let datoms = folder.ok(&["datoms", name, "eavt", "--history", "--since", "0"]);
+        let (log, query) = (folder.ok(&["log", name]), folder.ok(&["query", name, query, "--format", "edn"]));
         [("datoms", datoms), ("log", log), ("query", query)]
             .map(|(what, text)| (format!("{name}.{what}"), text))
     };
@@ -89,8 +80,7 @@ async fn texts(folder: &Folder, token: Vec<u8>) -> Results {
 /// Asserts that the member in `frozen`, however it ended, answers as it did then, and takes and keeps what is new.
 async fn opens_whole(frozen: &Path) {
     for end in ENDS {
-        let version = frozen.file_name().expect("a folder of its own").to_string_lossy();
-        let folder = Folder::new(&format!("{version}-{end}"));
+        let folder = Folder::empty();
         copy(&frozen.join(end), folder.path()).expect("the frozen data is there");
         let dev = folder.dev(&[]);
         for (name, text) in answers(&folder) {
@@ -125,34 +115,30 @@ fn write(folder: &Folder, part: &str) {
     for (name, options, _) in DATABASES {
         let file = home().join("transactions").join(part).join(format!("{name}.edn"));
         if file.exists() {
-            run(folder, &[&["db", "create", "--if-not-exists", name], options].concat());
-            run(folder, &["transact", name, file.to_str().expect("the tree is named in UTF-8")]);
+            folder.ok(&[&["db", "create", "--if-not-exists", name], options].concat());
+            folder.ok(&["transact", name, file.to_str().expect("the tree is named in UTF-8")]);
         }
     }
 }
 
 /// Waits until `count` databases have a root in the store.
-async fn indexed(folder: &Folder, count: usize) {
-    let deadline = Instant::now() + PATIENCE;
-    while fs::read_dir(folder.path().join("store/roots")).map_or(0, Iterator::count) < count {
-        assert!(Instant::now() < deadline, "no index of each database in time");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+fn indexed(folder: &Folder, count: usize) {
+    let roots = || fs::read_dir(folder.path().join("store/roots")).map_or(0, Iterator::count);
+    wait_until("each database has an index", || roots() >= count);
 }
 
 /// Makes a member that has an index and a tail, and keeps it killed, then stopped.
 async fn freeze(to: &Path) {
-    let folder = Folder::new("freeze");
+    let folder = Folder::empty();
     assert_eq!(folder.dev(&[]).terminate(), Some(0));
-    let config = folder.path().join("node-1.toml");
-    let usual = fs::read_to_string(&config).expect("its configuration was written");
-    fs::write(&config, format!("{usual}\n[index]\nthreshold_bytes = 1\n")).expect("it is ours");
+    let usual = folder.read("node-1.toml");
+    folder.write("node-1.toml", format!("{usual}\n[index]\nthreshold_bytes = 1\n"));
     let dev = folder.dev(&[]);
     let key = create_key(&folder.client(), "indexed").await.expect("a key");
     write(&folder, "indexed");
-    indexed(&folder, 3).await;
+    indexed(&folder, 3);
     assert_eq!(dev.terminate(), Some(0));
-    fs::write(&config, usual).expect("it is ours");
+    folder.write("node-1.toml", usual);
 
     let dev = folder.dev(&[]);
     write(&folder, "tail");
@@ -183,19 +169,14 @@ async fn freeze(to: &Path) {
 fn freeze_backups(folder: &Folder, to: &Path) {
     let _dev = folder.dev(&[]);
     let [backup, copy] = ["backup", "copy"].map(|name| to.join(name).to_string_lossy().into_owned());
-    run(folder, &["backup", "--all", &backup]);
-    run(folder, &["clone", "cluster", &copy]);
+    folder.ok(&["backup", "--all", &backup]);
+    folder.ok(&["clone", "cluster", &copy]);
     write(folder, "later");
     keep_answers(folder, &to.join("copy-answers"));
-    let follow = folder.command(&["follow", "cluster", &copy, "--every", "1h"]).spawn();
-    let follow = Process::of(follow.expect("annals starts"));
+    let follow = folder.launch(&["follow", "cluster", &copy, "--every", "1h"]);
     for (name, ..) in DATABASES {
-        let (log, mut read) = (run(folder, &["log", name]), Command::new(annals()));
-        read.args(["--store", &copy, "log", name]);
-        let deadline = Instant::now() + PATIENCE;
-        while read.output().expect("annals starts").stdout != log.as_bytes() {
-            assert!(Instant::now() < deadline, "the copy of {name} does not catch up");
-        }
+        let log = folder.ok(&["log", name]);
+        wait_until("the copy catches up", || printed(&folder.store(&copy).output(&["log", name])) == log);
     }
     follow.terminate();
 }
@@ -221,15 +202,15 @@ fn backups_of_earlier_releases_are_restored_extended_and_pruned() {
 
 #[test]
 fn a_log_that_lost_retractions_in_an_excision_revives_nothing() {
-    let folder = Folder::new("lost-retractions");
+    let folder = Folder::empty();
     let store = folder.path().join("old");
     copy(&home().join("lost-retractions"), &store).expect("the frozen store is there");
     let _dev = folder.dev(&[]);
     for t in ["4", "5", "6", "7"] {
         let name = format!("at-{t}");
-        run(&folder, &["restore", &store.to_string_lossy(), "app", "--as", &name, "--t", t]);
+        folder.ok(&["restore", &store.to_string_lossy(), "app", "--as", &name, "--t", t]);
         let tokens = "[:find ?id ?token :where [?e :user/id ?id] [?e :user/token ?token]]";
-        assert_eq!(run(&folder, &["query", &name, tokens]).trim(), r#"#{[3 "new"]}"#, "t {t}");
+        assert_eq!(folder.ok(&["query", &name, tokens]).trim(), r#"#{[3 "new"]}"#, "t {t}");
     }
 }
 
@@ -237,29 +218,28 @@ fn a_log_that_lost_retractions_in_an_excision_revives_nothing() {
 fn restores_whole(frozen: &Path) {
     let version = frozen.file_name().expect("a folder of its own").to_string_lossy();
     for (kind, expected) in [("backup", "answers"), ("copy", "copy-answers")] {
-        let folder = Folder::new(&format!("{version}-{kind}"));
-        let backup = folder.path().join("backup");
-        copy(&frozen.join(kind), &backup).expect("the frozen backup is there");
-        let backup = backup.to_str().expect("the temporary directory is named in UTF-8");
+        let folder = Folder::empty();
+        let backup = &folder.file("backup");
+        copy(&frozen.join(kind), backup.as_ref()).expect("the frozen backup is there");
         let _dev = folder.dev(&[]);
-        run(&folder, &["verify", backup]);
+        folder.ok(&["verify", backup]);
         for (name, ..) in DATABASES {
-            run(&folder, &["restore", backup, name]);
+            folder.ok(&["restore", backup, name]);
         }
         for (name, text) in answers(&folder) {
             let then = fs::read_to_string(frozen.join(expected).join(&name)).expect("the frozen answer");
             assert_eq!(text, then, "{name} of {version}/{kind}");
         }
-        run(&folder, &["backup", "--all", backup]);
-        run(&folder, &["backup", "prune", backup, "--keep", "1"]);
-        run(&folder, &["verify", backup]);
+        folder.ok(&["backup", "--all", backup]);
+        folder.ok(&["backup", "prune", backup, "--keep", "1"]);
+        folder.ok(&["verify", backup]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_this_version_stores_can_be_frozen() {
     let kept = std::env::var_os("ANNALS_FREEZE").map(PathBuf::from);
-    let scratch = Folder::new("frozen");
+    let scratch = Folder::empty();
     let to = kept.as_deref().unwrap_or(scratch.path());
     freeze(to).await;
     opens_whole(to).await;

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use annals_suite::embedded::Embedded;
+use annals_suite::harness::Folder;
 use annals_suite::http::{OverHttp, Protocol};
 use annals_suite::remote::Remote;
 use annals_suite::system::System;
 use annals_suite::{Differences, Pending, Selection, run_files};
-
-use crate::server::Folder;
 
 fn files(root: &Path) -> Vec<PathBuf> {
     let entries = ["oracle", "annals", "mbrainz"].iter().flat_map(|folder| {
@@ -38,15 +37,13 @@ fn check_cases(system: Arc<dyn System>, failing: &str) {
 
 #[test]
 fn the_thin_client_answers_every_case() {
-    let folder = Folder::new("client-cases");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
+    let folder = Folder::serving(&["--peers", "2"]);
     check_cases(Arc::new(Remote::new(folder.client()).expect("a runtime")), "pending.edn");
 }
 
 #[test]
 fn an_embedded_peer_answers_every_case() {
-    let folder = Folder::new("peer-cases");
-    let _dev = folder.dev(&["--nodes", "1"]);
+    let folder = Folder::serving(&[]);
     let (config, identity) = folder.embedded();
     let store = folder.path().join("store").canonicalize().expect("the store is there");
     let peer = Embedded::start(folder.client(), config, identity, &format!("file://{}", store.display()));
@@ -54,11 +51,8 @@ fn an_embedded_peer_answers_every_case() {
 }
 
 fn over_http(protocol: Protocol, failing: &str) {
-    let folder = Folder::new(&format!("{protocol:?}-cases"));
-    let _dev = folder.dev(&["--nodes", "1"]);
-    let web = std::fs::read(folder.path().join("web.json")).expect("the web listener is described");
-    let web: serde_json::Value = serde_json::from_slice(&web).expect("web.json is JSON");
-    let (url, key) = (web["urls"][0].as_str().expect("a URL"), web["key"].as_str().expect("a key"));
+    let folder = Folder::serving(&[]);
+    let [url, key] = &folder.web();
     check_cases(Arc::new(OverHttp::new(folder.client(), protocol, url, key).expect("a client")), failing);
 }
 

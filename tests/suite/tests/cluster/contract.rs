@@ -2,7 +2,8 @@
 //! permissions.
 
 use annals_edn::Code;
-use annals_transport::{Authority, Channel, ConnectOptions, Identity, Role, TlsIdentity, connect};
+use annals_suite::harness::Folder;
+use annals_transport::{Channel, Role};
 use annals_wire::v1;
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::{Rows, from_status};
@@ -12,16 +13,10 @@ use v1::read_chunk_request::Request as Part;
 use v1::transact_service_client::TransactServiceClient;
 
 use crate::load::{self, DATABASE, ITEMS};
-use crate::server::Folder;
-use crate::wire::channel;
+use crate::wire::{at_least, channel, channel_as};
 
 /// Entities of a transaction that takes more than 4 MiB to tell.
 const MANY: usize = 90_000;
-
-fn database(t: u64) -> Option<v1::DatabaseValue> {
-    let read_level = Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(t)) });
-    Some(v1::DatabaseValue { name: DATABASE.into(), read_level, ..Default::default() })
-}
 
 /// A request of a library that is not Rust's: of that one the first client here took larger answers.
 fn plain<M>(message: M) -> tonic::Request<M> {
@@ -37,9 +32,7 @@ async fn transact(channel: &Channel, request: v1::TransactRequest) -> v1::Transa
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_of_any_size_is_told_and_can_be_read() {
-    let folder = Folder::new("large");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
-    load::create(&folder.client()).await;
+    let (folder, _) = load::serve(&["--peers", "2"]).await;
     let profile = folder.profile();
     // With the limits that a library has by itself.
     let peer = channel(&profile, &profile.endpoints[0]);
@@ -67,7 +60,7 @@ async fn a_transaction_of_any_size_is_told_and_can_be_read() {
 
     // Its part of the log comes in chunks, and another peer server goes on within it.
     let peers: Vec<Channel> = profile.endpoints.iter().map(|endpoint| channel(&profile, endpoint)).collect();
-    let mut log = v1::LogRequest { database: database(report.t), ..Default::default() };
+    let mut log = v1::LogRequest { database: Some(at_least(DATABASE, report.t)), ..Default::default() };
     let (mut rows, mut chunks) = (0, 0);
     for peer in peers.iter().cycle() {
         let part = v1::ReadChunkRequest { request: Some(Part::Log(log.clone())) };
@@ -85,7 +78,7 @@ async fn a_transaction_of_any_size_is_told_and_can_be_read() {
     assert!(rows > MANY && chunks > 5, "{rows} rows in {chunks} chunks");
 
     let pull = v1::PullRequest {
-        database: database(report.t),
+        database: Some(at_least(DATABASE, report.t)),
         pattern: "[(:item/n :as \"the number of this item, told at length\")]".into(),
         entity_refs: told
             .tempids
@@ -101,22 +94,25 @@ async fn a_transaction_of_any_size_is_told_and_can_be_read() {
     let text = "the number of an item, told at the length that fills a message: ";
     let query = format!("[:find (distinct ?s) :where [_ :item/n ?n] [(str \"{text}\" ?n) ?s]]");
     let options = Some(v1::StreamOptions { answer_bytes: 4 << 20, ..Default::default() });
-    let row = v1::QueryRequest { database: database(report.t), query, options, ..Default::default() };
+    let row = v1::QueryRequest {
+        database: Some(at_least(DATABASE, report.t)),
+        query,
+        options,
+        ..Default::default()
+    };
     let refused = queries.query(plain(row)).await.map(|_| ()).expect_err("a row that is too much");
     assert_eq!(from_status(&refused).code(), Code::MessageTooLarge, "{refused:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_result_goes_on_whoever_sets_its_options() {
-    let folder = Folder::new("resumed");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
-    let client = folder.client();
-    load::create(&client).await;
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
     let t = load::fill(&client, 60_000).await;
     let profile = folder.profile();
     let peers: Vec<Channel> = profile.endpoints.iter().map(|endpoint| channel(&profile, endpoint)).collect();
     // First without options, as generated code leaves them; then with the token, and an empty view.
-    let mut request = v1::QueryRequest { database: database(t), query: ITEMS.into(), ..Default::default() };
+    let mut request =
+        v1::QueryRequest { database: Some(at_least(DATABASE, t)), query: ITEMS.into(), ..Default::default() };
     let mut rows = 0;
     for peer in peers.iter().cycle() {
         let mut stream = QueryServiceClient::new(peer.clone())
@@ -157,14 +153,11 @@ async fn a_result_goes_on_whoever_sets_its_options() {
 async fn one_reader_serves_every_result() {
     use v1::read_request::Request as Any;
     use v1::read_response::Message;
-    let folder = Folder::new("any");
-    let _dev = folder.dev(&[]);
-    let client = folder.client();
-    load::create(&client).await;
+    let (folder, client) = load::serve(&[]).await;
     let t = load::fill(&client, 500).await;
     let profile = folder.profile();
     let peer = channel(&profile, &profile.endpoints[0]);
-    let database = database(t);
+    let database = Some(at_least(DATABASE, t));
     let requests = [
         Any::Query(v1::QueryRequest {
             database: database.clone(),
@@ -206,16 +199,8 @@ async fn one_reader_serves_every_result() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn databases_are_made_at_a_peer_server_by_those_who_may() {
-    let folder = Folder::new("rights");
-    let _dev = folder.dev(&[]);
-    let profile = folder.profile();
-    let authority = Authority::open(profile.ca.parent().expect("a file")).expect("the cluster's own");
-    let of = |role: Role| {
-        let identity = Identity::client(authority.cluster(), role.as_str(), &[role]).expect("a name");
-        let files = authority.issue(&identity, &[], folder.path(), role.as_str()).expect("a certificate");
-        let identity = TlsIdentity::load(files).expect("it is whole");
-        connect(&profile.endpoints[0], &identity, &ConnectOptions::client()).expect("an endpoint")
-    };
+    let folder = Folder::serving(&[]);
+    let of = |role: Role| channel_as(&folder, role.as_str(), role);
     let create = v1::CreateDatabaseRequest { name: "made".into(), ..Default::default() };
     let delete = v1::DeleteDatabaseRequest { name: "made".into(), ..Default::default() };
     let (writer, admin) = (of(Role::Writer), of(Role::Admin));

@@ -2,9 +2,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use annals_suite::harness::{Folder, assert_exit, errors};
+
 use crate::compatibility::{copy, home};
 use crate::load::{self, Writers};
-use crate::server::{Folder, errors};
 
 /// A number that differs from run to run: when to kill.
 fn any_of(range: std::ops::Range<u32>) -> u32 {
@@ -14,7 +15,7 @@ fn any_of(range: std::ops::Range<u32>) -> u32 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_transactions_survive_kill_and_stop() {
-    let folder = Folder::new("kill");
+    let folder = Folder::empty();
     let dev = folder.dev(&[]);
     let client = folder.client();
     load::create(&client).await;
@@ -37,26 +38,21 @@ async fn acknowledged_transactions_survive_kill_and_stop() {
 
 #[test]
 fn a_second_process_is_kept_out() {
-    let folder = Folder::new("lock");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let data = folder.path().to_str().expect("UTF-8");
-    let second = folder.run(&["dev", "--listen", "127.0.0.1:0", "--data", data], "");
-    assert_eq!(second.status.code(), Some(16), "{}", errors(&second));
-    assert!(errors(&second).contains(data), "{}", errors(&second));
-    let list = folder.run(&["db", "list"], "");
-    assert!(list.status.success(), "the first goes on: {}", errors(&list));
+    assert_exit(&folder.output(&folder.dev_arguments(&[])), 16, data);
+    folder.ok("db list");
 }
 
 /// Starts `annals dev` on `folder`, which it must refuse: its exit code, and what it said.
 fn refused(folder: &Folder) -> (Option<i32>, String) {
-    let data = folder.path().to_str().expect("UTF-8");
-    let output = folder.run(&["dev", "--listen", "127.0.0.1:0", "--data", data], "");
+    let output = folder.output(&folder.dev_arguments(&[]));
     (output.status.code(), errors(&output))
 }
 
 #[test]
 fn a_store_that_is_not_mounted_is_told_from_damage() {
-    let folder = Folder::new("unmounted");
+    let folder = Folder::empty();
     let (stopped, store) = (home().join("format-1/stopped"), folder.path().join("store"));
     copy(&stopped.join("node-1"), &folder.path().join("node-1")).expect("the frozen data is there");
     let (code, said) = refused(&folder);
@@ -71,7 +67,7 @@ fn a_store_that_is_not_mounted_is_told_from_damage() {
 
 #[test]
 fn a_damaged_log_is_refused_and_names_the_way_back() {
-    let folder = Folder::new("damaged");
+    let folder = Folder::empty();
     copy(&home().join("format-1/killed"), folder.path()).expect("the frozen data is there");
     let log = std::fs::read_dir(folder.path().join("node-1/raft")).expect("a log").next().expect("a file");
     let log = log.expect("a file").path();

@@ -2,31 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use annals_client::{Client, Read};
+use annals_client::Read;
+use annals_suite::harness::{Folder, Signal, accept, eventually, signal};
 use annals_wire::v1;
 
 use crate::load::{self, DATABASE, ITEMS, Writers};
-use crate::server::{Folder, Process, signal};
 
 /// How long writes may stand still when the leader dies.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-
-/// Asks for the status until `good`, each question a round trip.
-async fn status_when(client: &Client, good: impl Fn(&v1::StatusResponse) -> bool) -> v1::StatusResponse {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    loop {
-        let status = client.status().await;
-        match status {
-            Ok(status) if good(&status) => return status,
-            other => assert!(Instant::now() < deadline, "not in time: {other:?}"),
-        }
-        tokio::task::yield_now().await;
-    }
-}
-
-fn leader(status: &v1::StatusResponse) -> Option<&v1::ProcessStatus> {
-    status.members.iter().find(|member| member.role() == v1::ProcessRole::Leader && member.reachable)
-}
 
 /// The t of the database on a process.
 fn t_of(process: &v1::ProcessStatus) -> Option<u64> {
@@ -35,16 +18,12 @@ fn t_of(process: &v1::ProcessStatus) -> Option<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_dies_under_load() {
-    let folder = Folder::new("leader");
-    let _dev = folder.dev(&["--nodes", "3", "--peers", "2"]);
-    let client = folder.client();
-    load::create(&client).await;
-    let status = status_when(&client, |status| leader(status).is_some()).await;
-    let old = leader(&status).expect("just seen").clone();
+    let (folder, client) = load::serve(&["--nodes", "3", "--peers", "2"]).await;
+    let old = load::leader(&client).await;
     let mut writers = Writers::start(&client, 8);
     writers.wait(100).await;
 
-    signal("KILL", old.pid);
+    signal(Signal::KILL, old.pid);
     let killed = Instant::now();
     while writers.next().await.begun < killed {}
     let pause = killed.elapsed();
@@ -54,13 +33,13 @@ async fn the_leader_dies_under_load() {
     load::assert_exactly_once(&acknowledged, &load::counts(&client).await);
 
     let number = old.id.trim_start_matches(|c: char| !c.is_ascii_digit());
-    let config = folder.path().join(format!("node-{number}.toml"));
-    let _again = Process::start(&["transactor".as_ref(), "--config".as_ref(), config.as_os_str()]);
-    let status = status_when(&client, |status| {
+    let _again = folder.start_server(&format!("node-{number}"), &[]);
+    let agree = |status: &v1::StatusResponse| {
         let all: Vec<_> = status.members.iter().chain(&status.peers).map(t_of).collect();
         all.len() == 5 && all[0].is_some() && all.iter().all(|t| *t == all[0])
-    })
-    .await;
+    };
+    let agreed = async || accept(client.status().await, |status| status.as_ref().is_ok_and(agree));
+    let status = eventually("all servers have the same t", agreed).await.expect("it was accepted");
     assert_eq!(status.members.iter().filter(|member| member.reachable).count(), 3);
     let t = t_of(&status.members[0]).expect("just seen");
     let [one, two] = [client_rows(&folder, 0, t).await, client_rows(&folder, 1, t).await];

@@ -1,11 +1,8 @@
 //! `annals import` and `annals export` with files as users and spreadsheets save them.
 
+use annals_suite::harness::{Folder, assert_exit, errors, ok};
+
 mod tables;
-
-use std::path::PathBuf;
-use std::process::{Command, Output};
-
-use crate::server::{Folder, errors};
 
 /// An attribute of every type, one with many values, references by identity, by ident and to what has neither.
 const THINGS: &str = r#"
@@ -49,112 +46,87 @@ const QUESTIONS: [&str; 6] = [
       [?x :db/cardinality ?m] [?m :db/ident ?many]]",
 ];
 
-fn ok(ended: &Output) -> String {
-    assert!(ended.status.success(), "{}", errors(ended));
-    String::from_utf8_lossy(&ended.stdout).into_owned()
-}
-
 fn answers(folder: &Folder, database: &str) -> Vec<String> {
-    QUESTIONS
-        .iter()
-        .map(|query| ok(&folder.run(&["query", database, query, "--format", "edn"], "")))
-        .collect()
-}
-
-fn write(folder: &Folder, name: &str, bytes: &[u8]) -> PathBuf {
-    let file = folder.path().join(name);
-    std::fs::write(&file, bytes).expect("the folder is writable");
-    file
+    QUESTIONS.iter().map(|query| folder.ok(&["query", database, query, "--format", "edn"])).collect()
 }
 
 #[test]
 fn what_is_exported_imports_again_equal() {
-    let folder = Folder::new("export");
-    let _dev = folder.dev(&[]);
-    ok(&folder.run(&["db", "create", "things"], ""));
-    ok(&folder.run(&["transact", "things"], THINGS));
+    let folder = Folder::serving(&[]);
+    folder.create("things", THINGS);
     let expected = answers(&folder, "things");
     for format in ["edn", "ndjson", "json", "csv", "tsv"] {
-        let file = folder.path().join(format!("things.{format}"));
-        let file = file.to_str().expect("the temporary directory is named in UTF-8");
-        ok(&folder.run(&["export", "things", file], ""));
+        let file = &format!("things.{format}");
+        folder.ok(&["export", "things", file]);
         let copy = format!("copy-{format}");
-        ok(&folder.run(&["db", "create", &copy], ""));
-        ok(&folder.run(&["import", &copy, file, "--yes"], ""));
+        folder.ok(&["db", "create", &copy]);
+        folder.ok(&["import", &copy, file, "--yes"]);
         assert_eq!(answers(&folder, &copy), expected, "{format}");
-        let again = ok(&folder.run(&["import", &copy, file, "--yes"], ""));
+        let again = folder.ok(&["import", &copy, file, "--yes"]);
         assert!(again.starts_with("0 lines, 0 datoms"), "{format}: {again}");
     }
 }
 
 #[test]
 fn a_spreadsheet_is_imported_and_its_mistakes_are_kept() {
-    let folder = Folder::new("spreadsheet");
-    let _dev = folder.dev(&[]);
-    ok(&folder.run(&["db", "create", "shop"], ""));
+    let folder = Folder::serving(&[]);
+    folder.ok(&["db", "create", "shop"]);
     let text = b"Stock\r\n\r\nCode;Gr\xf6\xdfe;Count\r\na;1,5;1\r\nb;2,5;2\r\n";
-    let file = write(&folder, "items.csv", text);
-    let import =
-        ["import".into(), "shop".into(), file.clone().into_os_string(), "--key".into(), "code".into()];
-    let refused = folder.run(&import, "");
-    assert_eq!(refused.status.code(), Some(12));
-    assert!(
-        errors(&refused).contains("--yes") && errors(&refused).contains(":items/größe"),
-        "{}",
-        errors(&refused)
-    );
-    let agreed: Vec<_> = import.iter().cloned().chain(["--yes".into()]).collect();
-    assert!(ok(&folder.run(&agreed, "")).starts_with("2 lines"));
-    assert!(ok(&folder.run(&import, "")).starts_with("2 lines, 1 datoms"));
-    let more = write(&folder, "more.csv", b"items/code,items/count\na,10\nb,many\n");
-    let half = folder.run(&["import".as_ref(), "shop".as_ref(), more.as_os_str()], "");
-    assert_eq!(half.status.code(), Some(12));
-    assert!(errors(&half).contains("more.csv:3: error WRONG_TYPE_FOR_ATTRIBUTE"), "{}", errors(&half));
-    let kept = std::fs::read_to_string(folder.path().join("more.rejected.csv")).expect("it is there");
+    let file = folder.write("items.csv", text);
+    let import = ["import", "shop", &file, "--key", "code"];
+    let refused = folder.output(&import);
+    assert_exit(&refused, 12, "--yes");
+    assert_exit(&refused, 12, ":items/größe");
+    let agreed: Vec<_> = [&import[..], &["--yes"]].concat();
+    assert!(folder.ok(&agreed).starts_with("2 lines"));
+    assert!(folder.ok(&import).starts_with("2 lines, 1 datoms"));
+    let more = folder.write("more.csv", b"items/code,items/count\na,10\nb,many\n");
+    let half = folder.output(&["import", "shop", &more]);
+    assert_exit(&half, 12, "more.csv:3: error WRONG_TYPE_FOR_ATTRIBUTE");
+    let kept = folder.read("more.rejected.csv");
     assert_eq!(kept, "\u{feff}items/code,items/count\nb,many\n");
     let found =
-        folder.run(&["query", "shop", "[:find ?c ?n :where [?i :items/code ?c] [?i :items/count ?n]]"], "");
+        folder.output(&["query", "shop", "[:find ?c ?n :where [?i :items/code ?c] [?i :items/count ?n]]"]);
     assert_eq!(ok(&found), "#{[\"a\" 10]\n  [\"b\" 2]}\n");
 }
 
 #[test]
 fn a_file_with_keys_is_applied_as_often_as_it_is_imported() {
-    let folder = Folder::new("prices");
-    let _dev = folder.dev(&[]);
-    ok(&folder.run(&["db", "create", "shop"], ""));
+    let folder = Folder::serving(&[]);
+    folder.ok(&["db", "create", "shop"]);
     let import = |name: &str, text: String, option: &str| {
-        let file = write(&folder, name, text.as_bytes());
-        let file = file.to_str().expect("the temporary directory is named in UTF-8");
-        ok(&folder.run(&["import", "shop", file, "--yes", option], ""))
+        let file = &folder.write(name, text.as_bytes());
+        folder.ok(&["import", "shop", file, "--yes", option])
     };
     for price in [10, 12, 10, 12, 12, 10] {
         import("price.csv", format!("sku,price\nA1,{price}\n"), "--key=sku");
-        let found = folder.run(&["query", "shop", "[:find ?p . :where [_ :price/price ?p]]"], "");
-        assert_eq!(ok(&found), format!("{price}\n"));
+        assert_eq!(
+            folder.ok(&["query", "shop", "[:find ?p . :where [_ :price/price ?p]]"]),
+            format!("{price}\n")
+        );
     }
     // Rows without a key would be there twice.
     for (option, count) in [("--batch=1000", 1), ("--batch=1000", 1), ("--again", 2), ("--batch=1000", 2)] {
         let said = import("notes.csv", "text\nhello\n".into(), option);
         assert_eq!(said.contains("--again"), said.starts_with("0 lines"), "{said}");
-        let found = folder.run(&["query", "shop", "[:find (count ?n) . :where [?n :notes/text]]"], "");
-        assert_eq!(ok(&found), format!("{count}\n"));
+        assert_eq!(
+            folder.ok(&["query", "shop", "[:find (count ?n) . :where [?n :notes/text]]"]),
+            format!("{count}\n")
+        );
     }
 }
 
 #[test]
 fn the_same_command_doubles_no_rows_when_the_schema_has_changed() {
-    let folder = Folder::new("origin");
-    let _dev = folder.dev(&[]);
-    ok(&folder.run(&["db", "create", "firm"], ""));
+    let folder = Folder::serving(&[]);
     let person = "[{:db/ident :person/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
         {:db/ident :person/age :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]";
-    ok(&folder.run(&["transact", "firm"], person));
+    folder.create("firm", person);
     let import = |name: &str, options: &[&str]| {
-        let file = write(&folder, name, b"name,age,city\nAnn,34,Rome\n");
-        let file = file.to_str().expect("the temporary directory is named in UTF-8");
+        let file = &folder.write(name, b"name,age,city\nAnn,34,Rome\n");
         let mut words = vec!["import", "firm", file, "--yes"];
         words.extend(options);
-        folder.run(&words, "")
+        folder.output(&words)
     };
     assert!(ok(&import("staff.csv", &[])).starts_with("1 lines"));
     // Its columns are called like those of two namespaces then.
@@ -162,10 +134,9 @@ fn the_same_command_doubles_no_rows_when_the_schema_has_changed() {
     assert!(ok(&import("staff.csv", &[])).starts_with("0 lines"));
     assert!(ok(&import("staff.csv", &["--namespace", "staff"])).starts_with("1 lines"), "it is meant");
     let many = "[{:db/id :person/city :db/cardinality :db.cardinality/many}]";
-    ok(&folder.run(&["transact", "firm"], many));
+    folder.transact("firm", many);
     let refused = import("staff.csv", &[]);
-    assert_eq!(refused.status.code(), Some(12));
-    assert!(errors(&refused).contains("--again"), "{}", errors(&refused));
+    assert_exit(&refused, 12, "--again");
     for (option, lines) in [("--again", "1 lines"), ("--batch=1000", "0 lines")] {
         assert!(ok(&import("staff.csv", &[option])).starts_with(lines), "{option}");
     }
@@ -173,23 +144,19 @@ fn the_same_command_doubles_no_rows_when_the_schema_has_changed() {
 
 #[test]
 fn corrected_records_are_imported_by_the_command_that_is_shown() {
-    let folder = Folder::new("corrected");
-    let _dev = folder.dev(&[]);
-    ok(&folder.run(&["db", "create", "zoo"], ""));
+    let folder = Folder::serving(&[]);
     let age = "[{:db/ident :pets/age :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]";
-    ok(&folder.run(&["transact", "zoo"], age));
+    folder.create("zoo", age);
     // Rex is there when Tom is refused, and lacks his friend only.
     let text = br#"{"db/id":"a","name":"Rex","toys":[{"toy":"ball"}],"friend":{"db/id":"b"}}
 {"db/id":"b","name":"Tom","age":"old"}
 "#;
-    let file = write(&folder, "pets.ndjson", text);
-    let refused = folder.run(&["import".as_ref(), "zoo".as_ref(), file.as_os_str(), "--yes".as_ref()], "");
+    let file = folder.write("pets.ndjson", text);
+    let refused = folder.output(&["import", "zoo", &file, "--yes"]);
     assert_eq!(refused.status.code(), Some(12), "{}", errors(&refused));
-    let kept = folder.path().join("pets.rejected.ndjson");
-    let corrected = std::fs::read_to_string(&kept).expect("it is there").replace("\"old\"", "3");
-    std::fs::write(&kept, corrected).expect("the folder is writable");
+    folder.write("pets.rejected.ndjson", folder.read("pets.rejected.ndjson").replace("\"old\"", "3"));
     let shown = errors(&refused).lines().last().expect("a command").to_owned();
-    let pasted = Command::new("sh").arg("-c").arg(shown).output().expect("a shell is there");
+    let pasted = folder.shell().command_of("sh", &["-c", &shown]).output().expect("a shell is there");
     assert!(ok(&pasted).starts_with("2 lines"), "{}", errors(&pasted));
     let questions = [
         (
@@ -200,51 +167,44 @@ fn corrected_records_are_imported_by_the_command_that_is_shown() {
         ("[:find (count ?t) . :where [?t :pets.toys/toy]]", "1\n"),
     ];
     for (query, answer) in questions {
-        assert_eq!(ok(&folder.run(&["query", "zoo", query], "")), answer);
+        assert_eq!(folder.ok(&["query", "zoo", query]), answer);
     }
 }
 
 #[test]
 fn what_was_refused_for_want_of_schema_follows_once() {
-    let folder = Folder::new("mended");
-    let _dev = folder.dev(&[]);
-    ok(&folder.run(&["db", "create", "shop"], ""));
+    let folder = Folder::serving(&[]);
     let schema = "[{:db/ident :country/BR}
         {:db/ident :order/item :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
         {:db/ident :order/country :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
         {:db/ident :order/buyer :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}]";
-    ok(&folder.run(&["transact", "shop"], schema));
+    folder.create("shop", schema);
     // The server refuses the chair, the client the lamp.
     let text = b"item,country,buyer\nchair,country/AR,\ntable,country/BR,\n\
                  lamp,country/BR,\"{\"\"person/email\"\":\"\"ann@x.org\"\"}\"\nbed,country/BR,\nsofa,country/BR,\n";
-    let file = write(&folder, "order.csv", text);
-    let file = file.to_str().expect("the temporary directory is named in UTF-8");
+    let file = &folder.write("order.csv", text);
     let import = ["import", "--batch", "2", "shop", file];
-    assert_eq!(folder.run(&import, "").status.code(), Some(12));
+    assert_eq!(folder.output(&import).status.code(), Some(12));
     let missing = "[{:db/ident :country/AR}
         {:db/ident :person/email :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}]";
-    ok(&folder.run(&["transact", "shop"], missing));
-    let said = ok(&folder.run(&import, ""));
+    folder.transact("shop", missing);
+    let said = folder.ok(&import);
     assert!(said.starts_with("2 lines") && said.contains("3 lines were imported before"), "{said}");
-    let count = folder.run(&["query", "shop", "[:find (count ?o) . :where [?o :order/item]]"], "");
-    assert_eq!(ok(&count), "5\n");
+    assert_eq!(folder.ok(&["query", "shop", "[:find (count ?o) . :where [?o :order/item]]"]), "5\n");
 }
 
 #[test]
 fn under_a_policy_a_row_may_refer_to_a_hidden_entity() {
-    let folder = Folder::new("hidden-reference");
-    let _dev = folder.dev(&[]);
-    ok(&folder.run(&["db", "create", "docs"], ""));
+    let folder = Folder::serving(&[]);
     let data = r#"[{:db/ident :doc/tenant :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
          {:db/ident :doc/plan :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}]
         [{:db/ident :doc/read? :db/fn {:params [?e ?tenant] :where [[?e :doc/tenant ?tenant]]}}]
         [{:db/id 7 :doc/tenant "shared"}]"#;
-    ok(&folder.run(&["transact", "docs"], data));
+    folder.create("docs", data);
     let create = "access key create acme --role writer --database doc* --read-policy".split(' ');
-    let key = ok(&folder.run(&create.chain([r#"(doc/read? ?e "acme")"#]).collect::<Vec<_>>(), ""));
-    let file = write(&folder, "doc.csv", b"tenant,plan\nacme,7\n");
-    let mut import = folder.command(&["import".as_ref(), "docs".as_ref(), file.as_os_str()]);
-    let ended = import.env("ANNALS_ACCESS_KEY", key.trim()).output().expect("annals starts");
+    let key = folder.ok(&create.chain([r#"(doc/read? ?e "acme")"#]).collect::<Vec<_>>());
+    let file = folder.write("doc.csv", b"tenant,plan\nacme,7\n");
+    let ended = folder.with_key(key.trim()).output(&["import", "docs", &file]);
     assert!(ok(&ended).contains("1 entities created"), "{}", errors(&ended));
     assert!(errors(&ended).contains("hidden by your policy"), "{}", errors(&ended));
 }

@@ -1,33 +1,19 @@
 //! The cluster version, and the durability of access rules. `upgrade.rs` has the tests with the previous release.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
 
 use annals_client::{Bearer, Client, Code, Profile};
 use annals_edn::Error;
 use annals_peer::{Peer, Selection};
 use annals_store::Store;
+use annals_suite::harness::{Folder, Signal, accept, eventually, files, signal, wait_until};
 use annals_wire::v1::access_change::Change;
 use annals_wire::v1::access_service_client::AccessServiceClient;
 use annals_wire::{from_status, v1};
 
 use crate::compatibility::{copy, home};
 use crate::load::{self, DATABASE};
-use crate::server::{Folder, PATIENCE, Process, signal};
 use crate::wire::channel;
-
-/// Polls until `check` returns a value.
-pub async fn eventually<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = check().await {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
 
 pub async fn create_key(client: &Client, name: &str) -> Result<String, Error> {
     let grant = v1::Grant { role: v1::AccessRole::Reader.into(), ..Default::default() };
@@ -47,8 +33,8 @@ pub async fn who(folder: &Folder, endpoint: &str, key: &str) -> Result<(String, 
 pub async fn everywhere(folder: &Folder, endpoints: &[String], key: &str, name: Option<&str>) {
     let expected = name.map(|name| (format!("key:{name}"), 1)).ok_or(Code::Unauthenticated);
     for endpoint in endpoints {
-        let what = format!("{endpoint} returns {expected:?}");
-        eventually(&what, async || (who(folder, endpoint, key).await == expected).then_some(())).await;
+        let check = async || accept(who(folder, endpoint, key).await, |found| *found == expected);
+        let _ = eventually(&format!("{endpoint} returns {expected:?}"), check).await;
     }
 }
 
@@ -58,13 +44,13 @@ pub fn servers(folder: &Folder) -> Vec<String> {
 }
 
 fn data_format(folder: &Folder) -> Option<u64> {
-    let text = fs::read(folder.path().join("node-1/node.json")).expect("a data directory");
-    serde_json::from_slice::<serde_json::Value>(&text).expect("JSON")["format"].as_u64()
+    serde_json::from_str::<serde_json::Value>(&folder.read("node-1/node.json")).expect("JSON")["format"]
+        .as_u64()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upgraded_cluster_has_keys_only_once_it_is_finalized() {
-    let folder = Folder::new("finalize");
+    let folder = Folder::empty();
     copy(&home().join("format-4/killed"), folder.path()).expect("the frozen data is there");
     let dev = folder.dev(&[]);
     let client = folder.client();
@@ -78,7 +64,7 @@ async fn an_upgraded_cluster_has_keys_only_once_it_is_finalized() {
         let finalized = client.finalize_upgrade().await.expect("every process supports it");
         assert_eq!(finalized, v1::FinalizeUpgradeResponse { cluster_version: 2, changed });
     }
-    eventually("the directory is marked", async || (data_format(&folder) == Some(3)).then_some(())).await;
+    wait_until("the directory is marked", || data_format(&folder) == Some(3));
     let kept = create_key(&client, "kept").await.expect("a key");
     let revoked = create_key(&client, "revoked").await.expect("a key");
     assert_eq!(create_key(&client, "kept").await.expect_err("taken").code(), Code::AccessExists);
@@ -100,12 +86,8 @@ async fn an_upgraded_cluster_has_keys_only_once_it_is_finalized() {
 }
 
 fn first_log_file(folder: &Folder, member: &str) -> PathBuf {
-    let files = fs::read_dir(folder.path().join(format!("node-{member}/raft"))).expect("a log");
-    let files = files.map(|file| file.expect("a file").path());
-    files
-        .filter(|file| file.extension().is_some_and(|extension| extension == "wal"))
-        .min()
-        .expect("a log file")
+    let mut log = files(folder.file(&format!("node-{member}/raft"))).into_iter();
+    log.find(|file| file.extension().is_some_and(|extension| extension == "wal")).expect("a log file")
 }
 
 /// Writes and indexes until the log files are deleted.
@@ -122,15 +104,15 @@ async fn truncate_logs(folder: &Folder, files: &[PathBuf]) {
                 break;
             }
         }
-        (!files.iter().map(PathBuf::as_path).any(Path::exists)).then_some(())
+        files.iter().find(|file| file.exists()).map_or(Ok(()), |file| Err(file.clone()))
     };
     eventually("the logs are truncated", truncated).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rules_survive_a_failover_and_reach_a_member_in_a_snapshot() {
-    let folder = Folder::new("rules-failover");
-    let _dev = folder.dev(&["--nodes", "3", "--peers", "1", "--set", "transactor.memory.limit=128MiB"]);
+    let folder =
+        Folder::serving(&["--nodes", "3", "--peers", "1", "--set", "transactor.memory.limit=128MiB"]);
     let client = folder.client();
     let revoked = create_key(&client, "revoked").await.expect("a new cluster is finalized");
     everywhere(&folder, &servers(&folder), &revoked, Some("revoked")).await;
@@ -139,14 +121,13 @@ async fn rules_survive_a_failover_and_reach_a_member_in_a_snapshot() {
     let status = client.status().await.expect("the status");
     let (leader, others): (Vec<_>, Vec<_>) =
         status.members.iter().partition(|member| member.id == status.leader_id.to_string());
-    signal("KILL", leader[0].pid);
+    signal(Signal::KILL, leader[0].pid);
     let kept = create_key(&client, "kept").await.expect("a key under the next leader");
     client.update_access(vec![Change::RevokeKey("revoked".into())]).await.expect("a revocation");
     let files: Vec<_> = others.iter().map(|member| first_log_file(&folder, &member.id)).collect();
     truncate_logs(&folder, &files).await;
 
-    let config = folder.path().join(format!("node-{}.toml", leader[0].id));
-    let _again = Process::start(&["transactor".as_ref(), "--config".as_ref(), config.as_os_str()]);
+    let _again = folder.start_server(&format!("node-{}", leader[0].id), &[]);
     assert!(who(&folder, &leader[0].endpoint, &revoked).await.is_err(), "its log ends before the revocation");
     everywhere(&folder, &servers(&folder), &kept, Some("kept")).await;
     everywhere(&folder, &servers(&folder), &revoked, None).await;
@@ -154,8 +135,7 @@ async fn rules_survive_a_failover_and_reach_a_member_in_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_embedded_peer_of_some_databases_follows_the_rules() {
-    let folder = Folder::new("embedded-rules");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let (mut config, identity) = folder.embedded();
     config.selection = Selection::Names(vec!["other".into()]);
     let store = Store::open(&format!("file://{}/store", folder.path().display())).expect("the store");
@@ -165,7 +145,6 @@ async fn an_embedded_peer_of_some_databases_follows_the_rules() {
     assert!(peer.access().token_secret().is_some());
 
     folder.client().update_access(vec![Change::TokenSecret(vec![7; 32].into())]).await.expect("a rotation");
-    let rotated = async || (peer.access().token_secret() == Some([7; 32])).then_some(());
-    eventually("the peer has the new secret", rotated).await;
+    wait_until("the peer has the new secret", || peer.access().token_secret() == Some([7; 32]));
     peer.stop().await;
 }

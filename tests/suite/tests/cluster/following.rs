@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use annals_client::{Client, Code, Read};
+use annals_suite::harness::{Folder, accept, eventually, free_addresses};
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::{from_status, v1};
 
-use crate::server::{Folder, Process};
 use crate::wire::channel;
 
 /// More than any queue between peer and transactor holds.
 const DATABASES: usize = 16;
 /// From an acknowledgement to the peer.
-const PATIENCE: Duration = Duration::from_secs(20);
+const FEED_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn names() -> impl Iterator<Item = String> {
     (0..DATABASES).map(|number| format!("garden-{number}"))
@@ -23,14 +23,14 @@ async fn write_and_see(folder: &Folder) {
     let client = folder.client();
     for name in names() {
         let t = client.transact(&name, "[]").await.expect("a commit").t;
-        let seen = client.sync(&name, Some(t), PATIENCE).await;
+        let seen = client.sync(&name, Some(t), FEED_TIMEOUT).await;
         seen.unwrap_or_else(|error| panic!("{name} is not followed: {error}"));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_database_is_followed_after_tidy_restarts() {
-    let folder = Folder::new("following");
+    let folder = Folder::empty();
     let mut dev = folder.dev(&[]);
     let client = folder.client();
     for name in names() {
@@ -47,36 +47,25 @@ async fn every_database_is_followed_after_tidy_restarts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_server_without_transactors_denies_no_database() {
-    let folder = Folder::new("alone");
-    let dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    let folder = Folder::empty();
+    let dev = folder.dev(&[]);
     let profile = folder.profile();
     assert_eq!(dev.terminate(), Some(0));
-    let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
-    let endpoint = free.expect("a port is free").to_string();
-    let config = folder.path().join("peer-1.toml");
-    let text = std::fs::read_to_string(&config).expect("the configuration stays");
-    std::fs::write(&config, text.replace("127.0.0.1:0", &endpoint)).expect("the folder is ours");
-    let _peer = Process::launch(&["peer-server".as_ref(), "--config".as_ref(), config.as_os_str()]);
+    let [endpoint] = free_addresses();
+    let _peer = folder.shell().launch(&folder.server_arguments("peer-1", &[&format!("listen={endpoint}")]));
     let mut databases = DatabaseServiceClient::new(channel(&profile, &endpoint));
-    let deadline = std::time::Instant::now() + PATIENCE;
-    let code = loop {
-        let asked = databases.basis(v1::BasisRequest { database: "garden".to_owned() }).await;
-        let code = from_status(&asked.expect_err("it knows none")).code();
-        // Until it listens.
-        if code != Code::Unreachable || std::time::Instant::now() > deadline {
-            break code;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
+    let listens = async || {
+        let response = databases.basis(v1::BasisRequest { database: "garden".to_owned() }).await;
+        accept(from_status(&response.expect_err("it knows none")).code(), |code| *code != Code::Unreachable)
     };
-    assert_eq!(code, Code::NotReady);
+    assert_eq!(eventually("it listens", listens).await, Code::NotReady);
     let listed = databases.list_databases(v1::ListDatabasesRequest::default()).await;
     assert_eq!(from_status(&listed.expect_err("nobody has told it")).code(), Code::NotReady);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_of_a_deleted_database_reads_the_one_that_was_recreated_under_its_name() {
-    let folder = Folder::new("recreated");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    let folder = Folder::serving(&[]);
     let [old, new] = [folder.client(), folder.client()];
     let create = |client: Client| async move {
         client.create_database("shop", v1::DatabaseOptions::default(), false).await.expect("a free name")

@@ -7,9 +7,8 @@
 //! and a server.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use crate::server::{Folder, annals};
+use annals_suite::harness::{Folder, annals};
 
 #[test]
 fn the_guides_show_what_is_printed() {
@@ -46,8 +45,7 @@ fn docs() -> PathBuf {
 
 /// The guide with what its commands print now, and how that differs from what it shows.
 fn typed(guide: &str, name: &str) -> (String, String) {
-    let folder = Folder::new(&name.replace('.', "-"));
-    let _server = folder.dev(&["--memory", "--sample"]);
+    let folder = Folder::serving(&["--memory", "--sample"]);
     let (mut text, mut differences) = (String::new(), String::new());
     let mut lines = guide.lines().peekable();
     let mut inside = false;
@@ -69,7 +67,7 @@ fn typed(guide: &str, name: &str) -> (String, String) {
             shown.push_str(line);
             shown.push('\n');
         }
-        let printed = printed(&command, &folder);
+        let printed = output_of(&command, &folder);
         if matches(&shown, &printed) {
             text.push_str(&shown);
         } else {
@@ -90,17 +88,12 @@ fn is_open(command: &str) -> bool {
 }
 
 /// What a command prints, without blanks at line ends.
-fn printed(command: &str, folder: &Folder) -> String {
+fn output_of(command: &str, folder: &Folder) -> String {
     let beside = annals().parent().expect("a file lies in a folder");
     let path = format!("{}:{}", beside.display(), std::env::var("PATH").unwrap_or_default());
-    let output = Command::new("sh")
-        .arg("-c")
-        .arg(format!("exec 2>&1\n{command}"))
-        .current_dir(folder.path())
-        .env("PATH", path)
-        .env("ANNALS_PROFILE", folder.profile_file())
-        .output()
-        .expect("a shell is there");
+    let shell = folder.shell().with_env(&[("PATH", &path), ("ANNALS_PROFILE", &folder.file("profile.toml"))]);
+    let output =
+        shell.command_of("sh", &["-c", &format!("exec 2>&1\n{command}")]).output().expect("sh starts");
     let text = String::from_utf8_lossy(&output.stdout);
     let lines =
         text.lines().map(|line| if line.starts_with("  request id: ") { "  request id: …" } else { line });

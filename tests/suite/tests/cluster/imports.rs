@@ -4,49 +4,37 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::Duration;
 
 use annals_client::{Client, Outcome, Read, StreamOptions, TxId};
 use annals_edn::Code;
+use annals_suite::harness::{
+    Folder, Process, Signal, assert_exit, errors, free_addresses, ok, printed, signal,
+};
 use annals_wire::v1;
 
 use crate::load::{self, DATABASE};
-use crate::server::{Folder, Process, errors, signal};
 
 /// Enough, in batches of [`BATCH`], that a command is killed long before it is through.
 const LINES: usize = 60_000;
 const BATCH: usize = 20;
 
-/// A port that nobody listens on at this moment.
-fn free_port() -> u16 {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    listener.local_addr().expect("it is bound").port()
-}
-
 /// A node that listens at an address of our choice.
 fn dev_at(folder: &Folder, listen: &str) -> Process {
-    let data = folder.path().to_str().expect("the temporary directory is named in UTF-8");
-    Process::start(&["dev", "--listen", listen, "--data", data])
+    folder.shell().start(&["dev", "--listen", listen, "--data", &folder.file("")])
 }
 
-fn write(folder: &Folder, lines: impl Iterator<Item = String>) -> PathBuf {
-    let file = folder.path().join("items.edn");
-    std::fs::write(&file, lines.collect::<String>()).expect("the folder is writable");
-    file
+fn items() -> String {
+    (0..LINES).map(|n| format!("{{:item/n {n}}}\n")).collect()
 }
 
-fn items() -> impl Iterator<Item = String> {
-    (0..LINES).map(|n| format!("{{:item/n {n}}}\n"))
-}
-
-fn arguments(file: &Path, batch: usize) -> [OsString; 5] {
+fn arguments(file: &str, batch: usize) -> [OsString; 5] {
     ["import".into(), "--batch".into(), batch.to_string().into(), DATABASE.into(), file.into()]
 }
 
 /// Starts an import and waits until some of it is committed.
-async fn begun(folder: &Folder, client: &Client, file: &Path) -> Child {
+async fn begun(folder: &Folder, client: &Client, file: &str) -> Child {
     let patience = Duration::from_secs(20);
     let before = client.sync(DATABASE, None, patience).await.expect("a basis");
     let import = folder.command(&arguments(file, BATCH)).spawn().expect("annals starts");
@@ -56,8 +44,7 @@ async fn begun(folder: &Folder, client: &Client, file: &Path) -> Child {
 
 /// Waits for the import to end well; everything must be there once.
 async fn assert_whole(import: Child, client: &Client) {
-    let ended = import.wait_with_output().expect("it is ours");
-    assert!(ended.status.success(), "{}", errors(&ended));
+    ok(&import.wait_with_output().expect("it is ours"));
     let counts = load::counts(client).await;
     assert_eq!(counts.len(), LINES);
     load::assert_exactly_once(&[], &counts);
@@ -65,10 +52,7 @@ async fn assert_whole(import: Child, client: &Client) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_behind_a_refusal_is_applied() {
-    let folder = Folder::new("refusal");
-    let _dev = folder.dev(&[]);
-    let client = folder.client();
-    load::create(&client).await;
+    let (folder, client) = load::serve(&[]).await;
     let mut stream = client.transact_stream(DATABASE, StreamOptions::default());
     let ids: Vec<TxId> = (0..1000).map(|_| TxId::random()).collect();
     for (n, id) in ids.iter().enumerate() {
@@ -107,10 +91,7 @@ async fn nothing_behind_a_refusal_is_applied() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refused_batches_go_line_by_line_in_the_order_of_the_file() {
-    let folder = Folder::new("batches");
-    let _dev = folder.dev(&[]);
-    let client = folder.client();
-    load::create(&client).await;
+    let (folder, client) = load::serve(&[]).await;
     let schema = "[{:db/ident :last/key :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
                    {:db/ident :last/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]";
     client.transact(DATABASE, schema).await.expect("the schema");
@@ -122,14 +103,14 @@ async fn refused_batches_go_line_by_line_in_the_order_of_the_file() {
         n if n < 400 && n % 5 == 0 => format!("{{:last/key 1 :last/n {n}}}\n"),
         n => format!("{{:item/n {n}}}\n"),
     };
-    let file = write(&folder, (0..2_000).map(line));
+    let file = folder.write("items.edn", (0..2_000).map(line).collect::<String>());
     for (run, summary) in [(0, "1998 lines"), (1, "1998 lines were imported before")] {
         let ended = folder.run(&arguments(&file, 20), "");
         assert_eq!(ended.status.code(), Some(12), "{}", errors(&ended));
-        let said = String::from_utf8_lossy(&ended.stdout).into_owned();
+        let said = printed(&ended);
         assert!(said.contains(summary) && said.contains("2 bad lines"), "run {run}: {said}");
         for line in [138, 1_503] {
-            let place = format!("{}:{line}:", file.display());
+            let place = format!("{file}:{line}:");
             assert!(errors(&ended).contains(&place), "{place} is not named: {}", errors(&ended));
         }
     }
@@ -152,13 +133,10 @@ async fn history(client: &Client) -> BTreeMap<u64, usize> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_is_taken_up_where_it_was_killed() {
-    let folder = Folder::new("import");
-    let _dev = folder.dev(&[]);
-    let client = folder.client();
-    load::create(&client).await;
-    let file = write(&folder, items());
+    let (folder, client) = load::serve(&[]).await;
+    let file = folder.write("items.edn", items());
     let interrupted = begun(&folder, &client, &file).await;
-    signal("INT", interrupted.id());
+    signal(Signal::INT, interrupted.id());
     let interrupted = interrupted.wait_with_output().expect("it is ours");
     assert_eq!(interrupted.status.signal(), Some(2), "{}", errors(&interrupted));
     assert!(errors(&interrupted).contains("run the same command to resume"), "{}", errors(&interrupted));
@@ -166,22 +144,21 @@ async fn an_import_is_taken_up_where_it_was_killed() {
     first.kill().expect("it is ours");
     assert!(!first.wait().expect("it is ours").success(), "it was through before it was killed");
     let other = folder.run(&arguments(&file, BATCH + 1), "");
-    assert_eq!(other.status.code(), Some(12));
-    assert!(errors(&other).contains("--batch"), "{}", errors(&other));
+    assert_exit(&other, 12, "--batch");
     let second = folder.command(&arguments(&file, BATCH)).spawn().expect("annals starts");
     assert_whole(second, &client).await;
     let third = folder.run(&arguments(&file, BATCH), "");
-    let said = String::from_utf8_lossy(&third.stdout).into_owned();
+    let said = printed(&third);
     assert!(said.starts_with("0 lines, 0 datoms") && said.contains(&format!("{LINES} lines were")), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_outlives_its_server() {
-    let folder = Folder::new("server");
-    let listen = format!("127.0.0.1:{}", free_port());
+    let folder = Folder::empty();
+    let [listen] = free_addresses();
     let dev = dev_at(&folder, &listen);
     load::create(&folder.client()).await;
-    let file = write(&folder, items());
+    let file = folder.write("items.edn", items());
     let mut import = begun(&folder, &folder.client(), &file).await;
     dev.kill();
     // One outage, one line, whatever waits.
@@ -195,38 +172,30 @@ async fn an_import_outlives_its_server() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_outlives_its_leader_and_its_peer() {
-    let folder = Folder::new("members");
-    let _dev = folder.dev(&["--nodes", "3", "--peers", "2"]);
-    let client = folder.client();
-    load::create(&client).await;
-    let file = write(&folder, items());
+    let (folder, client) = load::serve(&["--nodes", "3", "--peers", "2"]).await;
+    let file = folder.write("items.edn", items());
+    let peer = load::peer_pid(&folder, 0).await;
     let import = begun(&folder, &client, &file).await;
-    let status = client.status().await.expect("the status");
-    let leads = |member: &&v1::ProcessStatus| member.role() == v1::ProcessRole::Leader && member.reachable;
-    signal("KILL", status.members.iter().find(leads).expect("a leader").pid);
-    let peer = &folder.profile().endpoints[0];
-    signal("KILL", status.peers.iter().find(|process| process.endpoint == *peer).expect("the peer").pid);
+    signal(Signal::KILL, load::leader(&client).await.pid);
+    signal(Signal::KILL, peer);
     assert_whole(import, &folder.client_of(1)).await;
 }
 
 #[test]
 fn every_row_is_imported_rejected_or_listed() {
-    let folder = Folder::new("accounting");
-    let _dev = folder.dev(&[]);
-    assert!(folder.run(&["db", "create", "music"], "").status.success());
-    let path = folder.path().join("songs.tsv");
+    let folder = Folder::serving(&[]);
+    folder.ok(&["db", "create", "music"]);
     let text = "Catalogue\nno\ttitle\n1\t\"Morning\n-\t-\n2\tNoon\textra\n3\tThe 12\"\n";
-    std::fs::write(&path, text).expect("the directory is writable");
-    let path = path.to_str().expect("the temporary directory is named in UTF-8");
-    let stopped = folder.run(&["import", "music", path, "--yes"], "");
+    let path = &folder.write("songs.tsv", text);
+    let stopped = folder.output(&["import", "music", path, "--yes"]);
     assert!(errors(&stopped).contains("--quotes none"), "{}", errors(&stopped));
-    let ended = folder.run(&["import", "music", path, "--yes", "--quotes=none", "--null=-"], "");
+    let ended = folder.output(&["import", "music", path, "--yes", "--quotes=none", "--null=-"]);
     assert_eq!((stopped.status.code(), ended.status.code()), (Some(12), Some(12)));
     assert!(String::from_utf8_lossy(&ended.stdout).starts_with("2 lines"), "{}", errors(&ended));
     for expected in ["skipped line 1", "(first: line 4)", "songs.tsv:5: error", " --quotes none"] {
         assert!(errors(&ended).contains(expected), "{expected}: {}", errors(&ended));
     }
     let titles =
-        folder.run(&["query", "music", "[:find ?t . :where [?s :songs/no 1] [?s :songs/title ?t]]"], "");
+        folder.output(&["query", "music", "[:find ?t . :where [?s :songs/no 1] [?s :songs/title ?t]]"]);
     assert_eq!(String::from_utf8_lossy(&titles.stdout), "\"\\\"Morning\"\n");
 }

@@ -1,21 +1,17 @@
 //! A peer server's file of key pairs.
 
-use std::time::{Duration, Instant};
-
 use annals_client::{Client, Code, Profile};
 use annals_peer_server::{Config, PeerServer};
+use annals_suite::harness::{Folder, wait_until};
 use annals_wire::v1::access_change::Change;
 
 use crate::policies::{LISTS, User, create_lists, latest, until};
-use crate::server::{Folder, PATIENCE};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_to_the_file_of_pairs_take_effect_without_a_restart() {
-    let folder = Folder::new("pairs-file");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    let folder = Folder::serving(&[]);
     create_lists(&folder.client(), LISTS).await;
-    let (file, pairs, profile) =
-        (folder.path().join("extra.toml"), folder.path().join("pairs"), folder.profile());
+    let (file, profile) = (folder.path().join("extra.toml"), folder.profile());
     let text = format!(
         "cluster_id = 'dev'\nid = 'extra'\nlisten = '127.0.0.1:0'\ntransactors = {:?}\ndatabases = ['lists']\n\
          auth = {{ pairs = ['fixed,one'], pairs_file = 'pairs' }}\naudit.file = 'audit.log'\n\
@@ -31,7 +27,7 @@ async fn changes_to_the_file_of_pairs_take_effect_without_a_restart() {
     let start = async || PeerServer::start(Config::load(&file).expect("a valid file")).await;
     assert_eq!(start().await.err().map(|error| error.code()), Some(Code::Config), "the file must exist");
 
-    let write = |text: &str| std::fs::write(&pairs, text).expect("a writable folder");
+    let write = |text: &str| folder.write("pairs", text);
     write("\u{feff}# applications\r\napp,old\r\n");
     let server = start().await.expect("it starts");
     server.ready().await.expect("it catches up");
@@ -53,11 +49,7 @@ async fn changes_to_the_file_of_pairs_take_effect_without_a_restart() {
         Client::new(&Profile { endpoints: endpoints.to_vec(), transactors: Vec::new(), ..folder.profile() });
     let changes = vec![Change::RevokeKey("ghost".to_owned())];
     admin.expect("a valid profile").update_access(changes).await.expect("it has no effect");
-    let (log, deadline) = (folder.path().join("audit.log"), Instant::now() + PATIENCE);
     let record = r#""change":"revoke key ghost","changed":false"#;
-    while !std::fs::read_to_string(&log).expect("the audit log").contains(record) {
-        assert!(Instant::now() < deadline);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_until("the change is audited", || folder.read("audit.log").contains(record));
     server.stop().await;
 }

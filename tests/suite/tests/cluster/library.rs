@@ -1,12 +1,7 @@
 //! The crate `annalsdb`: one program in every mode, Rust functions, and joins of a cluster with a store.
 
-use std::process::Command;
-
-use annals_suite::harness::annals;
+use annals_suite::harness::Folder;
 use annalsdb::{Client, Code, Config, Edn, Profile, connect, register_function};
-
-use crate::publishing::Annals;
-use crate::server::{Folder, errors};
 
 const SCHEMA: &str = "[{:db/ident :note/title :db/valueType :db.type/string :db/cardinality :db.cardinality/one
                         :db/unique :db.unique/identity}
@@ -16,8 +11,7 @@ const STARS: &str = "[:find ?stars . :in $ ?title :where [?n :note/title ?title]
 /// Saves a profile with a node certificate next to that of `annals dev`, and returns its path.
 fn peer_profile(folder: &Folder) -> String {
     let pki = folder.path().join("pki");
-    let issued = folder.run(&["cert", "node", "app", "--dir", &pki.to_string_lossy()], "");
-    assert!(issued.status.success(), "{}", errors(&issued));
+    folder.ok("cert node app --dir pki");
     let profile =
         Profile { cert: pki.join("node-app.pem"), key: pki.join("node-app.key"), ..folder.profile() };
     let file = folder.path().join("peer.toml");
@@ -61,9 +55,8 @@ async fn the_program(target: &str) -> annalsdb::Result<()> {
 
 #[tokio::test]
 async fn one_program_runs_in_every_mode() {
-    let folder = Folder::new("library");
-    let _dev = folder.dev(&["--nodes", "3", "--peers", "1"]);
-    let directory = folder.path().join("standalone").to_string_lossy().into_owned();
+    let folder = Folder::serving(&["--nodes", "3", "--peers", "1"]);
+    let directory = folder.file("standalone");
     let cluster = format!("cluster:{}", folder.profile_file().display());
     for target in ["memory:", &directory, &cluster, &format!("peer:{}", peer_profile(&folder))] {
         the_program(target).await.unwrap_or_else(|error| panic!("{target}: {error}"));
@@ -104,9 +97,8 @@ async fn queries_call_registered_functions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_query_joins_a_cluster_with_a_store_without_a_temporary_directory() {
-    let folder = Folder::new("library-join");
-    let _dev = folder.dev(&[]);
-    let store = folder.path().join("archive").to_string_lossy().into_owned();
+    let folder = Folder::serving(&[]);
+    let store = folder.file("archive");
     notes(&folder.client(), "today", 4).await;
     notes(&connect(&store).await.expect("a store"), "archive", 3).await;
     let query = "[:find ?title ?now ?then :in $ $old :where [?n :note/title ?title] [?n :note/stars ?now]
@@ -119,30 +111,25 @@ async fn a_query_joins_a_cluster_with_a_store_without_a_temporary_directory() {
     let joined = today.query(query, &[annals_edn::read_one(old).expect("EDN")]).await.expect("a result");
     assert_eq!(joined.to_string(), r#"#{["plan" 4 3]}"#);
 
-    let output = Command::new(annals())
-        .args(["--profile", &profile, "--store", &store, "query", "today", query, "--arg", old])
-        .env("TMPDIR", folder.path().join("missing"))
-        .output()
-        .expect("the command runs");
-    assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), joined.to_string(), "{}", errors(&output));
+    let both = folder.store(&store).with(&["--profile", &profile]);
+    let without_tmp = both.with_env(&[("TMPDIR", &folder.file("missing"))]);
+    assert_eq!(without_tmp.ok(&["query", "today", query, "--arg", old]).trim(), joined.to_string());
 
-    let both = ["--profile", &profile, "--store", &store];
-    assert_eq!(Annals(&folder, &both).ok(&["db", "list"]), "archive\ntoday\n");
-    Annals(&folder, &both).fails(&["db", "delete", "today"], "--profile or --store, but not both");
-    Annals(&folder, &both).fails(&["--store", "misspelled", "db", "list"], "no store found");
-    Annals(&folder, &both[2..]).fails(&["clone", "cluster", "copy"], "does not accept --store");
-    Annals(&folder, &both[2..]).ok(&["backup", "list", &store]);
+    assert_eq!(both.ok(&["db", "list"]), "archive\ntoday\n");
+    both.fails(&["db", "delete", "today"], "--profile or --store, but not both");
+    both.fails(&["--store", "misspelled", "db", "list"], "no store found");
+    folder.store(&store).fails(&["clone", "cluster", "copy"], "does not accept --store");
+    folder.store(&store).ok(&["backup", "list", &store]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_follows_a_published_copy() {
-    let (folder, plan) = (Folder::new("library-copy"), [Edn::string("plan")]);
-    let target = |name| folder.path().join(name).to_string_lossy().into_owned();
-    let publish = || Annals(&folder, &["--store", "source"]).ok(&["publish", "notes", "copy"]);
-    let writer = connect(&target("source")).await.expect("a store");
+    let (folder, plan) = (Folder::empty(), [Edn::string("plan")]);
+    let publish = || folder.store("source").ok(&["publish", "notes", "copy"]);
+    let writer = connect(&folder.file("source")).await.expect("a store");
     notes(&writer, "notes", 1).await;
     publish();
-    let reader = connect(&target("copy")).await.expect("a copy");
+    let reader = connect(&folder.file("copy")).await.expect("a copy");
     let mut watched = reader.subscribe("notes", STARS, &[plan[0].to_string()]);
     assert_eq!(watched.next().await.expect("a result").result.answer(), Edn::long(1));
     for stars in [2, 3, 4] {

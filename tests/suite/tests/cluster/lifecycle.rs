@@ -35,17 +35,17 @@ fn every_reader_agrees_with_the_model_throughout_the_life_of_a_database() {
         let goes_on = failures.lock().expect("not poisoned").len() < MAX_FAILURES;
         seeds.lock().expect("not poisoned").next().filter(|_| goes_on)
     };
-    let work = |worker: usize| {
+    let work = || {
         let (_context, mut server) = (RUNTIME.enter(), None);
         while let Some(seed) = next_seed() {
-            let on = (seed % 4 != 3).then(|| server.get_or_insert_with(|| Server::start(worker)));
+            let on = (seed % 4 != 3).then(|| server.get_or_insert_with(Server::start));
             if let Err(report) = run(seed, on) {
                 failures.lock().expect("not poisoned").push(report);
                 server = None;
             }
         }
     };
-    std::thread::scope(|scope| (0..WORKERS).for_each(|worker| drop(scope.spawn(move || work(worker)))));
+    std::thread::scope(|scope| (0..WORKERS).for_each(|_| drop(scope.spawn(work))));
     let failures = failures.into_inner().expect("not poisoned");
     assert!(failures.is_empty(), "\n{}", failures.join("\n\n"));
 }

@@ -4,81 +4,57 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use annals_client::{Client, Read, TxId};
-use annals_suite::harness::skip_test;
-use annals_wire::v1;
+use annals_client::{Read, TxId};
+use annals_suite::harness::{
+    Folder, Signal, accept, cpu_seconds, errors, eventually, memory_mib, signal, skip_test,
+};
 
 use crate::load::{self, DATABASE, ITEMS};
-use crate::server::{Folder, PATIENCE, errors, signal};
 
 /// Datoms of the large database.
 const ROWS: usize = 1_000_000;
-/// What a stalled result may cost a server, in KiB.
-const MOST_GROWTH: u64 = 64 << 10;
-
-/// Resident memory of a process, in KiB; `None` where there is no /proc.
-fn resident(pid: u32) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.trim().trim_end_matches(" kB").parse().ok()
-}
-
-async fn begin(client: &Client, datoms: bool) -> annals_client::Results {
-    let read = Read::default();
-    if datoms {
-        let components = [":item/n".to_string()];
-        client.datoms(DATABASE, v1::IndexKind::Aevt, v1::DatomsMode::default(), &components, &read).await
-    } else {
-        client.query(DATABASE, ITEMS, &[], &read).await
-    }
-    .expect("the result begins")
-}
+/// What a stalled result may cost a server.
+const MAX_GROWTH_MIB: f64 = 64.0;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_stops_reading_costs_little() {
-    let folder = Folder::new("stalled");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
+    let folder = Folder::serving(&["--peers", "2"]);
     let client = folder.client_of(0);
     load::create(&client).await;
     load::fill(&client, ROWS).await;
-    let status = client.status().await.expect("the status");
-    let endpoint = &folder.profile().endpoints[0];
-    let pid = status.peers.iter().find(|peer| peer.endpoint == *endpoint).expect("the peer is known").pid;
+    let pid = load::peer_pid(&folder, 0).await;
     for datoms in [true, false] {
         // Once to the end, so that what a whole scan leaves in caches is not counted.
-        let mut whole = begin(&client, datoms).await;
+        let mut whole = load::scan(&client, datoms, &Read::default()).await;
         while whole.next_chunk().await.expect("the result goes on").is_some() {}
         assert_eq!(whole.trailer().expect("at the end").row_count as usize, ROWS);
-        let Some(before) = resident(pid) else {
-            skip_test("the memory of a process cannot be read from /proc");
-            return;
+        let Ok(before) = memory_mib(pid, "VmRSS") else {
+            return skip_test("the memory of a process cannot be read from /proc");
         };
-        let mut stalled = begin(&client, datoms).await;
+        let mut stalled = load::scan(&client, datoms, &Read::default()).await;
         stalled.next_chunk().await.expect("the first chunk").expect("there are many");
         // Further round trips on the same connection give the server time to run ahead, if it does.
         for _ in 0..500 {
             client.sync(DATABASE, None, Duration::from_secs(10)).await.expect("the server answers");
-            let growth = resident(pid).expect("it runs").saturating_sub(before);
-            assert!(growth < MOST_GROWTH, "{growth} KiB more, datoms: {datoms}");
+            let growth = memory_mib(pid, "VmRSS").expect("it runs") - before;
+            assert!(growth < MAX_GROWTH_MIB, "{growth} MiB more, datoms: {datoms}");
         }
         drop(stalled);
         // Abandoned results leave nothing behind.
         for _ in 0..50 {
-            let mut abandoned = begin(&client, datoms).await;
+            let mut abandoned = load::scan(&client, datoms, &Read::default()).await;
             abandoned.next_chunk().await.expect("the first chunk").expect("there are many");
         }
-        let growth = resident(pid).expect("it runs").saturating_sub(before);
-        assert!(growth < MOST_GROWTH, "{growth} KiB more after abandoned results, datoms: {datoms}");
+        let growth = memory_mib(pid, "VmRSS").expect("it runs") - before;
+        assert!(growth < MAX_GROWTH_MIB, "{growth} MiB more after abandoned results, datoms: {datoms}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupted_query_leaves_the_server_alive() {
-    let folder = Folder::new("interrupt");
-    let _dev = folder.dev(&[]);
-    load::create(&folder.client()).await;
+    let (folder, _) = load::serve(&[]).await;
     load::fill(&folder.client(), 200_000).await;
     let mut query =
         folder.command(&["query", "--format", "ndjson", DATABASE, ITEMS]).spawn().expect("annals");
@@ -87,42 +63,29 @@ async fn an_interrupted_query_leaves_the_server_alive() {
     output.read_line(&mut line).expect("a row");
     assert!(!line.is_empty(), "the query has begun");
     // Its output is not read any further, so it cannot have ended.
-    signal("INT", query.id());
+    signal(Signal::INT, query.id());
     drop(output);
     let ended = query.wait_with_output().expect("it is ours");
     assert_eq!(ended.status.signal(), Some(2), "{}", errors(&ended));
-    let list = folder.run(&["db", "list"], "");
-    assert!(list.status.success(), "the server is gone: {}", errors(&list));
+    folder.ok("db list");
 }
 
-/// Processor time of a process so far, in ticks (10 ms); `None` where there is no /proc.
-fn processor_ticks(pid: u32) -> Option<u64> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    Some(fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?)
-}
-
-/// Waits until the processor time that the process uses in a fifth of a second is as `wanted`.
-async fn until_ticks(pid: u32, wanted: impl Fn(u64) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let before = processor_ticks(pid).expect("it runs");
+/// Waits until the CPU seconds that the process uses in a fifth of a second are as `wanted`.
+async fn until_cpu(pid: u32, wanted: impl Fn(&f64) -> bool) {
+    let used = async || {
+        let before = cpu_seconds(pid).expect("it runs");
         tokio::time::sleep(Duration::from_millis(200)).await;
-        let used = processor_ticks(pid).expect("it runs") - before;
-        if wanted(used) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{used} ticks in a fifth of a second");
-    }
+        accept(cpu_seconds(pid).expect("it runs") - before, &wanted)
+    };
+    eventually("the server's CPU time is as expected", used).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_stops_computing_when_its_client_is_interrupted() {
-    let folder = Folder::new("cancel");
+    let folder = Folder::empty();
     let dev = folder.dev(&[]);
-    if processor_ticks(dev.pid()).is_none() {
-        skip_test("the CPU time of a process cannot be read from /proc");
-        return;
+    if cpu_seconds(dev.pid()).is_err() {
+        return skip_test("the CPU time of a process cannot be read from /proc");
     }
     load::create(&folder.client()).await;
     load::fill(&folder.client(), 200_000).await;
@@ -130,11 +93,11 @@ async fn a_server_stops_computing_when_its_client_is_interrupted() {
     let pairs = "[:find (max ?c) . :where [_ :item/n ?x]
                   [(q [:find (count ?e) . :in $ ?x :where [?e :item/n ?y] [(< ?y ?x)]] $ ?x) ?c]]";
     let query = folder.command(&["query", "--timeout", "10m", DATABASE, pairs]).spawn().expect("annals");
-    until_ticks(dev.pid(), |used| used >= 5).await;
-    signal("INT", query.id());
+    until_cpu(dev.pid(), |used| *used > 0.045).await;
+    signal(Signal::INT, query.id());
     let ended = query.wait_with_output().expect("it is ours");
     assert_eq!(ended.status.signal(), Some(2), "{}", errors(&ended));
-    until_ticks(dev.pid(), |used| used <= 3).await;
+    until_cpu(dev.pid(), |used| *used < 0.035).await;
 }
 
 /// A small file system on a folder, taken away when dropped.
@@ -164,10 +127,9 @@ fn mount(options: &[&str], folder: &Path) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_loses_nothing() {
-    let folder = Folder::new("full");
+    let folder = Folder::empty();
     let Some(disk) = SmallDisk::on(folder.path()) else {
-        skip_test("a small file system cannot be mounted");
-        return;
+        return skip_test("cannot mount a small tmpfs: this needs Linux, root and the package mount");
     };
     let dev = folder.dev(&[]);
     let client = folder.client();

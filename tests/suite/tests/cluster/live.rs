@@ -12,12 +12,9 @@ mod resumption;
 mod stream;
 mod transactions;
 
-use std::net::TcpListener;
-
-use annals_client::{Client, Profile, Subject};
+use annals_client::{Client, Subject};
+use annals_suite::harness::{Folder, Process, free_addresses};
 use annals_wire::v1;
-
-use crate::server::{Folder, Process};
 
 const SHOP: &str = "shop";
 const SCHEMA: &str = "[
@@ -43,20 +40,26 @@ fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("the variable is a number"))
 }
 
-/// A cluster with one member. It is killed before its directory is removed.
+/// A cluster with one member.  
 struct Cluster {
-    _dev: Process,
     folder: Folder,
     admin: Client,
 }
 
 impl Cluster {
-    fn start(test: &str, peers: usize, settings: &[&str]) -> Cluster {
-        let (folder, peers) = (Folder::new(&format!("live-{test}")), peers.to_string());
+    fn start(peers: usize, settings: &[&str]) -> Cluster {
+        let peers = peers.to_string();
         let mut arguments = vec!["--nodes", "1", "--peers", &peers];
         arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
-        let dev = folder.dev(&arguments);
-        Cluster { _dev: dev, admin: folder.client(), folder }
+        let folder = Folder::serving(&arguments);
+        Cluster { admin: folder.client(), folder }
+    }
+
+    /// A cluster with one peer server and a shop of `count` items.
+    async fn with_shop(count: usize) -> Cluster {
+        let cluster = Cluster::start(1, &[]);
+        create_shop(&cluster.admin, count).await;
+        cluster
     }
 
     /// Commits to the shop, and returns the t.
@@ -66,21 +69,14 @@ impl Cluster {
 
     /// Starts a peer server that the test can kill. Returns it with its address.
     fn extra_peer(&self) -> (Process, String) {
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-        let address = free.expect("a free port");
-        let config = self.folder.path().join("peer-1.toml").display().to_string();
-        let (listen, id) = (format!("listen={address}"), format!("id=extra-{}", address.port()));
-        (
-            Process::start(&["peer-server", "--config", &config, "--set", &listen, "--set", &id]),
-            address.to_string(),
-        )
+        let [address] = free_addresses();
+        let (listen, id) = (format!("listen={address}"), address.replace("127.0.0.1:", "id=extra-"));
+        (self.folder.start_server("peer-1", &[&listen, &id]), address)
     }
 
     /// A client that prefers the peer server at `address` to those of the cluster.
     fn client_via(&self, address: &str) -> Client {
-        let profile = self.folder.profile();
-        let endpoints = [vec![address.to_owned()], profile.endpoints.clone()].concat();
-        Client::new(&Profile { endpoints, ..profile }).expect("a valid profile")
+        self.folder.client_at(&[vec![address.to_owned()], self.folder.profile().endpoints].concat())
     }
 }
 
@@ -94,8 +90,4 @@ async fn create_shop(admin: &Client, count: usize) -> u64 {
 
 fn query(text: &str) -> Subject {
     Subject::query(text, &[])
-}
-
-fn detail<'a>(error: &'a annals_edn::Error, name: &str) -> Option<&'a str> {
-    error.details().iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }

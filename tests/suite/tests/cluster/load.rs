@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use annals_client::{Client, Edn, Read, Results, Row, TxId};
-use annals_edn::Node;
+use annals_client::{Client, Read, Results, Row, TxId};
+use annals_suite::harness::{Folder, PATIENCE, eventually};
 use annals_wire::v1;
 use annals_wire::v1::TimePoint;
 use annals_wire::v1::time_point::Point;
@@ -25,6 +25,34 @@ pub async fn create(client: &Client) {
     client.create_database(DATABASE, v1::DatabaseOptions::default(), false).await.expect("a new database");
     client.sync(DATABASE, None, Duration::from_secs(20)).await.expect("the peers learn of it");
     client.transact(DATABASE, SCHEMA).await.expect("the schema");
+}
+
+/// Starts `annals dev`, and creates the database.
+pub async fn serve(options: &[&str]) -> (Folder, Client) {
+    let folder = Folder::serving(options);
+    let client = folder.client();
+    create(&client).await;
+    (folder, client)
+}
+
+/// Waits until every peer server has `database` at `t`, or else its latest transaction.
+pub async fn sync_peers(folder: &Folder, database: &str, t: Option<u64>) {
+    for peer in 0..folder.profile().endpoints.len() {
+        folder.client_of(peer).sync(database, t, PATIENCE).await.expect("the peer server catches up");
+    }
+}
+
+/// The process of the leader.
+pub async fn leader(client: &Client) -> v1::ProcessStatus {
+    let leads = |member: &&v1::ProcessStatus| member.role() == v1::ProcessRole::Leader && member.reachable;
+    let find = |status: v1::StatusResponse| status.members.iter().find(leads).cloned().ok_or(status.members);
+    eventually("a member leads", async || find(client.status().await.expect("the status"))).await
+}
+
+/// The process id of a peer server of the profile.
+pub async fn peer_pid(folder: &Folder, peer: usize) -> u32 {
+    let (status, profile) = (folder.client().status().await.expect("the status"), folder.profile());
+    status.peers.iter().find(|it| it.endpoint == profile.endpoints[peer]).expect("a known peer server").pid
 }
 
 /// Items `0..count`, in transactions of 10,000. Answers with the last t.
@@ -96,6 +124,16 @@ impl Writers {
     }
 }
 
+/// Begins to read all items, as datoms or with a query.
+pub async fn scan(client: &Client, as_datoms: bool, read: &Read) -> Results {
+    let (index, mode) = (v1::IndexKind::Aevt, v1::DatomsMode::default());
+    let results = match as_datoms {
+        true => client.datoms(DATABASE, index, mode, &[":item/n".to_owned()], read).await,
+        false => client.query(DATABASE, ITEMS, &[], read).await,
+    };
+    results.expect("the result begins")
+}
+
 /// All rows of a result.
 pub async fn rows(mut results: Results) -> Vec<Row> {
     let mut rows = Vec::new();
@@ -115,13 +153,6 @@ pub async fn chunks(mut results: Results) -> Vec<v1::Chunk> {
     chunks
 }
 
-fn long(form: &Edn) -> i64 {
-    match form.node {
-        Node::Long(n) => n,
-        ref other => panic!("{other:?} is no long"),
-    }
-}
-
 /// How often each item is there, by the query and by the log, which must agree.
 pub async fn counts(client: &Client) -> BTreeMap<i64, usize> {
     let mut counts = BTreeMap::new();
@@ -129,14 +160,14 @@ pub async fn counts(client: &Client) -> BTreeMap<i64, usize> {
     // Both at one basis: what was in flight may still commit between the two reads.
     let end = TimePoint { point: Some(Point::TOrTx(results.header().basis_t as i64 + 1)) };
     for row in rows(results).await {
-        *counts.entry(long(&row[1])).or_default() += 1;
+        *counts.entry(row[1].as_long().expect("a number")).or_default() += 1;
     }
     let mut logged: BTreeMap<i64, usize> = BTreeMap::new();
     let log = client.log(DATABASE, None, Some(end), &Read::default()).await.expect("the log");
     for row in rows(log).await {
         // t, then the datom.
         if row[2].to_string() == ":item/n" {
-            *logged.entry(long(&row[3])).or_default() += 1;
+            *logged.entry(row[3].as_long().expect("a number")).or_default() += 1;
         }
     }
     assert_eq!(counts, logged, "the index and the log differ");

@@ -1,5 +1,6 @@
 //! Current servers serve a program generated from a frozen contract: see tests/compatibility/README.md.
 
+use annals_suite::harness::Folder;
 use annals_transport::Channel;
 use v1::database_service_client::DatabaseServiceClient;
 use v1::query_response::Message;
@@ -7,7 +8,6 @@ use v1::query_service_client::QueryServiceClient;
 use v1::transact_service_client::TransactServiceClient;
 use v1::value::Kind;
 
-use crate::server::Folder;
 use crate::wire::channel;
 
 #[allow(
@@ -64,8 +64,7 @@ async fn rows(channel: Channel, t: u64, query: &str, args: &[&str]) -> (u32, usi
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_program_of_the_first_contract_is_served() {
-    let folder = Folder::new("old-program");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let profile = folder.profile();
     let peer = channel(&profile, &profile.endpoints[0]);
     let transactor = channel(&profile, &profile.transactors[0]);

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_client::{Client, Code, Outcome, Read, StreamOptions, TransactStream, TxId};
+use annals_suite::harness::{Folder, Signal, errors, printed, signal};
 
 use crate::load::{self, DATABASE};
-use crate::server::{Folder, PATIENCE, errors, signal};
 
 /// Sends items and takes their outcomes until `count` more are committed.
 async fn write(
@@ -45,21 +45,10 @@ async fn call(client: Client, done: Arc<AtomicBool>) {
     }
 }
 
-/// The leader's process, and that of the peer server that `client` asks first.
-async fn processes(client: &Client, endpoint: &str) -> (u32, u32) {
-    let status = client.status().await.expect("the status");
-    let leader = status.members.iter().find(|member| member.id == status.leader_id.to_string());
-    let peer = status.peers.iter().find(|peer| peer.endpoint == endpoint);
-    (leader.expect("somebody leads").pid, peer.expect("it follows the group").pid)
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_call_and_no_stream_fails_when_the_leader_and_a_peer_server_are_stopped() {
-    let folder = Folder::new("handover");
-    let _dev = folder.dev(&["--nodes", "3", "--peers", "2"]);
-    let client = folder.client();
-    load::create(&client).await;
-    let (leader, peer) = processes(&client, &folder.profile().endpoints[0]).await;
+    let (folder, client) = load::serve(&["--nodes", "3", "--peers", "2"]).await;
+    let (leader, peer) = (load::leader(&client).await.pid, load::peer_pid(&folder, 0).await);
     let done = Arc::new(AtomicBool::new(false));
     let calls = [0, 1].map(|_| tokio::spawn(call(client.clone(), Arc::clone(&done))));
     let mut stream = client.transact_stream(DATABASE, StreamOptions::default());
@@ -67,7 +56,7 @@ async fn no_call_and_no_stream_fails_when_the_leader_and_a_peer_server_are_stopp
     for gone in [Some(leader), Some(peer), None] {
         sent.extend(write(&mut stream, &mut numbers, 1500).await);
         if let Some(pid) = gone {
-            signal("TERM", pid);
+            signal(Signal::TERM, pid);
         }
     }
     while committed(&mut stream).await {}
@@ -80,16 +69,10 @@ async fn no_call_and_no_stream_fails_when_the_leader_and_a_peer_server_are_stopp
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_peers_tell_what_they_know_when_no_transactor_answers() {
-    let folder = Folder::new("down");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
-    let client = folder.client();
-    load::create(&client).await;
-    for peer in [0, 1] {
-        folder.client_of(peer).sync(DATABASE, Some(1), PATIENCE).await.expect("it follows");
-    }
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
+    load::sync_peers(&folder, DATABASE, Some(1)).await;
     let endpoints = folder.profile().endpoints;
-    let (transactor, _) = processes(&client, &endpoints[0]).await;
-    signal("KILL", transactor);
+    signal(Signal::KILL, load::leader(&client).await.pid);
 
     let ask = |arguments: &[&str]| folder.command(arguments).spawn().expect("annals starts");
     let asked = [ask(&["db", "list"]), ask(&["status"])];
@@ -99,7 +82,7 @@ async fn the_peers_tell_what_they_know_when_no_transactor_answers() {
         assert!(errors(output).contains("no transactor answered"), "{}", errors(output));
     }
     assert_eq!(String::from_utf8_lossy(&list.stdout), format!("{DATABASE}\n"));
-    let status = String::from_utf8_lossy(&status.stdout).into_owned();
+    let status = printed(&status);
     assert!(endpoints.iter().all(|endpoint| status.contains(endpoint)), "{status}");
     assert_eq!(status.matches(&format!("{DATABASE} t=1")).count(), 2, "{status}");
     assert_eq!(status.matches("unreachable").count(), 1, "{status}");
@@ -107,8 +90,7 @@ async fn the_peers_tell_what_they_know_when_no_transactor_answers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_never_was_is_not_deleted_at_the_second_attempt() {
-    let folder = Folder::new("never-was");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let mut profile = folder.profile();
     // Nobody listens there.
     profile.transactors.insert(0, "127.0.0.1:1".to_owned());

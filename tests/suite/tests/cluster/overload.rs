@@ -3,18 +3,18 @@
 mod requests;
 
 use std::fmt::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use annals_client::activity::ServerCall;
 use annals_client::{Client, Code, Read};
 use annals_edn::Error;
-use annals_transport::{Authority, Channel, ConnectOptions, Identity, Role, TlsIdentity, connect};
+use annals_suite::harness::{Folder, PATIENCE, accept, eventually};
+use annals_transport::{Channel, Role};
 use annals_wire::error::{from_status, retry_delay};
 use annals_wire::v1;
 use annals_wire::v1::query_response::Message;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 
-use crate::server::{Folder, PATIENCE};
+use crate::wire::{channel_as, detail, running_reads};
 
 const DATABASE: &str = "shop";
 /// Their texts are 4 MB, which is 60 times the cache.
@@ -49,12 +49,7 @@ type Responses = tonic::Streaming<v1::QueryResponse>;
 
 impl User {
     fn new(folder: &Folder, name: &str) -> User {
-        let authority = Authority::open(&folder.path().join("pki")).expect("the cluster's CA");
-        let identity = Identity::client("annals-dev", name, &[Role::Reader]).expect("a valid name");
-        let files = authority.issue(&identity, &[], folder.path(), name).expect("a certificate");
-        let identity = TlsIdentity::load(files).expect("valid certificates");
-        let channel = connect(&folder.profile().endpoints[0], &identity, &ConnectOptions::client());
-        User(QueryServiceClient::new(channel.expect("a valid endpoint")))
+        User(QueryServiceClient::new(channel_as(folder, name, Role::Reader)))
     }
 
     async fn open(&self, query: &str, args: &[&str]) -> Result<Responses, Error> {
@@ -106,10 +101,6 @@ async fn rest(mut responses: Responses) -> (u64, Option<Error>) {
     }
 }
 
-fn detail<'e>(error: &'e Error, name: &str) -> Option<&'e str> {
-    error.details().iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
-}
-
 fn text(key: usize) -> String {
     format!("{:04} ", key * 7 % ITEMS).repeat(400)
 }
@@ -133,7 +124,7 @@ async fn load(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_end_at_a_named_limit_and_the_server_goes_on() {
-    let folder = Folder::new("overload");
+    let folder = Folder::empty();
     let sets = SETTINGS.map(|setting| format!("--set=peer-server.{setting}"));
     let _cluster = folder.dev(&sets.each_ref().map(String::as_str));
     let admin = folder.client();
@@ -195,7 +186,7 @@ async fn concurrency_and_queue_quotas(folder: &Folder, admin: &Client) {
     assert_eq!(retry_delay(&rejected), Some(Duration::from_millis(200)));
     assert_eq!(User::new(folder, "ann").count(POINT).await, 1);
 
-    assert!(folder.run(&["cancel", &id], "").status.success());
+    folder.ok(&["cancel", &id]);
     let (rows, error) = rest(running).await;
     assert!(
         rows > 0 && error.as_ref().is_some_and(|error| error.code() == Code::Cancelled),
@@ -206,18 +197,11 @@ async fn concurrency_and_queue_quotas(folder: &Folder, admin: &Client) {
 
 /// Waits until the principal `single` has `count` reads, and returns their ids.
 async fn reads(admin: &Client, count: usize) -> Vec<String> {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let reports = admin.inspect(&ServerCall::ListQueries { id: None }).await.expect("reports");
-        let queries = reports.into_iter().flat_map(|report| report.queries);
-        let ids: Vec<String> =
-            queries.filter(|query| query.principal == "single").map(|query| query.id).collect();
-        if ids.len() == count {
-            return ids;
-        }
-        assert!(Instant::now() < deadline, "{ids:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let ids = async || {
+        let reads = running_reads(admin).await.into_iter().filter(|read| read.principal == "single");
+        accept(reads.map(|read| read.id).collect::<Vec<_>>(), |ids| ids.len() == count)
+    };
+    eventually("the reads are listed", ids).await
 }
 
 /// The rows are twice the principal's memory.

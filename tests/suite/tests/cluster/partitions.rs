@@ -1,17 +1,17 @@
 //! Peer servers that are cut off from the transactors, overloaded, or short of file descriptors.
 
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Code, Outcome, Profile, StreamOptions, TxId};
 use annals_edn::Error;
 use annals_peer_server::{Config, PeerServer};
-use annals_transport::server::Outcomes;
-use annals_transport::{
-    Authority, Channel, ConnectOptions, Identity, Limits, Routes, Server, TlsFiles, TlsIdentity, connect,
+use annals_suite::harness::{
+    Folder, PATIENCE, Process, Signal, annals, free_addresses, http_get, metric, signal,
 };
+use annals_transport::server::Outcomes;
+use annals_transport::{Authority, Channel, Identity, Limits, Routes, Server, TlsFiles, TlsIdentity};
 use annals_wire::error::RETRY_AFTER_MS;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
@@ -23,7 +23,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::load::{self, DATABASE};
-use crate::server::{Folder, PATIENCE, Process, annals, errors, signal};
+use crate::wire::channel;
 
 /// Longer than any test waits, so a request that is held until its timeout fails the test.
 const FOREVER: Duration = Duration::from_secs(600);
@@ -50,12 +50,6 @@ async fn relay(targets: Vec<String>, dropping: watch::Receiver<bool>) -> SocketA
     address
 }
 
-fn channel(profile: &Profile, endpoint: &str) -> Channel {
-    let files = TlsFiles { ca: profile.ca.clone(), cert: profile.cert.clone(), key: profile.key.clone() };
-    connect(endpoint, &TlsIdentity::load(files).expect("valid files"), &ConnectOptions::client())
-        .expect("valid")
-}
-
 fn transaction(n: i64) -> v1::TransactRequest {
     v1::TransactRequest {
         database: DATABASE.into(),
@@ -64,19 +58,6 @@ fn transaction(n: i64) -> v1::TransactRequest {
         timeout_ms: FOREVER.as_millis() as u32,
         ..Default::default()
     }
-}
-
-fn client_of(folder: &Folder, endpoints: &[String]) -> Client {
-    Client::new(&Profile { endpoints: endpoints.to_vec(), ..folder.profile() }).expect("a valid profile")
-}
-
-/// The value of a metric at a plain health port, or 0.
-fn metric(health: &str, sample: &str) -> u64 {
-    use std::io::{Read, Write};
-    let (mut stream, mut text) = (std::net::TcpStream::connect(health).expect("the port"), String::new());
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n").expect("sent");
-    stream.read_to_string(&mut text).expect("a response");
-    text.lines().find_map(|line| line.strip_prefix(sample)?.trim().parse().ok()).unwrap_or(0)
 }
 
 /// Starts a peer server in this process, with the settings of the first one of `annals dev`.
@@ -94,17 +75,12 @@ pub(crate) async fn relayed_transactor(
     folder: &Folder,
     dropping: watch::Receiver<bool>,
 ) -> (Process, [String; 2]) {
-    let dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
-    // `annals dev` removes its profile when it stops.
-    let profile = std::fs::read(folder.profile_file()).expect("the profile");
-    dev.terminate();
-    std::fs::write(folder.profile_file(), profile).expect("a writable directory");
-    let (direct, file) = (folder.profile().transactors.remove(0), folder.path().join("node-1.toml"));
+    folder.stop_keeping_profile(folder.dev(&[]));
+    let direct = folder.profile().transactors.remove(0);
     let relayed = relay(vec![direct.clone()], dropping).await.to_string();
-    let text = std::fs::read_to_string(&file).expect("its configuration");
-    let text = text.replace(&format!("addr = \"{direct}\""), &format!("addr = \"{relayed}\""));
-    std::fs::write(&file, text).expect("a writable directory");
-    (Process::start(&["transactor".as_ref(), "--config".as_ref(), file.as_os_str()]), [direct, relayed])
+    let [old, new] = [&direct, &relayed].map(|address| format!("addr = \"{address}\""));
+    folder.write("node-1.toml", folder.read("node-1.toml").replace(&old, &new));
+    (folder.start_server("node-1", &[]), [direct, relayed])
 }
 
 /// Checks the errors that a client without retries gets from a peer server that is cut off.
@@ -129,16 +105,16 @@ async fn assert_rejects_early(channel: Channel) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_leave_a_peer_server_whose_packets_are_dropped() {
-    let (folder, (partition, dropping)) = (Folder::new("cut-off"), watch::channel(false));
+    let (folder, (partition, dropping)) = (Folder::empty(), watch::channel(false));
     let (_transactor, [direct, relayed]) = relayed_transactor(&folder, dropping).await;
     let servers =
         [peer_server(&folder, "isolated", &relayed).await, peer_server(&folder, "good", &direct).await];
     let both = servers.each_ref().map(|server| server.local_addr().to_string());
-    let (profile, good) = (folder.profile(), client_of(&folder, &both[1..]));
+    let (profile, good) = (folder.profile(), folder.client_at(&both[1..]));
     load::create(&good).await;
-    client_of(&folder, &both).sync(DATABASE, None, PATIENCE).await.expect("it follows");
+    folder.client_at(&both).sync(DATABASE, None, PATIENCE).await.expect("it follows");
     let options = StreamOptions { timeout: FOREVER, ..StreamOptions::default() };
-    let mut stream = client_of(&folder, &both).transact_stream(DATABASE, options);
+    let mut stream = folder.client_at(&both).transact_stream(DATABASE, options);
     stream.send(TxId::random(), "[{:item/n 0}]").await.expect("sent");
     stream.next().await.expect("committed");
 
@@ -146,7 +122,7 @@ async fn clients_leave_a_peer_server_whose_packets_are_dropped() {
     // A load balancer that gives the isolated server to the first connection only.
     let balancer = async || relay(both.to_vec(), watch::channel(false).1).await.to_string();
     let transact = async |endpoints: &[String], n: i64| {
-        let (client, data) = (client_of(&folder, endpoints), format!("[{{:item/n {n}}}]"));
+        let (client, data) = (folder.client_at(endpoints), format!("[{{:item/n {n}}}]"));
         client.transact_as(DATABASE, &data, TxId::random(), FOREVER).await.expect("it fails over");
     };
     let streamed = async {
@@ -168,17 +144,14 @@ async fn clients_leave_a_peer_server_whose_packets_are_dropped() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_without_retries_does_not_notice_that_the_leader_freezes() {
-    let folder = Folder::new("frozen-leader");
-    let _dev = folder.dev(&["--nodes", "3", "--peers", "1"]);
+    let folder = Folder::serving(&["--nodes", "3", "--peers", "1"]);
     let (client, profile) = (folder.client(), folder.profile());
     load::create(&client).await;
-    let status = client.status().await.expect("the status");
-    let leader = status.members.iter().find(|member| member.id == status.leader_id.to_string());
-    let leader = leader.expect("a leader").pid;
-    signal("STOP", leader);
+    let leader = load::leader(&client).await.pid;
+    signal(Signal::STOP, leader);
     let committed =
         TransactServiceClient::new(channel(&profile, &profile.endpoints[0])).transact(transaction(1)).await;
-    signal("KILL", leader);
+    signal(Signal::KILL, leader);
     committed.expect("the election is invisible");
 }
 
@@ -218,7 +191,7 @@ impl TransactService for Overloaded {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_client_waits_for_the_retry_delay_unless_it_has_another_endpoint() {
-    let folder = Folder::new("retry-delay");
+    let folder = Folder::empty();
     let authority = Authority::create(folder.path(), "test").expect("a new CA");
     let node = Identity::node("test", "1").expect("a valid name");
     let tls = authority.issue(&node, &[], folder.path(), "node").expect("a certificate");
@@ -242,39 +215,30 @@ async fn the_client_waits_for_the_retry_delay_unless_it_has_another_endpoint() {
 
 /// Starts a second peer server that may open 256 files. Returns it, with its endpoint and its health port.
 fn limited_peer_server(folder: &Folder) -> (Process, [String; 2]) {
-    let free = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    let [listen, health] = free.map(|port| port.local_addr().expect("it is bound").to_string());
-    let mut command = Command::new("sh");
-    command.args(["-c", "ulimit -n 256 && exec \"$@\"", "sh"]).arg(annals());
-    command.args(["peer-server", "--config"]).arg(folder.path().join("peer-1.toml"));
+    let [listen, health] = free_addresses();
+    let mut command = folder.shell().command_of("sh", &["-c", "ulimit -n 256 && exec \"$@\"", "sh"]);
+    command.arg(annals()).args(folder.server_arguments("peer-1", &[]));
     command.envs([("ANNALS_ID", "limited"), ("ANNALS_LISTEN", &listen), ("ANNALS_HEALTH_LISTEN", &health)]);
-    let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-    (Process::of(child.expect("annals starts")), [listen, health])
+    (Process::spawn(&mut command).expect("sh starts"), [listen, health])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_succeeds_and_is_counted_as_ok_while_descriptors_are_exhausted() {
-    let folder = Folder::new("descriptors");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
-    load::create(&folder.client()).await;
+    let (folder, _) = load::serve(&[]).await;
     let (_server, [listen, health]) = limited_peer_server(&folder);
-    client_of(&folder, std::slice::from_ref(&listen))
-        .sync(DATABASE, None, PATIENCE)
-        .await
-        .expect("it starts");
+    folder.client_at(std::slice::from_ref(&listen)).sync(DATABASE, None, PATIENCE).await.expect("it starts");
     let _held: Vec<_> =
         (0..300).map(|_| std::net::TcpStream::connect(&listen).expect("a connection")).collect();
 
-    let profile = std::fs::read_to_string(folder.profile_file()).expect("the profile");
-    let profile = profile.replace(&folder.profile().endpoints[0], &listen);
-    std::fs::write(folder.profile_file(), profile).expect("a writable directory");
-    let output = folder.run(&["transact", DATABASE, "-"], "[{:item/n 1}]");
-    assert!(output.status.success(), "{}", errors(&output));
+    folder
+        .write("profile.toml", folder.read("profile.toml").replace(&folder.profile().endpoints[0], &listen));
+    folder.transact(DATABASE, "[{:item/n 1}]");
+    let value = |sample: &str| metric(&http_get(&health, "/metrics"), sample).unwrap_or(0.0) as u64;
     let calls = |status| {
         let method = "annals.v1.TransactService/TransactStream";
-        metric(&health, &format!("annals_calls_total{{method=\"{method}\",status=\"{status}\"}}"))
+        value(&format!("annals_calls_total{{method=\"{method}\",status=\"{status}\"}}"))
     };
     assert_eq!((calls("OK"), calls("CANCELLED")), (1, 0));
-    assert!(metric(&health, "annals_clients_cut_off_total{reason=\"handshake_limit\"}") > 0);
-    assert!((1..200).contains(&metric(&health, "annals_open_files")));
+    assert!(value("annals_clients_cut_off_total{reason=\"handshake_limit\"}") > 0);
+    assert!((1..200).contains(&value("annals_open_files")));
 }

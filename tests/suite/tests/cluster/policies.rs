@@ -2,20 +2,19 @@
 
 mod twins;
 
-use std::time::{Duration, Instant};
-
 use annals_client::{Bearer, Client, Code};
 use annals_edn::Error;
-use annals_transport::{Channel, ConnectOptions, TlsIdentity, connect};
+use annals_suite::harness::{Folder, accept, eventually};
+use annals_transport::{Channel, TlsIdentity};
 use annals_wire::v1::access_change::Change;
 use annals_wire::v1::activity_service_client::ActivityServiceClient;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::v1::read_chunk_request::Request as Read;
 use annals_wire::v1::read_level::Level;
-use annals_wire::{Rows, from_status, v1};
+use annals_wire::{from_status, v1};
 use tonic::Request;
 
-use crate::server::{Folder, PATIENCE, errors};
+use crate::wire;
 
 pub(crate) const LISTS: &str = "lists";
 /// The members of a list can read and write it and its items.
@@ -44,8 +43,7 @@ pub(crate) struct User {
 impl User {
     pub(crate) fn new(folder: &Folder, endpoints: &[String], credential: &str) -> User {
         let identity = TlsIdentity::anonymous(&folder.profile().ca).expect("the CA is there");
-        let open = |endpoint: &String| connect(endpoint, &identity, &ConnectOptions::client());
-        let peers = endpoints.iter().map(open).collect::<Result<_, _>>().expect("valid endpoints");
+        let peers = endpoints.iter().map(|endpoint| wire::open(endpoint, &identity)).collect();
         User { bearer: Bearer::new(credential).expect("a credential"), peers }
     }
 
@@ -119,28 +117,19 @@ pub(crate) fn query(database: v1::DatabaseValue, text: &str) -> v1::QueryRequest
 
 /// Each row as its values, separated by spaces.
 pub(crate) fn rows_of(chunk: &v1::Chunk) -> Vec<String> {
-    let rows = Rows::new(chunk).expect("a valid chunk");
-    let row = |at| rows.row(at).expect("a row").iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
-    (0..rows.len()).map(row).collect()
+    let line = |row: &Vec<_>| row.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+    wire::rows_of(chunk).iter().map(line).collect()
 }
 
 /// Repeats `attempt` until it fails with `code`, or succeeds if that is `None`.
 pub(crate) async fn until<T>(code: Option<Code>, attempt: impl AsyncFn() -> Result<T, Error>) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let error = attempt().await.err();
-        if error.as_ref().map(Error::code) == code {
-            return;
-        }
-        assert!(Instant::now() < deadline, "expected {code:?}, got {error:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let check = async || accept(attempt().await.err(), |error| error.as_ref().map(Error::code) == code);
+    eventually(&format!("the error is {code:?}"), check).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_reads_one_tenant_of_one_database_until_it_is_revoked() {
-    let folder = Folder::new("one-tenant");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
+    let folder = Folder::serving(&["--peers", "2"]);
     let admin = folder.client();
     create_lists(&admin, LISTS).await;
     create_lists(&admin, "other").await;
@@ -171,8 +160,7 @@ async fn a_key_reads_one_tenant_of_one_database_until_it_is_revoked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_member_reads_nothing_through_any_view() {
-    let folder = Folder::new("removed-member");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    let folder = Folder::serving(&[]);
     let admin = folder.client();
     let t = create_lists(&admin, LISTS).await;
     let ann = User::with_policy(&folder, "ann", &[LISTS], MEMBER).await;
@@ -218,8 +206,7 @@ async fn a_removed_member_reads_nothing_through_any_view() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_access_gives_the_cause_of_each_verdict() {
-    let folder = Folder::new("check-access");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    let folder = Folder::serving(&[]);
     let admin = folder.client();
     create_lists(&admin, LISTS).await;
     User::with_policy(&folder, "ann", &[LISTS], MEMBER).await;
@@ -253,20 +240,14 @@ async fn check_access_gives_the_cause_of_each_verdict() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tenant_imports_and_exports_its_own_rows() {
-    let folder = Folder::new("tenant-import");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    let folder = Folder::serving(&[]);
     let admin = folder.client();
     create_lists(&admin, LISTS).await;
     let key = admin.create_access_key("ann", grant("ann", &[LISTS], MEMBER)).await.expect("a key");
-    let run = |arguments: &[&str]| {
-        let mut command = folder.command(arguments);
-        let output = command.current_dir(folder.path()).env("ANNALS_ACCESS_KEY", &key).output();
-        let output = output.expect("annals starts");
-        assert!(output.status.success(), "{arguments:?}: {}", errors(&output));
-    };
-    std::fs::write(folder.path().join("list.csv"), "name,member\nimported,key:ann\n").expect("a file");
-    run(&["import", LISTS, "list.csv", "--namespace", "list", "--yes"]);
-    run(&["export", LISTS, "out.edn"]);
-    let exported = std::fs::read_to_string(folder.path().join("out.edn")).expect("the export");
+    let ann = folder.with_key(&key);
+    folder.write("list.csv", "name,member\nimported,key:ann\n");
+    ann.ok(&["import", LISTS, "list.csv", "--namespace", "list", "--yes"]);
+    ann.ok(&["export", LISTS, "out.edn"]);
+    let exported = folder.read("out.edn");
     assert_eq!(["imported", "milk", "secret"].map(|text| exported.contains(text)), [true, true, false]);
 }

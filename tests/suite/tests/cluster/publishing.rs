@@ -3,84 +3,25 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use annals_db::segment::{Hash, Segment};
+use annals_suite::harness::{Cli, Folder, errors, one_line, printed, wait_until};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
 use ring::hmac;
-
-use crate::server::{Folder, PATIENCE, Process, annals, errors};
 
 const KEY: [u8; 16] = [7; 16];
 const SCHEMA: &str = "[{:db/ident :name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]";
 /// Nothing in it repeats, so that compression leaves it intact.
 const SECRET: &str = "qV7#zK!pX2@mW9&rT5";
-const CLUSTER: [&str; 2] = ["--profile", "profile.toml"];
 
-/// Runs `annals` in a directory, with the options that select a cluster or a store.
-pub struct Annals<'a>(pub &'a Folder, pub &'a [&'a str]);
-
-impl Annals<'_> {
-    fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(annals());
-        command.current_dir(self.0.path()).args(self.1).args(arguments).stdin(Stdio::null());
-        command
-    }
-
-    pub fn output(&self, arguments: &[&str]) -> Output {
-        self.command(arguments).output().expect("annals starts")
-    }
-
-    pub fn ok(&self, arguments: &[&str]) -> String {
-        let output = self.output(arguments);
-        assert!(output.status.success(), "{arguments:?}: {}", errors(&output));
-        String::from_utf8(output.stdout).expect("text")
-    }
-
-    /// Returns standard error, which must contain `expected`.
-    pub fn fails(&self, arguments: &[&str], expected: &str) -> String {
-        let output = self.output(arguments);
-        let message = errors(&output);
-        assert!(!output.status.success() && message.contains(expected), "{arguments:?}: {message}");
-        message
-    }
-
-    pub fn transact(&self, database: &str, forms: &str) {
-        std::fs::write(self.0.path().join("forms.edn"), forms).expect("the directory is writable");
-        self.ok(&["transact", database, "forms.edn"]);
-    }
-
-    fn create(&self, database: &str, name: &str) {
-        self.ok(&["db", "create", database]);
-        self.transact(database, &format!("{SCHEMA} [{{:db/ident :first :name {name:?}}}]"));
-    }
-
-    fn spawn(&self, arguments: &[&str]) -> Process {
-        Process::of(
-            self.command(arguments)
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn()
-                .expect("annals starts"),
-        )
-    }
-
-    /// The names in the database `shop`, or nothing if it cannot be read.
-    fn names(&self) -> String {
-        let output =
-            self.output(&["query", "shop", "[:find [?n ...] :where [_ :name ?n]]", "--format", "edn"]);
-        String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ")
-    }
+fn create(source: &Cli, database: &str, name: &str) {
+    source.create(database, &format!("{SCHEMA} [{{:db/ident :first :name {name:?}}}]"));
 }
 
-fn wait_until(what: &str, is_true: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_true() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+/// The names in the database `shop`, or nothing if it cannot be read.
+fn names(reader: &Cli) -> String {
+    one_line(&printed(&reader.output("query shop '[:find [?n ...] :where [_ :name ?n]]' --format edn")))
 }
 
 /// Whether a segment or a tail file below `path` contains [`SECRET`].
@@ -130,12 +71,13 @@ fn serve(mut stream: &TcpStream, base: &str, root: &Path) -> std::io::Result<()>
 
 #[test]
 fn a_signed_url_reads_clones_and_follows_one_database_and_nothing_else() {
-    let folder = Folder::new("publish-signed");
-    let (_dev, admin, reader) = (folder.dev(&[]), Annals(&folder, &CLUSTER), Annals(&folder, &[]));
-    admin.create("shop", "Ann");
-    admin.create("payroll", SECRET);
+    let folder = Folder::serving(&[]);
+    let (admin, reader) = (&folder, folder.shell());
+    folder.write("forms.edn", "[]");
+    create(admin, "shop", "Ann");
+    create(admin, "payroll", SECRET);
     admin.ok(&["publish", "payroll", "www/shop-2"]);
-    std::fs::write(folder.path().join("key"), URL_SAFE.encode(KEY)).expect("the directory is writable");
+    folder.write("key", URL_SAFE.encode(KEY));
     let base = start_cdn(folder.path().join("www")) + "/shop";
     let published = admin.output(&[
         "publish",
@@ -152,8 +94,8 @@ fn a_signed_url_reads_clones_and_follows_one_database_and_nothing_else() {
     assert!(notes.contains("including its history and log: policies do not apply"), "{notes}");
     let signature = url.split_once("&Signature=").expect("it is signed").1.trim_end_matches('=');
 
-    let holder = Annals(&folder, &["--store", &url]);
-    assert_eq!((holder.ok(&["db", "list"]), holder.names()), ("shop\n".into(), r#"["Ann"]"#.into()));
+    let holder = folder.store(&url);
+    assert_eq!((holder.ok(&["db", "list"]), names(&holder)), ("shop\n".into(), r#"["Ann"]"#.into()));
     assert!(!has_secret(&folder.path().join("www/shop")) && has_secret(&folder.path().join("www/shop-2")));
     let (other, unreachable) = (url.replace("/shop?", "/shop-2?"), url.replace("http:", "ftp:"));
     let mut printed = notes + &reader.ok(&["clone", &url, "clone"]) + &reader.ok(&["clone", &url, "clone"]);
@@ -169,21 +111,21 @@ fn a_signed_url_reads_clones_and_follows_one_database_and_nothing_else() {
     }
     assert!(!printed.contains(signature), "{printed}");
 
-    let _publisher = admin.spawn(&["publish", "shop", "www/shop", "--follow", "--every", "50ms"]);
-    let _follower = reader.spawn(&["follow", &url, "clone", "--every", "50ms"]);
+    let _publisher = admin.launch(&["publish", "shop", "www/shop", "--follow", "--every", "50ms"]);
+    let _follower = reader.launch(&["follow", &url, "clone", "--every", "50ms"]);
     admin.transact("shop", r#"[{:name "Bob"}]"#);
-    let clone = Annals(&folder, &["--store", "clone"]);
-    wait_until("the clone has the transaction", || clone.names() == r#"["Ann" "Bob"]"#);
+    let clone = folder.store("clone");
+    wait_until("the clone has the transaction", || names(&clone) == r#"["Ann" "Bob"]"#);
     let history = ["datoms", "shop", "eavt", "--history"];
     assert_eq!(clone.ok(&history), admin.ok(&history));
 }
 
 #[test]
 fn only_an_admin_publishes_and_only_to_a_location_of_its_own() {
-    let folder = Folder::new("publish-rejected");
-    let (_dev, admin) = (folder.dev(&[]), Annals(&folder, &CLUSTER));
-    admin.create("shop", "Ann");
-    admin.create("payroll", SECRET);
+    let folder = Folder::serving(&[]);
+    let admin = &folder;
+    create(admin, "shop", "Ann");
+    create(admin, "payroll", SECRET);
     admin.ok(&["backup", "payroll", "all/backup"]);
     admin.ok(&["publish", "shop", "shop"]);
     for (arguments, expected) in [
@@ -202,38 +144,37 @@ fn only_an_admin_publishes_and_only_to_a_location_of_its_own() {
     (profile.cert, profile.key) =
         (folder.path().join("pki/client-bob.pem"), folder.path().join("pki/client-bob.key"));
     profile.save(&folder.path().join("bob.toml")).expect("the directory is writable");
-    let writer = Annals(&folder, &["--profile", "bob.toml"]);
-    assert_eq!(writer.names(), r#"["Ann"]"#);
+    let writer = folder.shell().with("--profile bob.toml");
+    assert_eq!(names(&writer), r#"["Ann"]"#);
     for arguments in [&["publish", "shop", "new"][..], &["reindex", "shop"], &["clone", "cluster", "clone"]] {
         writer.fails(arguments, "ROLE_MISSING");
     }
     assert!(!folder.path().join("new").exists() && !has_secret(&folder.path().join("shop")));
 }
 
-fn excision_reaches_the_published_copy(source: &Annals<'_>) {
-    let (path, copy) = (source.0.path().join("copy"), Annals(source.0, &["--store", "copy"]));
-    source.create("shop", SECRET);
-    let _publisher = source.spawn(&["publish", "shop", "copy", "--follow", "--every", "50ms"]);
-    wait_until("it is published", || copy.names().contains(SECRET));
+fn excision_reaches_the_published_copy(folder: &Folder, source: &Cli) {
+    let (path, copy) = (folder.path().join("copy"), folder.store("copy"));
+    create(source, "shop", SECRET);
+    let _publisher = source.launch(&["publish", "shop", "copy", "--follow", "--every", "50ms"]);
+    wait_until("it is published", || names(&copy).contains(SECRET));
     source.transact("shop", &format!(r#"[{{:db/id :first :name "{SECRET} II"}} {{:name "Bob"}}]"#));
-    wait_until("it follows", || copy.names().contains("Bob"));
+    wait_until("it follows", || names(&copy).contains("Bob"));
     assert!(has_secret(&path));
     source.transact("shop", "[{:db/excise :first :db.excise/attrs [:name]}]");
-    wait_until("no file has the excised value", || !has_secret(&path) && copy.names() == r#"["Bob"]"#);
+    wait_until("no file has the excised value", || !has_secret(&path) && names(&copy) == r#"["Bob"]"#);
 }
 
 #[test]
 fn an_excision_in_a_cluster_reaches_the_published_copy() {
-    let folder = Folder::new("publish-excision");
-    let _dev = folder.dev(&[]);
-    excision_reaches_the_published_copy(&Annals(&folder, &CLUSTER));
+    let folder = Folder::serving(&[]);
+    excision_reaches_the_published_copy(&folder, &folder);
 }
 
 #[test]
 fn an_excision_in_a_standalone_store_reaches_the_published_copy() {
-    let folder = Folder::new("publish-standalone");
-    let source = Annals(&folder, &["--store", "standalone"]);
-    source.create("payroll", "Cid");
-    excision_reaches_the_published_copy(&source);
-    assert_eq!(Annals(&folder, &["--store", "copy"]).ok(&["db", "list"]), "shop\n");
+    let folder = Folder::empty();
+    let source = folder.store("standalone");
+    create(&source, "payroll", "Cid");
+    excision_reaches_the_published_copy(&folder, &source);
+    assert_eq!(folder.store("copy").ok(&["db", "list"]), "shop\n");
 }

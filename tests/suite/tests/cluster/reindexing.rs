@@ -4,13 +4,10 @@ use std::path::Path;
 
 use annals_db::segment::{Hash, Root, Segment};
 use annals_store::{Store, url_of};
+use annals_suite::harness::{Folder, files};
 
-use crate::backups::files;
 use crate::compatibility::{copy, home};
-use crate::publishing::Annals;
-use crate::server::Folder;
 
-const CLUSTER: [&str; 2] = ["--profile", "profile.toml"];
 const HISTORY: [&str; 4] = ["datoms", "shop", "eavt", "--history"];
 const FACTS: &str = r#"
     [{:db/ident :name :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/index true}
@@ -46,33 +43,31 @@ fn damage(store: &Path, chosen: impl Fn(&Segment) -> bool) {
 
 #[test]
 fn a_cluster_and_its_backup_have_the_digests_of_their_log() {
-    let folder = Folder::new("reindex-equal");
-    let (_dev, admin) = (folder.dev(&[]), Annals(&folder, &CLUSTER));
+    let folder = Folder::serving(&[]);
     for (database, keep_history) in [("shop", "true"), ("forgetful", "false")] {
-        admin.ok(&["db", "create", database, "--keep-history", keep_history]);
-        admin.transact(database, FACTS);
-        admin.ok(&["backup", database, "backup"]);
-        admin.transact(database, r#"[{:db/id :ann :name "Anne" :visits 3}]"#);
-        let printed = admin.ok(&["reindex", database]);
+        folder.ok(&["db", "create", database, "--keep-history", keep_history]);
+        folder.transact(database, FACTS);
+        folder.ok(&["backup", database, "backup"]);
+        folder.transact(database, r#"[{:db/id :ann :name "Anne" :visits 3}]"#);
+        let printed = folder.ok(&["reindex", database]);
         assert!(
             printed.contains("at t 5 are equal") && rows(&printed).iter().all(|row| row[2] == row[3]),
             "{printed}"
         );
         let count = |view: &[&str]| {
-            admin.ok(&[&["datoms", database, "eavt"], view].concat()).lines().count().to_string()
+            folder.ok(&[&["datoms", database, "eavt"], view].concat()).lines().count().to_string()
         };
         assert_eq!([rows(&printed)[0][1], rows(&printed)[1][1]], [count(&[]), count(&["--history"])]);
-        admin.ok(&["backup", database, "backup"]);
-        assert_eq!(Annals(&folder, &["--store", "backup"]).ok(&["reindex", database]), printed);
+        folder.ok(&["backup", database, "backup"]);
+        assert_eq!(folder.store("backup").ok(&["reindex", database]), printed);
     }
 }
 
 #[test]
 fn an_index_that_differs_from_the_log_is_a_failure() {
-    let folder = Folder::new("reindex-difference");
-    let source = Annals(&folder, &["--store", "standalone"]);
-    source.ok(&["db", "create", "shop"]);
-    source.transact("shop", FACTS);
+    let folder = Folder::empty();
+    let source = folder.store("standalone");
+    source.create("shop", FACTS);
     source.ok(&["reindex", "shop", "--to", "backup"]);
     source.transact("shop", r#"[{:db/id :ann :name "Anne"}]"#);
     source.ok(&["reindex", "shop", "--to", "backup"]);
@@ -87,7 +82,7 @@ fn an_index_that_differs_from_the_log_is_a_failure() {
     store.keep([stored]).expect("it is writable");
     store.name_copied_root(database.incarnation, "shop", 3, &hash, second.t()).expect("it is writable");
 
-    let backup = Annals(&folder, &["--store", "backup"]);
+    let backup = folder.store("backup");
     let message =
         backup.fails(&["reindex", "shop"], "the index avet differs from the log: only the old index has [");
     assert!(message.contains("DATA_LOSS") && message.contains(r#" :name "Anna" "#), "{message}");
@@ -97,10 +92,9 @@ fn an_index_that_differs_from_the_log_is_a_failure() {
 
 #[test]
 fn lost_index_segments_of_a_standalone_store_are_replaced() {
-    let folder = Folder::new("reindex-standalone");
-    let store = Annals(&folder, &["--store", "standalone"]);
-    store.ok(&["db", "create", "shop"]);
-    store.transact("shop", FACTS);
+    let folder = Folder::empty();
+    let store = folder.store("standalone");
+    store.create("shop", FACTS);
     store.transact("shop", r#"[{:db/id :ann :name "Anne"}]"#);
     let (history, intact) = (store.ok(&HISTORY), store.ok(&["reindex", "shop"]));
     damage(&folder.path().join("standalone"), is_leaf);
@@ -133,27 +127,26 @@ fn lost_index_segments_of_a_standalone_store_are_replaced() {
 
 #[test]
 fn lost_index_segments_of_a_cluster_are_replaced_through_a_backup() {
-    let folder = Folder::new("reindex-cluster");
-    let (dev, admin) = (folder.dev(&[]), Annals(&folder, &CLUSTER));
-    admin.ok(&["db", "create", "shop"]);
-    admin.transact("shop", FACTS);
-    admin.ok(&["backup", "shop", "unused"]);
-    admin.transact("shop", r#"[{:db/id :ann :name "Anne"}]"#);
-    let history = admin.ok(&HISTORY);
+    let folder = Folder::empty();
+    let dev = folder.dev(&[]);
+    folder.create("shop", FACTS);
+    folder.ok(&["backup", "shop", "unused"]);
+    folder.transact("shop", r#"[{:db/id :ann :name "Anne"}]"#);
+    let history = folder.ok(&HISTORY);
     damage(&folder.path().join("store"), is_leaf);
-    admin.fails(&["reindex", "shop"], "run this command with '--to DIRECTORY'");
-    admin.ok(&["reindex", "shop", "--to", "rebuilt"]);
-    admin.ok(&["db", "delete", "shop"]);
-    admin.ok(&["restore", "rebuilt", "shop"]);
+    folder.fails(&["reindex", "shop"], "run this command with '--to DIRECTORY'");
+    folder.ok(&["reindex", "shop", "--to", "rebuilt"]);
+    folder.ok(&["db", "delete", "shop"]);
+    folder.ok(&["restore", "rebuilt", "shop"]);
     dev.kill();
     let _dev = folder.dev(&[]);
-    assert_eq!(admin.ok(&HISTORY), history);
+    assert_eq!(folder.ok(&HISTORY), history);
 }
 
 #[test]
 fn indexes_that_the_log_does_not_determine_are_not_replaced() {
-    let folder = Folder::new("reindex-lossy");
-    let store = Annals(&folder, &["--store", "standalone"]);
+    let folder = Folder::empty();
+    let store = folder.store("standalone");
     copy(&home().join("lost-retractions"), &folder.path().join("standalone")).expect("the frozen store");
     let history = || store.ok(&["datoms", "app", "eavt", "--history"]);
     let before = history();
@@ -163,10 +156,9 @@ fn indexes_that_the_log_does_not_determine_are_not_replaced() {
 
 #[test]
 fn the_log_determines_the_indexes_after_an_excision_with_a_cutoff() {
-    let folder = Folder::new("reindex-cutoff");
-    let store = Annals(&folder, &["--store", "standalone"]);
-    store.ok(&["db", "create", "shop"]);
-    store.transact("shop", FACTS);
+    let folder = Folder::empty();
+    let store = folder.store("standalone");
+    store.create("shop", FACTS);
     store.transact("shop", "[{:db/id :ann :visits 3}] [{:db/excise :visits :db.excise/beforeT 3}]");
     let history = store.ok(&HISTORY);
     store.ok(&["reindex", "shop"]);

@@ -1,36 +1,34 @@
 //! `annals repl`, both as a script runner and on a pseudo-terminal, which util-linux `script` provides.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
-use std::process::{ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Stdio};
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
 
-use crate::server::{Folder, PATIENCE, Process, annals, errors};
+use annals_suite::harness::{
+    Folder, PATIENCE, Process, annals, assert_exit, errors, free_addresses, http_get, metric, ok, wait_until,
+};
 
 const SCHEMA: &str = "[{:db/ident :pet/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one
                         :db/unique :db.unique/identity :db/doc \"What it answers to\"}]\n";
 
 /// A server with the database `pets`, which has [`SCHEMA`] at t 1.
-fn start(test: &str) -> (Folder, Process) {
-    let folder = Folder::new(test);
+fn start() -> (Folder, Process) {
+    let folder = Folder::empty();
     let server = folder.dev(&["--memory"]);
-    assert!(folder.run(&["db", "create", "pets"], "").status.success());
-    assert!(folder.run(&["repl", "pets"], SCHEMA).status.success());
+    folder.ok(&["db", "create", "pets"]);
+    ok(&folder.run(&["repl", "pets"], SCHEMA));
     (folder, server)
 }
 
 /// The standard output of a script that must succeed.
 fn script(folder: &Folder, format: &str, text: &str) -> String {
-    let output = folder.run(&["repl", "pets", "--format", format], text);
-    assert!(output.status.success(), "{}", errors(&output));
-    String::from_utf8(output.stdout).expect("the output is UTF-8")
+    ok(&folder.run(&["repl", "pets", "--format", format], text))
 }
 
 #[test]
 fn a_script_runs_every_kind_of_statement() {
-    let (folder, _server) = start("repl-script");
+    let (folder, _server) = start();
     let text = r#"; a comment
 [{:pet/name "Rex ]; \"the\" dog"}]
 [{:pet/name "Tom"}]
@@ -69,7 +67,7 @@ not read"#;
 
 #[test]
 fn a_script_stops_at_its_first_error_and_marks_it() {
-    let (folder, _server) = start("repl-errors");
+    let (folder, _server) = start();
     let cases = [
         ("[:find ?e\n :where [?e :pet/nmae]]", 12, "(line 3, column 13)"),
         ("[:find ?e :in $ % :where (p ?e)] [[(p ?e) [?e :pet/nmae]]]", 12, "(line 2, column 47)"),
@@ -84,37 +82,34 @@ fn a_script_stops_at_its_first_error_and_marks_it() {
     for (statement, code, message) in cases {
         let output =
             folder.run(&["repl", "pets"], &format!("; first\n{statement}\n[{{:pet/name :not-run}}]\n"));
-        assert_eq!(output.status.code(), Some(code), "{statement}: {}", errors(&output));
-        assert!(errors(&output).contains(message), "{statement}: {}", errors(&output));
+        assert_exit(&output, code, message);
         assert_eq!(errors(&output).lines().filter(|line| line.starts_with("error ")).count(), 1);
     }
 }
 
 #[test]
 fn ctrl_c_stops_the_query_on_the_server_and_keeps_the_shell() {
-    let (folder, _server) = start("repl-cancel");
+    let (folder, _server) = start();
     // A second peer server, because that of `annals dev` does not serve metrics.
-    let [endpoint, metrics] = [TcpListener::bind("127.0.0.1:0"), TcpListener::bind("127.0.0.1:0")]
-        .map(|listener| listener.and_then(|free| free.local_addr()).expect("a free port").to_string());
-    let config = folder.path().join("peer-1.toml").display().to_string();
+    let [endpoint, metrics] = free_addresses();
     let (listen, health) = (format!("listen={endpoint}"), format!("health_listen={metrics}"));
-    let _peer = Process::start(&["peer-server", "--config", &config, "--set", &listen, "--set", &health]);
+    let _peer = folder.start_server("peer-1", &[&listen, &health]);
 
     let mut terminal = Terminal::open(&folder, &endpoint, 200);
     terminal.run("\\timeout 10m");
     terminal.send("[:find (count ?c) . :where [(range 100000) [?a ...]] [(range 100000) [?b ...]]\r");
     terminal.send("[(* ?a ?b) ?c] [(neg? ?c)]]\r");
-    wait_for_metric(&metrics, "annals_queries_running 1");
+    wait_for_running_queries(&metrics, 1.0);
     terminal.send("\x03");
     terminal.expect("error CANCELLED");
     terminal.expect(PROMPT);
-    wait_for_metric(&metrics, "annals_queries_running 0");
+    wait_for_running_queries(&metrics, 0.0);
     assert!(terminal.run("[:find ?n :where [(* 6 7) ?n]]").contains("│ 42 │"));
 }
 
 #[test]
 fn ctrl_c_ends_a_watch_and_returns_to_the_prompt() {
-    let (folder, _server) = start("repl-watch");
+    let (folder, _server) = start();
     let mut terminal = Terminal::open(&folder, &folder.profile().endpoints[0], 200);
     let query = "[:find ?name :in $ ?not :where [_ :pet/name ?name] [(not= ?name ?not)]] \"Tom\"";
     terminal.send(&format!("\\watch {query}\r"));
@@ -129,7 +124,7 @@ fn ctrl_c_ends_a_watch_and_returns_to_the_prompt() {
 
 #[test]
 fn a_terminal_has_completion_history_and_no_control_characters_from_data() {
-    let (folder, _server) = start("repl-terminal");
+    let (folder, _server) = start();
     let endpoint = &folder.profile().endpoints[0];
     let mut terminal = Terminal::open(&folder, endpoint, 200);
     terminal.send("[{:pet/n\t");
@@ -151,7 +146,7 @@ fn a_terminal_has_completion_history_and_no_control_characters_from_data() {
 
 #[test]
 fn a_narrow_terminal_is_not_overrun_and_a_stopped_peer_server_is_named() {
-    let (folder, server) = start("repl-narrow");
+    let (folder, server) = start();
     let mut terminal = Terminal::open(&folder, &folder.profile().endpoints[0], 40);
     let query = "[:find ?e :where [?e :pet/name ?name] [?e :pet/name \"Rex\"]]";
     let cases = [
@@ -198,14 +193,14 @@ struct Terminal {
 impl Terminal {
     fn open(folder: &Folder, endpoint: &str, columns: u16) -> Terminal {
         let command = format!("stty cols {columns} rows 50; exec \"$REPL\" repl pets");
-        let mut child = Command::new("script")
-            .args(["-qfc", &command, "/dev/null"])
+        let mut child = folder
+            .shell()
+            .command_of("script", &["-qfc", &command, "/dev/null"])
             .envs([("SHELL", "/bin/sh"), ("TERM", "xterm"), ("ANNALS_ENDPOINTS", endpoint)])
             .env("REPL", annals())
             .env("ANNALS_PROFILE", folder.profile_file())
             .env("XDG_STATE_HOME", folder.path())
             .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
             .spawn()
             .expect("script from util-linux is installed");
         let (keys, mut screen) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
@@ -247,17 +242,7 @@ impl Terminal {
     }
 }
 
-fn wait_for_metric(address: &str, sample: &str) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let (mut stream, mut page) =
-            (TcpStream::connect(address).expect("metrics are served"), String::new());
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the request is sent");
-        stream.read_to_string(&mut page).expect("the response is text");
-        if page.lines().any(|line| line == sample) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "no {sample:?} in {page}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+fn wait_for_running_queries(address: &str, count: f64) {
+    let running = || metric(&http_get(address, "/metrics"), "annals_queries_running");
+    wait_until(&format!("{count} queries run"), || running() == Some(count));
 }

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use annals_client::{Bearer, Client, Code, Profile, Read};
 use annals_replica_native::{DRAFT_SCHEMA, Options, Replica, Scope, Status, Subject, TransactOptions, View};
+use annals_suite::harness::{Folder, PATIENCE, Signal, signal};
 use annals_wire::v1;
 
 use crate::compatibility::frozen_with;
 use crate::policies::grant;
-use crate::server::{Folder, PATIENCE, signal};
 
 const DATABASE: &str = "board";
 const SCHEMA: &str = "[{:db/ident :task/code :db/valueType :db.type/string :db/cardinality :db.cardinality/one
@@ -67,13 +67,12 @@ fn retitle(title: &str) -> String {
 
 /// A client without a peer server.
 fn offline(folder: &Folder) -> Client {
-    Client::new(&Profile { endpoints: Vec::new(), ..folder.profile() }).unwrap()
+    folder.client_at(&[])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offline_and_online_edits_converge_across_restarts_and_a_killed_peer_server() {
-    let folder = Folder::new("replicas");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
+    let folder = Folder::serving(&["--peers", "2"]);
     let (client, directory) = (folder.client(), folder.path().join("laptop"));
     create(&client).await;
     drop(Board::open(&client, &directory).await);
@@ -94,11 +93,11 @@ async fn offline_and_online_edits_converge_across_restarts_and_a_killed_peer_ser
     drop(laptop);
 
     let laptop = Board::open(&folder.client(), &directory).await;
-    let (peers, first) = (client.status().await.unwrap().peers, &folder.profile().endpoints[0]);
+    let first = crate::load::peer_pid(&folder, 0).await;
     for n in 0..EDITS / 10 {
         desk.replica.transact(&format!(r#"[{{:task/title "desk {n}"}}]"#)).unwrap();
     }
-    signal("KILL", peers.iter().find(|peer| peer.endpoint == *first).expect("the peer server in use").pid);
+    signal(Signal::KILL, first);
     for board in [&laptop, &desk] {
         board.until(|status| status.pending == 0).await;
     }
@@ -118,8 +117,7 @@ async fn offline_and_online_edits_converge_across_restarts_and_a_killed_peer_ser
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conflicts_drafts_history_scopes_and_storage_errors_reach_the_application() {
-    let folder = Folder::new("replica-api");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let (client, directory) = (folder.client(), folder.path().join("laptop"));
     create(&client).await;
     drop(Board::open(&client, &directory).await);
@@ -184,8 +182,7 @@ async fn with_key(folder: &Folder, name: &str, grant: v1::Grant) -> Client {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_edits_of_a_reader_are_rejected_and_its_replica_continues() {
-    let folder = Folder::new("replica-reader");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let admin = folder.client();
     create(&admin).await;
     let reader = v1::Grant { role: v1::AccessRole::Reader.into(), ..v1::Grant::default() };
@@ -203,8 +200,7 @@ async fn the_edits_of_a_reader_are_rejected_and_its_replica_continues() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn under_a_policy_offline_edits_of_deleted_and_changed_entities_are_rejected() {
-    let folder = Folder::new("replica-policy");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let (admin, directory) = (folder.client(), folder.path().join("laptop"));
     create(&admin).await;
     let data = r#"[{:db/ident :task/is? :db/fn {:params [?e] :where [[?e :task/code]]}}
@@ -248,8 +244,7 @@ async fn a_transaction_that_the_disk_has_no_room_for_fails_and_the_others_are_ke
         assert_eq!(errors, [None, Some(Code::Storage), None]);
         return assert_eq!(board.titles(&View::Current), r#"["before" "first" "later"]"#);
     }
-    let folder = Folder::new("replica-full");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let (client, directory) = (folder.client(), folder.path().join("laptop"));
     create(&client).await;
     drop(Board::open(&client, &directory).await);
@@ -265,8 +260,7 @@ async fn a_transaction_that_the_disk_has_no_room_for_fails_and_the_others_are_ke
 /// With `ANNALS_FREEZE`, the directory that this version writes is kept there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_this_replica_stores_and_what_earlier_ones_stored_opens() {
-    let folder = Folder::new("replica-format");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let (client, current) = (folder.client(), folder.path().join("current"));
     create(&client).await;
     let board = Board::open(&client, &current).await;

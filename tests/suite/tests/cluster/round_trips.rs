@@ -3,9 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 
 use annals_edn::{Edn, Node, read_one};
+use annals_suite::harness::{Folder, errors, ok};
 use fastrand::Rng;
-
-use crate::server::{Folder, errors};
 
 const FORMATS: [&str; 5] = ["edn", "ndjson", "json", "csv", "tsv"];
 const ENTITIES: usize = 30;
@@ -131,29 +130,22 @@ fn entity(rng: &mut Rng, at: usize) -> String {
 /// Runs a command that must succeed; its standard output and standard error.
 fn run(folder: &Folder, arguments: &[&str], input: &str) -> (String, String) {
     let ended = folder.run(arguments, input);
-    assert!(ended.status.success(), "{arguments:?}: {}", errors(&ended));
-    (String::from_utf8_lossy(&ended.stdout).into_owned(), errors(&ended))
-}
-
-fn create(folder: &Folder, database: &str, transactions: &str) {
-    run(folder, &["db", "create", database], "");
-    run(folder, &["transact", database], transactions);
+    (ok(&ended), errors(&ended))
 }
 
 /// Exports `database` and imports the file into a new one; the name of the copy and the export's warnings.
 fn copy(folder: &Folder, database: &str, format: &str) -> (String, String) {
-    let (copy, file) = (format!("{database}-{format}"), folder.path().join(format!("{database}.{format}")));
-    let file = file.to_str().expect("the temporary directory is named in UTF-8");
+    let (copy, file) = (format!("{database}-{format}"), &format!("{database}.{format}"));
     let (_, warnings) = run(folder, &["export", database, file], "");
-    run(folder, &["db", "create", &copy], "");
-    run(folder, &["import", &copy, file, "--yes"], "");
+    folder.ok(&["db", "create", &copy]);
+    folder.ok(&["import", &copy, file, "--yes"]);
     (copy, warnings)
 }
 
 /// All facts about entities with a label or an ident, which take the place of their ids, and the number of labels.
 fn facts(folder: &Folder, database: &str) -> (BTreeSet<String>, usize) {
     let query = "[:find ?e ?a ?v :where [?e ?x ?v] [?x :db/ident ?a] (not [?e :db/txInstant])]";
-    let rows = read_one(&run(folder, &["query", database, query], "").0).expect("the result is EDN");
+    let rows = read_one(&folder.ok(&["query", database, query])).expect("the result is EDN");
     let rows: Vec<&[Edn]> = rows.as_set().expect("a relation").iter().filter_map(Edn::as_seq).collect();
     let named = |ident: &'static str| rows.iter().filter(move |row| row[1].to_string() == ident);
     let names: HashMap<Option<i64>, &Edn> =
@@ -170,13 +162,12 @@ fn facts(folder: &Folder, database: &str) -> (BTreeSet<String>, usize) {
 
 #[test]
 fn generated_databases_survive_every_format() {
-    let folder = Folder::new("round-trips");
-    let _dev = folder.dev(&["--memory"]);
+    let folder = Folder::serving(&["--memory"]);
     let seeds = std::env::var("ANNALS_ROUND_TRIP_SEEDS").ok().and_then(|seeds| seeds.parse().ok());
     for seed in 0..seeds.unwrap_or(3) {
         let (mut rng, database) = (Rng::with_seed(seed), format!("seed{seed}"));
         let entities: String = (0..ENTITIES).map(|at| entity(&mut rng, at)).collect();
-        create(&folder, &database, &format!("{}\n[{entities}]", schema()));
+        folder.create(&database, &format!("{}\n[{entities}]", schema()));
         let (expected, count) = facts(&folder, &database);
         assert!(count >= ENTITIES);
         for format in FORMATS {
@@ -191,8 +182,7 @@ fn generated_databases_survive_every_format() {
 
 #[test]
 fn an_export_names_what_it_omits_and_imports_the_rest() {
-    let folder = Folder::new("omissions");
-    let _dev = folder.dev(&["--memory"]);
+    let folder = Folder::serving(&["--memory"]);
     let data = r#"[{:db/ident :g/slot :db/valueType :db.type/tuple :db/tupleAttrs [:g/next :one/long]
                     :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}]
         [{:db/id :g/next :db/doc "the successor" :one/string "about an attribute"}
@@ -200,7 +190,7 @@ fn an_export_names_what_it_omits_and_imports_the_rest() {
          {:db/ident :g/spec :db.entity/attrs [:g/label :one/long] :db.entity/always [:one/uuid]}
          {:db/id "a" :g/label "a" :g/likes [7 "annals.tx" "b"]} {:db/id "b" :g/label "b"}
          {:g/label "c" :g/next "a" :one/long 1} {:g/label "d" :g/next "b" :one/long 1}]"#;
-    create(&folder, "odd", &format!("{}\n{data}", schema()));
+    folder.create("odd", &format!("{}\n{data}", schema()));
     for format in FORMATS {
         let (copy, warnings) = copy(&folder, "odd", format);
         for omitted in [":one/boolean (1)", ":one/string (1)", ":db.entity/always (1)", ":g/likes (2)"] {
@@ -239,19 +229,17 @@ const RENAMED: &str = r#"
 
 #[test]
 fn an_export_after_renames_keeps_composites_functions_and_former_names() {
-    let folder = Folder::new("renamed");
-    let _dev = folder.dev(&["--memory"]);
+    let folder = Folder::serving(&["--memory"]);
     let open = "[:find ?b ?t :where [?e :d/b ?b] [?e :d/tenant ?t] [(f/open? ?e)]]";
     for (database, history, formats) in [("kept", "true", &FORMATS[..]), ("dropped", "false", &FORMATS[..1])]
     {
-        run(&folder, &["db", "create", database, "--keep-history", history], "");
+        folder.ok(&["db", "create", database, "--keep-history", history]);
         run(&folder, &["transact", database], RENAMED);
         for format in formats {
             let (copy, _) = copy(&folder, database, format);
-            let file = folder.path().join(format!("{database}.{format}"));
-            let file = file.to_str().expect("the temporary directory is named in UTF-8");
-            assert!(run(&folder, &["import", &copy, file], "").0.starts_with("0 lines"), "{copy}");
-            assert_eq!(run(&folder, &["query", &copy, open], "").0, "#{[\"x\" \"acme\"]}\n", "{copy}");
+            let file = &format!("{database}.{format}");
+            assert!(folder.ok(&["import", &copy, file]).starts_with("0 lines"), "{copy}");
+            assert_eq!(folder.ok(&["query", &copy, open]), "#{[\"x\" \"acme\"]}\n", "{copy}");
             let rejection = |data: &str| errors(&folder.run(&["transact", &copy], data));
             assert!(rejection("[{:d/b \"y\" :db/ensure :d/spec}]").contains("ENTITY_ATTR"), "{copy}");
             if !matches!(*format, "csv" | "tsv") {
@@ -262,36 +250,33 @@ fn an_export_after_renames_keeps_composites_functions_and_former_names() {
         }
     }
     let names = "[:find ?name . :where [(entid $ :d/org) ?a] [?a :db/ident ?name]]";
-    assert_eq!(run(&folder, &["query", "kept-csv", names], "").0, ":d/owner\n");
+    assert_eq!(folder.ok(&["query", "kept-csv", names]), ":d/owner\n");
 }
 
 #[test]
 fn an_alias_is_not_taken_from_another_entity() {
-    let folder = Folder::new("aliases");
-    let _dev = folder.dev(&["--memory"]);
+    let folder = Folder::serving(&["--memory"]);
     let declare = "[{:db/ident :d/tenant :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]";
-    create(&folder, "old", &format!("{declare} [{{:db/id :d/tenant :db/ident :d/org}}] [{{:d/org 1}}]"));
-    create(&folder, "other", &format!("{declare} [{{:d/tenant 2}}]"));
-    let (export, _) = run(&folder, &["export", "old"], "");
+    folder.create("old", &format!("{declare} [{{:db/id :d/tenant :db/ident :d/org}}] [{{:d/org 1}}]"));
+    folder.create("other", &format!("{declare} [{{:d/tenant 2}}]"));
+    let export = folder.ok(&["export", "old"]);
     let (_, warnings) = run(&folder, &["import", "other", "-"], &export);
     assert!(warnings.contains(":d/tenant, a former name of :d/org, names another entity"), "{warnings}");
     let values = "[:find ?t ?o :where [_ :d/tenant ?t] [_ :d/org ?o]]";
-    assert_eq!(run(&folder, &["query", "other", values], "").0, "#{[2 1]}\n");
+    assert_eq!(folder.ok(&["query", "other", values]), "#{[2 1]}\n");
 }
 
 #[test]
 fn an_export_is_what_its_name_says() {
-    let folder = Folder::new("export-names");
-    let _dev = folder.dev(&["--memory"]);
-    run(&folder, &["db", "create", "empty"], "");
+    let folder = Folder::serving(&["--memory"]);
+    folder.ok(&["db", "create", "empty"]);
     let rejected =
         [("a.xlsx", "csv"), ("a.csv.gz", "csv"), ("a.ZIP", "edn"), ("a.7z", "edn"), ("a.json", "csv")];
     let accepted = [("a.txt", "csv"), ("a", "json"), ("a.2026-12-18", "edn"), ("a.JSONL", "ndjson")];
     for (cases, code) in [(&rejected[..], 12), (&accepted[..], 0)] {
         for (name, format) in cases {
             let file = folder.path().join(name);
-            let path = file.to_str().expect("the temporary directory is named in UTF-8");
-            let ended = folder.run(&["export", "empty", path, "--format", format], "");
+            let ended = folder.output(&["export", "empty", name, "--format", format]);
             assert_eq!((ended.status.code(), file.exists()), (Some(code), code == 0), "{name}");
         }
     }
@@ -299,8 +284,7 @@ fn an_export_is_what_its_name_says() {
 
 #[test]
 fn queries_and_exports_guard_everything_but_numbers() {
-    let folder = Folder::new("guards");
-    let _dev = folder.dev(&["--memory"]);
+    let folder = Folder::serving(&["--memory"]);
     let cases = [
         ("double", "##-Inf", "-Infinity"),
         ("float", "##-Inf", "-Infinity"),
@@ -311,13 +295,13 @@ fn queries_and_exports_guard_everything_but_numbers() {
         ("uri", "#uri \"+1-2\"", "\"\"\"+1-2\"\"\""),
     ];
     let entity: String = cases.iter().map(|(name, value, _)| format!(":one/{name} {value} ")).collect();
-    create(&folder, "cells", &format!("{}\n[{{{entity}}}]", schema()));
-    let (export, _) = run(&folder, &["export", "cells", "--format", "csv"], "");
+    folder.create("cells", &format!("{}\n[{{{entity}}}]", schema()));
+    let export = folder.ok(&["export", "cells", "--format", "csv"]);
     let lines: Vec<Vec<&str>> = export.lines().map(|line| line.split(',').collect()).collect();
     assert!(lines[0][0].ends_with("\"\"\"=g/formula:string\"\"\""), "{export}");
     for (name, _, cell) in cases {
         let query = format!("[:find ?v :keys =v :where [_ :one/{name} ?v]]");
-        let (result, _) = run(&folder, &["query", "cells", &query, "--format", "csv"], "");
+        let result = folder.ok(&["query", "cells", &query, "--format", "csv"]);
         assert_eq!(result, format!("\"\"\"=v\"\"\"\r\n{cell}\r\n"));
         let column = lines[0].iter().position(|header| *header == format!("one/{name}:{name}"));
         assert_eq!(column.map(|at| lines[1][at]), Some(cell));

@@ -4,6 +4,7 @@ use annals_client::Code;
 use annals_db::{Incarnation, T};
 use annals_edn::Error;
 use annals_peer_server::cursor::token::Token;
+use annals_suite::harness::Folder;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 use annals_wire::v1::read_chunk_request::Request as Read;
@@ -12,7 +13,6 @@ use bytes::Bytes;
 use crate::policies::{
     LISTS, MEMBER, REMOVE_ANN, TEXTS, User, create_lists, grant, latest, query, rows_of, until,
 };
-use crate::server::Folder;
 
 const ITEMS: usize = 600;
 
@@ -42,8 +42,7 @@ async fn fill(folder: &Folder) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_result_continues_on_any_server_under_the_policy_that_it_started_with() {
-    let folder = Folder::new("sealed-resume");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
+    let folder = Folder::serving(&["--peers", "2"]);
     fill(&folder).await;
     let ann = User::with_policy(&folder, "ann", &[LISTS], MEMBER).await;
     let mut response = ann.chunk(0, read(Bytes::new())).await.expect("the first chunk");
@@ -68,8 +67,7 @@ async fn a_result_continues_on_any_server_under_the_policy_that_it_started_with(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_needs_the_same_principal_rights_and_secret() {
-    let folder = Folder::new("sealed-rejections");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    let folder = Folder::serving(&[]);
     let admin = folder.client();
     fill(&folder).await;
     let ann = User::with_policy(&folder, "ann", &[LISTS], MEMBER).await;

@@ -1,9 +1,8 @@
 //! Speculation and stored functions through the thin client: results match a commit, and nothing is written.
 
 use annals_client::{Client, Code, Edn, Read, With};
+use annals_suite::harness::Folder;
 use annals_wire::v1;
-
-use crate::server::{Folder, errors};
 
 const SCHEMA: &str = r#"[
   {:db/ident :c/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
@@ -24,8 +23,7 @@ fn reading(with: With) -> Read {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_chain_of_drafts_is_read_and_forgotten() {
-    let folder = Folder::new("speculation");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
+    let folder = Folder::serving(&["--peers", "2"]);
     let client = folder.client();
     client.create_database("drafts", v1::DatabaseOptions::default(), false).await.expect("a new database");
     client.transact("drafts", SCHEMA).await.expect("the schema");
@@ -84,7 +82,7 @@ fn point(t: u64) -> v1::TimePoint {
 async fn refusals(client: &Client) {
     let refused = async |with: With| client.with("drafts", &reading(with)).await.expect_err("it is refused");
     let error = refused(With::new().and("[]").and(r#"[[:c/inc [:c/name "a"] -5]]"#)).await;
-    let with = error.details().iter().find(|(name, _)| name == "with").map(|(_, at)| at.as_str());
+    let with = crate::wire::detail(&error, "with");
     assert_eq!((error.code(), with), (Code::EntityPred, Some("1")));
     let error = refused((0..65).fold(With::new(), |with, _| with.and("[]"))).await;
     assert_eq!(error.code(), Code::InvalidArgument);
@@ -108,14 +106,9 @@ async fn schemas_of_branches_are_kept_apart(client: &Client) {
 }
 
 fn from_the_command_line(folder: &Folder) {
-    let draft = folder.path().join("draft.edn");
-    std::fs::write(&draft, r#"[[:c/inc [:c/name "a"] 1]] [[:c/inc [:c/name "a"] 1]]"#).expect("a file");
-    let draft = draft.to_str().expect("a path of UTF-8");
+    let draft = &folder.write("draft.edn", r#"[[:c/inc [:c/name "a"] 1]] [[:c/inc [:c/name "a"] 1]]"#);
     let query = "[:find ?n . :where [?e :c/name \"a\"] [?e :c/n ?n]]";
-    let output = folder.run(&["query", "--format", "edn", "--with", draft, "drafts", query], "");
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "3\n", "{}", errors(&output));
-    let output = folder.run(&["transact", "--dry-run", "drafts", draft], "");
-    assert_eq!(String::from_utf8_lossy(&output.stdout).lines().count(), 2, "{}", errors(&output));
-    let output = folder.run(&["query", "--format", "edn", "drafts", query], "");
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "1\n", "{}", errors(&output));
+    assert_eq!(folder.ok(&["query", "--format", "edn", "--with", draft, "drafts", query]), "3\n");
+    assert_eq!(folder.ok(&["transact", "--dry-run", "drafts", draft]).lines().count(), 2);
+    assert_eq!(folder.ok(&["query", "--format", "edn", "drafts", query]), "1\n");
 }

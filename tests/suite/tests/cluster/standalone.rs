@@ -8,8 +8,8 @@ mod recovery;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use annals_suite::harness::Folder;
 use annalsdb::{Client, Code, Config, DEFAULT_TIMEOUT, Edn, Outcome, Read, StreamOptions, TxId, connect};
-use tempfile::TempDir;
 use tokio::task::JoinSet;
 
 const SCHEMA: &str = "[{:db/ident :k/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one
@@ -20,18 +20,18 @@ const VALUE: &str = r#"[:find ?n . :where [?e :k/name "c"] [?e :k/n ?n]]"#;
 const COUNT: &str = "[:find (count ?e) . :where [?e :k/name]]";
 
 /// A directory with the database `db`, which has the schema and a counter at t 2.
-struct Fixture(TempDir);
+struct Fixture(Folder);
 
 impl Fixture {
     async fn new() -> (Fixture, Client) {
-        let fixture = Fixture(tempfile::tempdir().unwrap());
+        let fixture = Fixture(Folder::empty());
         let client = fixture.client().await;
         create(&client).await;
         (fixture, client)
     }
 
     fn location(&self) -> String {
-        self.0.path().join("store").to_string_lossy().into_owned()
+        self.0.file("store")
     }
 
     async fn client(&self) -> Client {
@@ -201,7 +201,7 @@ async fn every_client_sees_a_database_deleted_and_recreated() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_creation_creates_a_store() {
-    let fixture = Fixture(tempfile::tempdir().unwrap());
+    let fixture = Fixture(Folder::empty());
     let client = fixture.client().await;
     let (read, written) = (client.db("db").await.err(), client.transact("db", "[]").await.err());
     for error in [read, written, client.list_databases().await.err()].map(Option::unwrap) {

@@ -1,17 +1,16 @@
 //! A query at a given t and view returns the same result at any time and on any server, while storage operations run in
 //! a random order. `ANNALS_SEED` selects another order.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use annals_client::Client;
 use annals_db::segment::Hash;
 use annals_peer::Peer;
+use annals_suite::harness::{Cli, Folder, PATIENCE, Process};
 use fastrand::Rng;
 
-use crate::backups::{Follower, done, followed};
+use crate::backups::{follow, followed};
 use crate::load::{self, DATABASE};
-use crate::server::{Folder, PATIENCE, Process, annals, errors};
 
 const CLUSTER: [&str; 4] = ["--nodes", "3", "--peers", "2"];
 const SCHEMA: &str = "[{:db/ident :item/key :db/valueType :db.type/long :db/cardinality :db.cardinality/one
@@ -45,22 +44,15 @@ struct Trial {
 
 impl Trial {
     /// Members with stores of their own that let go soon, and a peer server that caches nothing.
-    fn start(name: &str, seed: u64) -> (Trial, Process) {
-        let folder = Folder::new(name);
+    fn start(seed: u64) -> (Trial, Process) {
+        let folder = Folder::empty();
         assert_eq!(folder.dev(&CLUSTER).terminate(), Some(0));
         let members = ["node-1", "node-2", "node-3"].map(|name| (name, "[index]\nretain_seconds = 4"));
         for (name, more) in members.into_iter().chain([("peer-1", "[cache]\nmemory = 1"), ("peer-2", "")]) {
-            let config = folder.path().join(format!("{name}.toml"));
-            let usual = std::fs::read_to_string(&config).expect("its configuration was written");
-            let own: Vec<&str> = usual.lines().filter(|line| !line.starts_with("store = ")).collect();
-            std::fs::write(&config, format!("{}\n{more}\n", own.join("\n"))).expect("it is ours");
+            folder.use_own_store(name, more);
         }
         let dev = folder.dev(&CLUSTER);
         (Trial { folder, random: Rng::with_seed(seed), t: 0, answered: Vec::new() }, dev)
-    }
-
-    fn place(&self, name: &str) -> String {
-        self.folder.path().join(name).to_string_lossy().into_owned()
     }
 
     /// Adds, replaces and retracts, and notes an answer about what is then.
@@ -75,78 +67,60 @@ impl Trial {
         {
             self.t = client.transact(DATABASE, &format!("[{forms}]")).await.expect("it is committed").t;
         }
-        self.arrived(DATABASE).await;
+        load::sync_peers(&self.folder, DATABASE, None).await;
         let (t, earlier) = (self.t.to_string(), self.random.u64(1..self.t).to_string());
         let views = [&[][..], &["--history"], &["--since", &earlier]];
         let view = views[self.random.usize(0..views.len())];
         let asked = [&[QUERIES[self.random.usize(0..QUERIES.len())], "--as-of", &t], view].concat();
-        let answer = done(&self.folder, &[&["query", DATABASE], &asked[..]].concat());
+        let answer = self.folder.ok(&[&["query", DATABASE], &asked[..]].concat());
         self.answered.push((asked.into_iter().map(str::to_owned).collect(), answer));
     }
 
-    async fn arrived(&self, database: &str) {
-        for peer in 0..2 {
-            self.folder.client_of(peer).sync(database, None, PATIENCE).await.expect("it gets there");
-        }
-    }
-
     /// Asks the last question again, and two of the others.
-    fn check(&mut self, command: impl Fn(&Folder) -> Command) {
+    fn check(&mut self, reader: &Cli, database: &str) {
         let count = self.answered.len();
         for number in [count - 1, self.random.usize(0..count), self.random.usize(0..count)] {
-            let ((asked, expected), mut command) = (&self.answered[number], command(&self.folder));
-            let output = command.args(asked).output().expect("annals starts");
-            assert!(output.stdout == expected.as_bytes(), "{command:?}: {}", errors(&output));
+            let (asked, expected) = &self.answered[number];
+            assert!(reader.with(&["query", database]).ok(asked) == *expected, "{database}: {asked:?}");
         }
     }
 
     async fn check_peers(&mut self, database: &str) {
-        self.arrived(database).await;
+        load::sync_peers(&self.folder, database, None).await;
         for endpoint in self.folder.profile().endpoints {
-            self.check(|folder| {
-                let mut command = folder.command(&["query", database]);
-                command.env("ANNALS_ENDPOINTS", format!("[{endpoint:?}]"));
-                command
-            });
+            self.check(&self.folder.with_env(&[("ANNALS_ENDPOINTS", &format!("[{endpoint:?}]"))]), database);
         }
-    }
-
-    fn check_store(&mut self, place: &str) {
-        self.check(|_| {
-            let mut command = Command::new(annals());
-            command.args(["--store", place, "query", DATABASE]);
-            command
-        });
     }
 
     async fn undergo(&mut self, event: Event, mut dev: Process) -> Process {
         let ([backup, copy, second], new) =
-            (["backup", "copy", "second"].map(|name| self.place(name)), format!("at-{}", self.t));
+            (["backup", "copy", "second"].map(|name| self.folder.file(name)), format!("at-{}", self.t));
         match event {
             Event::Index => {
                 drop(self.folder.client().checkpoint(DATABASE, PATIENCE).await.expect("it is indexed"))
             }
-            Event::Collect => drop(done(&self.folder, &["gc"])),
+            Event::Collect => drop(self.folder.ok(&["gc"])),
             Event::Restore => {
-                done(&self.folder, &["backup", DATABASE, &backup]);
-                done(&self.folder, &["backup", "prune", &backup, "--keep", "1"]);
-                done(&self.folder, &["restore", &backup, DATABASE, "--as", &new]);
+                self.folder.ok(&["backup", DATABASE, &backup]);
+                self.folder.ok(&["backup", "prune", &backup, "--keep", "1"]);
+                self.folder.ok(&["restore", &backup, DATABASE, "--as", &new]);
             }
-            Event::Fork => drop(done(&self.folder, &["fork", DATABASE, &new])),
+            Event::Fork => drop(self.folder.ok(&["fork", DATABASE, &new])),
             Event::Clone => {
-                done(&self.folder, &["clone", "cluster", &copy]);
-                self.check_store(&copy);
+                self.folder.ok(&["clone", "cluster", &copy]);
+                self.check(&self.folder.store(&copy), DATABASE);
             }
             Event::Follow => {
-                let _follower = Follower::start(&self.folder, "cluster", &copy);
-                followed(&self.folder, &copy, self.t).await;
-                done(&self.folder, &["clone", &copy, &second]);
-                self.check_store(&second);
-                done(&self.folder, &["restore", &second, DATABASE, "--as", &new]);
+                let _follower = follow(&self.folder, "cluster", &copy);
+                followed(&self.folder, &copy, self.t);
+                self.folder.ok(&["clone", &copy, &second]);
+                self.check(&self.folder.store(&second), DATABASE);
+                self.folder.ok(&["restore", &second, DATABASE, "--as", &new]);
             }
             Event::Crash => {
                 dev.kill();
-                std::fs::rename(self.place("node-2/store"), self.place(&new)).expect("it is ours");
+                std::fs::rename(self.folder.file("node-2/store"), self.folder.file(&new))
+                    .expect("it is ours");
                 dev = self.folder.dev(&CLUSTER);
             }
         }
@@ -162,7 +136,7 @@ impl Trial {
 async fn answers_stay_whatever_storage_does() {
     use Event::{Clone, Collect, Crash, Follow, Fork, Index, Restore};
     let seed = std::env::var("ANNALS_SEED").map_or(1, |seed| seed.parse().expect("a number"));
-    let (mut trial, mut dev) = Trial::start("storage", seed);
+    let (mut trial, mut dev) = Trial::start(seed);
     let client = trial.folder.client();
     load::create(&client).await;
     client.transact(DATABASE, SCHEMA).await.expect("the schema");
@@ -177,7 +151,7 @@ async fn answers_stay_whatever_storage_does() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_member_collects_what_a_value_of_a_peer_stands_on() {
-    let (Trial { folder, .. }, _dev) = Trial::start("leases", 0);
+    let (Trial { folder, .. }, _dev) = Trial::start(0);
     let (client, (config, identity)) = (folder.client(), folder.embedded());
     let index = async || {
         load::fill(&client, 10).await;

@@ -1,17 +1,15 @@
 //! Rolling upgrades, rollbacks and finalization under write load: from the previous release, and from the last release of
 //! cluster version 1. tests/upgrade/run builds those releases and runs these tests.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use annals_client::{Client, Code, Read, Row};
-use annals_suite::harness::skip_test;
+use annals_suite::harness::{Folder, Process, annals, eventually, skip_test, wait_until};
 use annals_wire::v1;
 
-use crate::finalizing::{create_key, eventually, everywhere, servers};
+use crate::finalizing::{create_key, everywhere, servers};
 use crate::load::{self, DATABASE, Writers};
-use crate::server::{Folder, Process, annals, errors};
 
 const SERVERS: [&str; 5] = ["node-1", "node-2", "node-3", "peer-1", "peer-2"];
 
@@ -23,50 +21,26 @@ struct Cluster {
     folder: Folder,
 }
 
-fn command(folder: &Folder, binary: &Path, server: &str) -> Command {
-    let mut command = Command::new(binary);
-    command.arg(if server.starts_with("node") { "transactor" } else { "peer-server" });
-    command.arg("--config").arg(folder.path().join(format!("{server}.toml"))).stdin(Stdio::null());
-    command
-}
-
-/// Starts `command` with its output in the file `NAME.log`.
-fn launch(folder: &Folder, name: &str, mut command: Command) -> Process {
-    let log = File::create(folder.path().join(format!("{name}.log"))).expect("a writable directory");
-    command.stdout(log.try_clone().expect("a file")).stderr(log);
-    Process::of(command.spawn().expect("the binary exists"))
-}
-
-async fn logged(folder: &Folder, name: &str, text: &str) {
-    let log = folder.path().join(format!("{name}.log"));
-    let found = async || fs::read_to_string(&log).expect("a log").contains(text).then_some(());
-    eventually(&format!("{name} logs {text:?}"), found).await;
+fn launch(folder: &Folder, binary: &Path, server: &str) -> Process {
+    let mut command = folder.shell().command_of(binary, &folder.server_arguments(server, &[]));
+    Process::spawn(&mut command).expect("the binary exists")
 }
 
 impl Cluster {
-    async fn start(name: &str, binary: &Path) -> Cluster {
-        let folder = Folder::new(name);
+    async fn start(binary: &Path) -> Cluster {
+        let folder = Folder::empty();
         // `annals dev` only writes the certificates and the configuration, and bootstraps the cluster.
-        let mut dev = Command::new(binary);
-        dev.args(["dev", "--nodes", "3", "--peers", "2", "--listen", "127.0.0.1:0", "--data"])
-            .arg(folder.path());
-        let dev = launch(&folder, "dev", dev);
-        let written = async || folder.profile_file().exists().then_some(());
-        eventually("the profile is written", written).await;
+        let mut dev =
+            folder.shell().command_of(binary, &folder.dev_arguments(&["--nodes", "3", "--peers", "2"]));
+        let dev = Process::spawn(&mut dev).and_then(Process::ready).expect("it starts");
         load::create(&folder.client()).await;
-        // It removes the profile when it stops.
-        let profile = fs::read(folder.profile_file()).expect("the profile");
-        assert_eq!(dev.terminate(), Some(0));
-        fs::write(folder.profile_file(), profile).expect("a writable directory");
+        folder.stop_keeping_profile(dev);
         // The first peer server must keep the port that it was given.
-        let (file, endpoint) = (folder.path().join("peer-1.toml"), &folder.profile().endpoints[0]);
-        let config = fs::read_to_string(&file).expect("its configuration").replace("127.0.0.1:0", endpoint);
-        fs::write(file, config).expect("a writable directory");
+        let config = folder.read("peer-1.toml").replace("127.0.0.1:0", &folder.profile().endpoints[0]);
+        folder.write("peer-1.toml", config);
 
-        let processes = SERVERS.map(|server| Some(launch(&folder, server, command(&folder, binary, server))));
-        for server in SERVERS {
-            logged(&folder, server, "ready at").await;
-        }
+        let launched = SERVERS.map(|server| launch(&folder, binary, server));
+        let processes = launched.map(|process| Some(process.ready().expect("it starts")));
         let client = folder.client();
         let mut writers = Writers::start(&client, 2);
         writers.wait(20).await;
@@ -79,21 +53,22 @@ impl Cluster {
         }
     }
 
-    fn launch(&mut self, at: usize, binary: &Path) {
+    fn launch(&mut self, at: usize, binary: &Path) -> &Process {
         self.stop(at);
-        self.processes[at] =
-            Some(launch(&self.folder, SERVERS[at], command(&self.folder, binary, SERVERS[at])));
+        self.processes[at].insert(launch(&self.folder, binary, SERVERS[at]))
     }
 
     /// Restarts a server with `binary`, and waits until the cluster is complete and has committed new writes.
     async fn restart(&mut self, at: usize, binary: &Path) {
-        self.launch(at, binary);
-        logged(&self.folder, SERVERS[at], "ready at").await;
+        self.launch(at, binary).output.until("ready at").expect(SERVERS[at]);
         self.await_writes().await;
         let complete = |status: &v1::StatusResponse| {
             status.members.iter().chain(&status.peers).filter(|process| process.reachable).count() == 5
         };
-        eventually("all servers are up", async || self.client.status().await.ok().filter(complete)).await;
+        eventually("all servers are up", async || {
+            self.client.status().await.ok().filter(complete).ok_or("some are not")
+        })
+        .await;
     }
 
     async fn await_writes(&mut self) {
@@ -129,9 +104,7 @@ impl Cluster {
 
     /// Builds an index, so that the members write snapshots.
     fn index(&self) {
-        let backup = self.folder.path().join("backup");
-        let output = self.folder.run(&["backup".as_ref(), DATABASE.as_ref(), backup.as_os_str()], "");
-        assert!(output.status.success(), "{}", errors(&output));
+        self.folder.ok(&["backup", DATABASE, "backup"]);
     }
 
     /// Restarts the servers in `order` with `binary`. Every mix of releases replicates new keys and accepts old ones.
@@ -193,21 +166,17 @@ impl Cluster {
     }
 
     async fn reject(&mut self, old: &Path, new: &Path) {
-        self.launch(4, old);
-        logged(&self.folder, "peer-2", "the cluster has version 2").await;
+        self.launch(4, old).errors.until("the cluster has version 2").expect("it is rejected");
         self.restart(4, new).await;
 
-        self.launch(2, old);
-        logged(&self.folder, "node-3", "has data format 3").await;
+        self.launch(2, old).errors.until("has data format 3").expect("it is rejected");
         self.processes[2] = None;
         fs::remove_dir_all(self.folder.path().join("node-3")).expect("its data directory");
         self.launch(2, old);
-        let rejected = async || {
-            let output = self.folder.run(&["cluster", "replace", "3"], "");
-            assert!(!output.status.success(), "an old process became a member");
-            errors(&output).contains("supports cluster version 1").then_some(())
-        };
-        eventually("the replacement is rejected", rejected).await;
+        // The command must fail every time: an old process never becomes a member.
+        let is_rejected =
+            || self.folder.fails("cluster replace 3", "").contains("supports cluster version 1");
+        wait_until("the replacement is rejected", is_rejected);
         self.restart(2, new).await;
     }
 }
@@ -217,7 +186,7 @@ async fn the_previous_release_is_upgraded_and_rolled_back_one_server_at_a_time()
     let Some(old) = std::env::var_os("ANNALS_PREVIOUS").map(PathBuf::from) else {
         return skip_test("ANNALS_PREVIOUS does not name the previous release; run tests/upgrade/run");
     };
-    let (mut cluster, mut keys) = (Cluster::start("upgrade", &old).await, Vec::new());
+    let (mut cluster, mut keys) = (Cluster::start(&old).await, Vec::new());
     let old_version = cluster.client.status().await.expect("the status").cluster_version;
     cluster.roll([0, 1, 2, 3, 4], annals(), &mut keys).await;
     cluster.roll([0, 1, 2, 3, 4], &old, &mut keys).await;
@@ -234,7 +203,7 @@ async fn an_upgrade_from_cluster_version_1_can_be_rolled_back_until_it_is_finali
     let Some(old) = std::env::var_os("ANNALS_VERSION_1").map(PathBuf::from) else {
         return skip_test("ANNALS_VERSION_1 does not name a release of that version; run tests/upgrade/run");
     };
-    let mut cluster = Cluster::start("upgrade-finalize", &old).await;
+    let mut cluster = Cluster::start(&old).await;
     cluster.upgrade_and_roll_back(&old, annals()).await;
     cluster.finalize(annals()).await;
     cluster.reject(&old, annals()).await;

@@ -1,6 +1,7 @@
 //! Typed values in the gRPC API arrive unchanged, whatever their strings contain.
 
 use annals_edn::Code;
+use annals_suite::harness::Folder;
 use annals_wire::v1;
 use annals_wire::v1::query_input::Input;
 use annals_wire::v1::transaction_data::Data;
@@ -12,8 +13,7 @@ use v1::database_service_client::DatabaseServiceClient;
 use v1::query_service_client::QueryServiceClient;
 use v1::transact_service_client::TransactServiceClient;
 
-use crate::server::Folder;
-use crate::wire::channel;
+use crate::wire::{at_least, channel};
 
 const DATABASE: &str = "people";
 const SCHEMA: &str = "[
@@ -90,9 +90,7 @@ impl Program {
     }
 
     fn database(&self) -> Option<v1::DatabaseValue> {
-        let level = Some(v1::read_level::Level::AtLeastT(self.t));
-        let read_level = Some(v1::ReadLevel { level });
-        Some(v1::DatabaseValue { name: DATABASE.into(), read_level, ..Default::default() })
+        Some(at_least(DATABASE, self.t))
     }
 
     /// The rows of a query.
@@ -104,10 +102,7 @@ impl Program {
         let mut rows = Vec::new();
         while let Some(response) = stream.message().await? {
             if let Some(v1::query_response::Message::Chunk(chunk)) = response.message {
-                let read = Rows::new(&chunk).expect("a chunk is well formed");
-                let row =
-                    |at| read.row(at).expect("a row").iter().map(ToString::to_string).collect::<Vec<_>>();
-                rows.extend((0..read.len()).map(|at| row(at).join(" ")));
+                rows.extend(crate::policies::rows_of(&chunk));
             }
         }
         Ok(rows)
@@ -131,8 +126,7 @@ fn lookup(attribute: &str, value: v1::Value) -> v1::entity_ref::Ref {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_typed_into_a_form_is_text() {
-    let folder = Folder::new("typed-in");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let mut program = Program::start(&folder).await;
     program.declare(SCHEMA).await;
     let root = entity(vec![("user/email", text("root@x")), ("user/name", text("root"))]);
@@ -204,8 +198,7 @@ fn samples() -> Vec<(&'static str, Kind, &'static str)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_type_of_value_comes_back_as_it_was_given() {
-    let folder = Folder::new("value-types");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let mut program = Program::start(&folder).await;
     let attribute = |ty: &str| {
         let more = if ty == "tuple" { ":db/tupleTypes [:db.type/long :db.type/string]" } else { "" };
@@ -245,8 +238,7 @@ async fn every_type_of_value_comes_back_as_it_was_given() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_no_value_is_refused_with_its_place() {
-    let folder = Folder::new("no-values");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let mut program = Program::start(&folder).await;
     program.declare(SCHEMA).await;
     let place = |status: &Status| {
@@ -304,8 +296,7 @@ fn object(entries: &[(&str, v1::Value)]) -> v1::Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn untyped_values_take_the_types_of_their_attributes() {
-    let folder = Folder::new("untyped-values");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let mut program = Program::start(&folder).await;
     let attribute = |ty: &str| {
         object(&[
@@ -347,8 +338,7 @@ async fn untyped_values_take_the_types_of_their_attributes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_positional_input_is_read_by_its_place() {
-    let folder = Folder::new("positional");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let mut program = Program::start(&folder).await;
     program.declare(SCHEMA).await;
     let rules = "[[(named ?u ?n) [?u :user/name ?n]]]";

@@ -1,14 +1,12 @@
 //! Index scans and filtered results, paged with unary calls that alternate between two peers; entities and counts.
 
-use std::time::Duration;
-
 use annals_client::{Client, Edn, Read, Row, Walk};
+use annals_suite::harness::Folder;
+use annals_wire::v1;
 use annals_wire::v1::next_request::Request as Asked;
-use annals_wire::{Rows, v1};
 
 use crate::load::{self, DATABASE, ITEMS};
-use crate::server::Folder;
-use crate::wire::{Peer, peers, request};
+use crate::wire::{Peer, peers, request, rows_of};
 
 const ROWS: usize = 20_000;
 
@@ -19,8 +17,7 @@ async fn chunk_by_chunk(peers: &[Peer], asked: impl Fn(Vec<u8>) -> Asked) -> Vec
         let next = v1::NextRequest { request: Some(asked(token.clone())) };
         let answer = peers[call % peers.len()].clone().next(next).await.expect("a chunk").into_inner();
         if let Some(chunk) = answer.chunk {
-            let read = Rows::new(&chunk).expect("a chunk is well formed");
-            rows.extend((0..read.len()).map(|at| read.row(at).expect("a row")));
+            rows.extend(rows_of(&chunk));
             token = chunk.resume_token.to_vec();
         }
         if answer.trailer.is_some() {
@@ -48,18 +45,12 @@ fn options(token: Vec<u8>) -> Option<v1::StreamOptions> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn walks_and_filtered_results_go_on_at_either_peer() {
-    let folder = Folder::new("walks");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
-    let client = folder.client();
-    load::create(&client).await;
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
     client.transact(DATABASE, "[{:db/ident :item/n :db/index true}]").await.expect("it is indexed");
     let even = "[{:db/ident :f/even? :db/fn {:params [?a ?v] :where [(or-join [?a ?v] (and [?x :db/ident :item/n] [(!= ?x ?a)]) (and [?a :db/ident :item/n] [(even? ?v)]))]}}]";
     client.transact(DATABASE, even).await.expect("the predicate");
     let t = load::fill(&client, ROWS).await;
-    for peer in [0, 1] {
-        let synced = folder.client_of(peer).sync(DATABASE, Some(t), Duration::from_secs(20)).await;
-        synced.expect("the peer catches up");
-    }
+    load::sync_peers(&folder, DATABASE, Some(t)).await;
     let peers = peers(&folder);
     let filtered = Read { filters: vec!["(f/even? ?a ?v)".to_owned()], ..Read::default() };
     let value =
@@ -163,14 +154,14 @@ async fn by_rows(
         let next = v1::NextRequest { request: Some(request) };
         let response = peers[call % peers.len()].clone().next(next).await.expect("a chunk").into_inner();
         if let Some(chunk) = response.chunk {
-            let (read, size) = (Rows::new(&chunk).expect("a valid chunk"), options.chunk_rows as usize);
+            let (read, size) = (rows_of(&chunk), options.chunk_rows as usize);
             assert!(
                 size == 0 || rows.len() % size + read.len() <= size,
                 "{} after {}",
                 read.len(),
                 rows.len()
             );
-            rows.extend((0..read.len()).map(|at| read.row(at).expect("a row")));
+            rows.extend(read);
             options.resume_token = chunk.resume_token;
         }
         if response.trailer.is_some() {
@@ -182,10 +173,7 @@ async fn by_rows(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_read_ends_its_chunks_at_multiples_of_chunk_rows() {
-    let folder = Folder::new("chunk-rows");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
-    let client = folder.client();
-    load::create(&client).await;
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
     client.transact(DATABASE, "[{:db/ident :item/n :db/index true}]").await.expect("it is indexed");
     let query = request(load::fill(&client, 3000).await);
     let (database, index, start) =
@@ -208,8 +196,7 @@ async fn every_read_ends_its_chunks_at_multiples_of_chunk_rows() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reverse_seek_is_the_reverse_of_the_index_up_to_its_position() {
     use v1::IndexKind::{Aevt, Avet, Eavt, Vaet};
-    let folder = Folder::new("reverse-seek");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let (client, mut random) = (folder.client(), fastrand::Rng::with_seed(37));
     load::create(&client).await;
     let schema = "[{:db/ident :item/n :db/index true}

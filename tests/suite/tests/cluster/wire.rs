@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use annals_client::{Code, Profile, Row};
+use annals_client::activity::ServerCall;
+use annals_client::{Client, Code, Error, Profile, Row};
 use annals_edn::{Edn, read_one};
-use annals_transport::{Channel, ConnectOptions, TlsFiles, TlsIdentity, connect};
+use annals_suite::harness::Folder;
+use annals_transport::{Authority, Channel, ConnectOptions, Identity, Role, TlsFiles, TlsIdentity, connect};
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::next_request::Request as Asked;
 use annals_wire::v1::query_service_client::QueryServiceClient;
@@ -13,24 +15,62 @@ use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use annals_wire::{Rows, from_status, v1};
 
 use crate::load::{self, DATABASE, ITEMS};
-use crate::server::Folder;
 
 const ROWS: usize = 50_000;
 
 pub(crate) fn channel(profile: &Profile, endpoint: &str) -> Channel {
-    let files = TlsFiles { ca: profile.ca.clone(), cert: profile.cert.clone(), key: profile.key.clone() };
-    let identity = TlsIdentity::load(files).expect("the certificates are there");
-    connect(endpoint, &identity, &ConnectOptions::client()).expect("an endpoint")
+    open(endpoint, &profile.tls().expect("the certificates exist"))
+}
+
+pub(crate) fn open(endpoint: &str, identity: &TlsIdentity) -> Channel {
+    connect(endpoint, identity, &ConnectOptions::client()).expect("an endpoint")
+}
+
+/// A client certificate from the CA of `annals dev`, for `databases` or else for all.
+pub(crate) fn certificate(folder: &Folder, name: &str, role: Role, databases: &[&str]) -> TlsFiles {
+    let authority = Authority::open(&folder.path().join("pki")).expect("the cluster's CA");
+    let databases: Vec<String> = databases.iter().map(ToString::to_string).collect();
+    let identity =
+        Identity::client(authority.cluster(), name, &[role]).and_then(|all| all.limited_to(&databases));
+    authority.issue(&identity.expect("valid names"), &[], folder.path(), name).expect("a certificate")
+}
+
+/// A connection to the first peer server, with a new certificate for all databases.
+pub(crate) fn channel_as(folder: &Folder, name: &str, role: Role) -> Channel {
+    let identity = TlsIdentity::load(certificate(folder, name, role, &[])).expect("valid files");
+    open(&folder.profile().endpoints[0], &identity)
+}
+
+/// The reads that run or wait on any peer server.
+pub(crate) async fn running_reads(admin: &Client) -> Vec<v1::RunningQuery> {
+    let reports = admin.inspect(&ServerCall::ListQueries { id: None }).await.expect("reports");
+    reports.into_iter().flat_map(|report| report.queries).collect()
+}
+
+/// A client for the web listener, which has no TLS.
+pub(crate) fn http_client() -> reqwest::Client {
+    // Fails only if it is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("an HTTP client")
+}
+
+pub(crate) fn detail<'e>(error: &'e Error, name: &str) -> Option<&'e str> {
+    error.details().iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+}
+
+/// The database `name` at `t` or later.
+pub(crate) fn at_least(name: &str, t: u64) -> v1::DatabaseValue {
+    let read_level = Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(t)) });
+    v1::DatabaseValue { name: name.into(), read_level, ..Default::default() }
+}
+
+pub(crate) fn rows_of(chunk: &v1::Chunk) -> Vec<Row> {
+    let rows = Rows::new(chunk).expect("a valid chunk");
+    (0..rows.len()).map(|at| rows.row(at).expect("a row")).collect()
 }
 
 pub(crate) fn request(t: u64) -> v1::QueryRequest {
-    let level = v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(t)) };
-    let database = v1::DatabaseValue {
-        name: DATABASE.to_string(),
-        read_level: Some(level),
-        view: Some(v1::View::default()),
-        ..v1::DatabaseValue::default()
-    };
+    let database = v1::DatabaseValue { view: Some(v1::View::default()), ..at_least(DATABASE, t) };
     let options =
         v1::StreamOptions { chunk_bytes: 32 << 10, want_stats: true, ..v1::StreamOptions::default() };
     v1::QueryRequest {
@@ -43,15 +83,9 @@ pub(crate) fn request(t: u64) -> v1::QueryRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn next_goes_on_at_either_peer() {
-    let folder = Folder::new("next");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
-    let client = folder.client();
-    load::create(&client).await;
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
     let t = load::fill(&client, ROWS).await;
-    for peer in [0, 1] {
-        let synced = folder.client_of(peer).sync(DATABASE, Some(t), Duration::from_secs(20)).await;
-        synced.expect("the peer catches up");
-    }
+    load::sync_peers(&folder, DATABASE, Some(t)).await;
     let peers = peers(&folder);
     for (query, streams) in [
         (ITEMS, true),
@@ -95,8 +129,7 @@ async fn chunk_by_chunk(peers: &[Peer], mut request: v1::QueryRequest) -> (Vec<R
         let asked = v1::NextRequest { request: Some(Asked::Query(request.clone())) };
         let answer = peers[call % peers.len()].clone().next(asked).await.expect("a chunk").into_inner();
         if let Some(chunk) = answer.chunk {
-            let read = Rows::new(&chunk).expect("a chunk is well formed");
-            rows.extend((0..read.len()).map(|at| read.row(at).expect("a row")));
+            rows.extend(rows_of(&chunk));
             request.options.as_mut().expect("made with options").resume_token = chunk.resume_token;
         }
         if let Some(trailer) = answer.trailer {
@@ -112,10 +145,7 @@ async fn chunk_by_chunk(peers: &[Peer], mut request: v1::QueryRequest) -> (Vec<R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_is_of_one_request_and_one_database() {
-    let folder = Folder::new("tokens");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "2"]);
-    let client = folder.client();
-    load::create(&client).await;
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
     let t = load::fill(&client, ROWS).await;
     let profile = folder.profile();
     let mut peer = QueryServiceClient::new(channel(&profile, &profile.endpoints[0]));
@@ -142,19 +172,14 @@ async fn a_token_is_of_one_request_and_one_database() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_is_stopped_is_never_ready() {
-    let folder = Folder::new("stopped");
+    let folder = Folder::empty();
     let dev = folder.dev(&[]);
     let profile = folder.profile();
-    let files = TlsFiles { ca: profile.ca, cert: profile.cert, key: profile.key };
+    let (config, _) = folder.embedded();
     dev.kill();
-    let config = annals_peer::Config {
-        transactors: profile.transactors,
-        selection: annals_peer::Selection::All,
-        subscriber: v1::SubscriberInfo::default(),
-    };
     let store = format!("file://{}", folder.path().join("store").display());
     let roots = annals_peer::roots::stored(&store).expect("a folder");
-    let identity = TlsIdentity::load(files).expect("the certificates are there");
+    let identity = profile.tls().expect("the certificates exist");
     let peer = annals_peer::Peer::start(config, identity, roots).expect("a transactor is named");
     peer.stop().await;
     assert_eq!(peer.ready().await.expect_err("it follows nobody").code(), Code::NotReady);
@@ -162,8 +187,7 @@ async fn a_peer_that_is_stopped_is_never_ready() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_may_not_speak_for_a_node() {
-    let folder = Folder::new("access");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let profile = folder.profile();
     let to_transactor = channel(&profile, &profile.transactors[0]);
     let vote = RaftServiceClient::new(to_transactor.clone()).vote(v1::VoteRequest::default()).await;
@@ -178,12 +202,11 @@ async fn a_client_may_not_speak_for_a_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_calls_without_a_certificate() {
-    let folder = Folder::new("anonymous");
-    let _dev = folder.dev(&[]);
+    let folder = Folder::serving(&[]);
     let profile = folder.profile();
     let nobody = TlsIdentity::anonymous(profile.ca.clone()).expect("the authority is there");
     for endpoint in profile.endpoints.iter().chain(&profile.transactors) {
-        let channel = connect(endpoint, &nobody, &ConnectOptions::client()).expect("an endpoint");
+        let channel = open(endpoint, &nobody);
         let mut databases = DatabaseServiceClient::new(channel.clone());
         let list = databases.list_databases(v1::ListDatabasesRequest::default());
         assert_eq!(list.await.expect_err("refused").code(), tonic::Code::Unauthenticated, "{endpoint}");

@@ -1,61 +1,40 @@
 //! Importing the tables of a SQL database: namespaces, keys, foreign keys and PostgreSQL's values.
 
-use std::process::{Command, Output};
+use std::process::Output;
 
-use annals_suite::harness::annals;
-use tempfile::TempDir;
-
-use super::ok;
-use crate::server::errors;
+use annals_suite::harness::{Cli, Folder, assert_exit, errors, ok, one_line};
 
 const USERS: &str = "id,name,email,created\n1,Ann,a@x.org,2024-01-02\n2,Bob,b@x.org,2024-01-02\n";
 const USER_NAMES: &str = "[:find [?n ...] :where [_ :users/name ?n]]";
 
 /// A standalone store with the database `db`, in a directory for the files.
-struct Store(TempDir);
+struct Store {
+    cli: Cli,
+    _folder: Folder,
+}
 
 impl Store {
     fn new() -> Store {
-        let store = Store(tempfile::tempdir().expect("a temporary directory"));
-        ok(&store.run(&["db", "create", "db"]));
-        store
-    }
-
-    fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(annals());
-        command.current_dir(self.0.path()).args(["--store", "store"]).args(arguments);
-        command
-    }
-
-    fn run(&self, arguments: &[&str]) -> Output {
-        self.command(arguments).output().expect("annals starts")
-    }
-
-    fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.0.path().join(name), text).expect("the directory is writable");
+        let folder = Folder::empty();
+        let cli = folder.store("store");
+        cli.ok("db create db");
+        Store { cli, _folder: folder }
     }
 
     /// Imports `text` as the file `name`, or from standard input if that is `-`.
     fn import(&self, name: &str, text: &str, options: &str) -> Output {
-        self.write(name, text);
-        let input = std::fs::File::open(self.0.path().join(name)).expect("it was written");
-        let mut command = self.command(&["import", "db", name, "--yes"]);
-        command.args(options.split_whitespace()).stdin(input).output().expect("annals starts")
-    }
-
-    fn transact(&self, data: &str) {
-        self.write("data.edn", data);
-        ok(&self.run(&["transact", "db", "data.edn"]));
+        self.cli.write(name, text);
+        self.cli.run(&format!("import db {name} --yes {options}"), text)
     }
 
     fn query(&self, query: &str) -> String {
-        ok(&self.run(&["query", "db", query])).split_whitespace().collect::<Vec<_>>().join(" ")
+        one_line(&self.cli.ok(&["query", "db", query]))
     }
 }
 
+#[track_caller]
 fn assert_stops(ended: &Output, expected: &str) {
-    assert_eq!(ended.status.code(), Some(12), "{}", errors(ended));
-    assert!(errors(ended).contains(expected), "{}", errors(ended));
+    assert_exit(ended, 12, expected);
 }
 
 fn assert_reports(ended: &Output, expected: &str) {
@@ -112,14 +91,15 @@ fn foreign_keys_are_linked_or_stop_the_import() {
     let links = "[:find ?i ?n ?j :where [?p :posts/id ?i] [?p :posts/user-id ?u] [?u :users/name ?n]
                   [?p :posts/parent-id ?q] [?q :posts/id ?j]]";
     assert_eq!(store.query(links), r#"#{[1 "Bob" 3] [3 "Ann" 3]}"#);
-    store.transact("[[:db/retractEntity [:posts/id 1]]]");
+    store.cli.transact("db", "[[:db/retractEntity [:posts/id 1]]]");
     assert_eq!(store.query(USER_NAMES), r#"["Ann" "Bob"]"#);
 }
 
 #[test]
 fn an_entity_id_must_have_facts_in_any_format() {
     let store = Store::new();
-    store.transact(
+    store.cli.transact(
+        "db",
         "[{:db/ident :n/next :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}
           {:db/ident :n/pair :db/valueType :db.type/tuple :db/tupleTypes [:db.type/long :db.type/ref]
            :db/cardinality :db.cardinality/one}]
@@ -135,7 +115,7 @@ fn an_entity_id_must_have_facts_in_any_format() {
         assert_stops(&store.import(name, text, ""), "the entity id 7, which does not exist");
     }
     assert_eq!(store.query("[:find ?e :where [?e :n/next]]"), "#{}");
-    store.write("b.edn", "{:db/id 8 :n/next 7}");
+    store.cli.write("b.edn", "{:db/id 8 :n/next 7}");
     assert_reports(
         &store.import("a.edn", "{:db/id 7 :n/next [1 7 8] :n/pair [9 1]}", "b.edn"),
         "2 entities created",
@@ -176,7 +156,10 @@ fn postgresql_values_keep_their_meaning() {
 fn a_column_follows_its_renamed_attribute() {
     let store = Store::new();
     ok(&store.import("users.csv", USERS, "--key id"));
-    store.transact("[{:db/id :users/id :db/ident :users/no} {:db/id :users/name :db/ident :users/label}]");
+    store.cli.transact(
+        "db",
+        "[{:db/id :users/id :db/ident :users/no} {:db/id :users/name :db/ident :users/label}]",
+    );
     assert_reports(
         &store.import("users.csv", "id,name\n1,Anna\n", "--key id"),
         "0 entities created, 1 updated",
@@ -218,7 +201,10 @@ fn only_a_qualified_key_names_the_table() {
 fn a_former_namespace_is_not_offered_as_a_separate_table() {
     let store = Store::new();
     ok(&store.import("users.csv", "id,name\n1,Ann\n", "--key id"));
-    store.transact("[{:db/id :users/id :db/ident :staff/id} {:db/id :users/name :db/ident :staff/name}]");
+    store.cli.transact(
+        "db",
+        "[{:db/id :users/id :db/ident :staff/id} {:db/id :users/name :db/ident :staff/name}]",
+    );
     let text = "id,name\n1,Zed\n";
     assert_stops(&store.import("users.csv", text, "--key id"), "--namespace NAME imports it as a separate");
     assert_reports(&store.import("users.csv", text, "--namespace users --dry-run"), ":staff/name");
@@ -230,7 +216,7 @@ fn a_namespace_that_was_guessed_before_is_still_a_guess() {
     ok(&store.import("users.csv", "id,name\n1,Ann\n", "--key id"));
     let products = "id,name\n2,Lamp\n";
     ok(&store.import("products.csv", products, "--key id"));
-    store.transact(r#"[{:users/id 2 :users/name "Bob"}]"#);
+    store.cli.transact("db", r#"[{:users/id 2 :users/name "Bob"}]"#);
     assert_stops(&store.import("products.csv", products, "--key id"), "--namespace products");
     assert_eq!(store.query(USER_NAMES), r#"["Ann" "Bob"]"#);
 }
@@ -251,7 +237,7 @@ fn cells_that_look_guarded_keep_their_quotes_unless_a_flag_removes_them() {
 #[test]
 fn flags_are_checked_against_all_files() {
     let store = Store::new();
-    store.write("album.json", r#"[{"id": 1, "title": "First", "artist_id": 1}]"#);
+    store.cli.write("album.json", r#"[{"id": 1, "title": "First", "artist_id": 1}]"#);
     let import = |options: &str| {
         store.import("artist.csv", "id,name\n1,Ann\n", &format!("album.json --key id {options}"))
     };

@@ -38,7 +38,7 @@ impl<'a> Life<'a> {
         steps.push(format!("begin {place}, keep-history {}", model.keeps_history));
         let mut life = Life {
             observers: Vec::new(),
-            site: Site::open(seed, server),
+            site: Site::open(server),
             policies: [Policy::AllButHidden, Policy::ALL[random.usize(..3)]],
             random,
             database: String::new(),

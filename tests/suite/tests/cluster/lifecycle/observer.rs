@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use annals_client::{Client, Db, Edn, Row, Subscription};
+use annals_suite::harness::PATIENCE;
 use annals_wire::v1;
 use fastrand::Rng;
 
@@ -12,7 +13,6 @@ use super::model::{Datom, Datoms, Fact, Facts, Model, Reader, fold};
 use super::schema::{KEY, Schema, TENANT};
 use super::site::{TENANTS, Tenant, call, wait};
 use crate::load::rows;
-use crate::server::PATIENCE;
 
 /// All facts of the application, whatever its attributes are called.
 const EVERYTHING: &str =

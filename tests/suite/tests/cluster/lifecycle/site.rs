@@ -1,18 +1,17 @@
 //! Where a life takes place: on a server with the keys of two tenants, or in a standalone store.
 
-use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
 use annals_client::{Bearer, Client};
+use annals_suite::harness::{Folder, PATIENCE, Process, eventually};
 use annals_transport::auth::keys;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 use tokio::runtime::Runtime;
 
 use super::schema::Policy;
-use crate::finalizing::eventually;
 use crate::policies::grant;
-use crate::server::{Folder, PATIENCE, Process, annals, errors};
+use crate::wire::http_client;
 
 pub const TENANTS: [&str; 2] = ["acme", "globex"];
 /// The directory of a standalone store, among the files of its life.
@@ -62,10 +61,12 @@ pub struct Site<'a> {
 }
 
 impl Server {
-    pub fn start(worker: usize) -> Server {
-        let folder = Folder::new(&format!("lifecycle-server-{worker}"));
+    pub fn start() -> Server {
+        let folder = Folder::empty();
         assert_eq!(folder.dev(&[]).terminate(), Some(0));
-        use_own_store(&folder);
+        // The peer server then fetches from the transactor. A shared store keeps its garbage for a day.
+        folder.use_own_store("node-1", "");
+        folder.use_own_store("peer-1", "");
         let (process, admin) = (Some(folder.dev(OPTIONS)), folder.client());
         let keys = TENANTS.map(|name| {
             let (secret, key) = keys::generate(name, &format!("key:{name}"), 0);
@@ -82,22 +83,19 @@ impl Server {
         let connect = async || {
             let bearer = Bearer::new(&key).expect("a key");
             let client = Client::with_bearer(&self.folder.profile(), bearer).expect("the CA is there");
-            let grants = client.who_am_i().await.ok()?.grants;
-            (grants.first()?.policy.as_ref()?.read == policy.predicate()).then_some(client)
+            let grants = client.who_am_i().await.map(|caller| caller.grants).unwrap_or_default();
+            let read = grants.first().and_then(|grant| Some(grant.policy.as_ref()?.read.as_str()));
+            if read == Some(policy.predicate()) { Ok(client) } else { Err(grants) }
         };
         let client = RUNTIME.block_on(eventually("the tenant has its policy", connect));
-        let web = std::fs::read(self.folder.path().join("web.json")).expect("the web listener is described");
-        let web: serde_json::Value = serde_json::from_slice(&web).expect("web.json is JSON");
-        // Fails only if it is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("an HTTP client");
-        Tenant { client, http, url: web["urls"][0].as_str().expect("a URL").to_owned(), key }
+        let [url, _] = self.folder.web();
+        Tenant { client, http: http_client(), url, key }
     }
 }
 
 impl<'a> Site<'a> {
-    pub fn open(seed: u64, server: Option<&'a mut Server>) -> Site<'a> {
-        let files = Folder::new(&format!("lifecycle-{seed}"));
+    pub fn open(server: Option<&'a mut Server>) -> Site<'a> {
+        let files = Folder::empty();
         Site { admin: connect(server.as_deref(), &files), server, files }
     }
 
@@ -121,42 +119,24 @@ impl<'a> Site<'a> {
 
     /// Runs a command on the server or the store.
     pub fn run(&self, arguments: &[&str]) {
-        let profile = self.server.as_ref().map(|server| server.folder.profile_file());
-        let target = match &profile {
-            Some(profile) => ["--profile", profile.to_str().expect("it is named in UTF-8")],
-            None => ["--store", STORE],
-        };
-        self.run_alone(&[&target[..], arguments].concat());
+        let target = self
+            .server
+            .as_ref()
+            .map(|server| self.files.shell().with(&["--profile", &server.folder.file("profile.toml")]));
+        target.unwrap_or_else(|| self.files.store(STORE)).ok(arguments);
     }
 
     pub fn back_up(&self, database: &str, location: &str) {
         match self.server {
             Some(_) => self.run(&["backup", database, location]),
-            None => self.run_alone(&["clone", STORE, location]),
+            None => drop(self.files.shell().ok(&["clone", STORE, location])),
         }
-    }
-
-    fn run_alone(&self, arguments: &[&str]) {
-        let mut command = Command::new(annals());
-        command.current_dir(self.files.path()).args(arguments).stdin(Stdio::null());
-        let output = command.output().expect("annals starts");
-        assert!(output.status.success(), "annals {}: {}", arguments.join(" "), errors(&output));
-    }
-}
-
-/// Gives the transactor a store of its own, from which the peer server fetches. A shared one keeps its garbage for a day.
-fn use_own_store(folder: &Folder) {
-    for name in ["node-1.toml", "peer-1.toml"] {
-        let file = folder.path().join(name);
-        let config = std::fs::read_to_string(&file).expect("the configuration was written");
-        let lines = config.lines().filter(|line| !line.starts_with("store = "));
-        std::fs::write(&file, lines.collect::<Vec<_>>().join("\n")).expect("a writable directory");
     }
 }
 
 fn connect(server: Option<&Server>, files: &Folder) -> Client {
     match server {
         Some(server) => server.folder.client(),
-        None => call("the store", annalsdb::connect(&files.path().join(STORE).to_string_lossy())),
+        None => call("the store", annalsdb::connect(&files.file(STORE))),
     }
 }

@@ -2,53 +2,37 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use annals_client::{Bearer, Client, Code, ConnectionState};
+use annals_suite::harness::{Folder, PATIENCE};
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::json;
 
 use super::stream::{Caller, first_request};
 use super::{Cluster, NUMBERS, SHOP, create_shop, query};
+use crate::issuer::{Issuer, expiry};
 use crate::policies::{grant, latest};
-use crate::server::{Folder, PATIENCE};
 
-const ISSUER: &str = "https://issuer.example";
-/// Servers accept a token for this long after its expiry.
-const LEEWAY_SECONDS: u64 = 30;
+const ISSUER: Issuer = Issuer("https://issuer.example");
 
 /// A JWT that servers accept for about `seconds`.
-fn jwt(key: &Ed25519KeyPair, seconds: u64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
-    let claims = json!({"iss": ISSUER, "aud": "annals", "sub": "ann", "exp": now + seconds - LEEWAY_SECONDS});
-    let message = [json!({"alg": "EdDSA", "kid": "test"}), claims]
-        .map(|part| BASE64.encode(part.to_string()))
-        .join(".");
-    format!("{message}.{}", BASE64.encode(key.sign(message.as_bytes())))
+fn jwt(seconds: u64) -> String {
+    ISSUER.token(json!({"aud": "annals", "sub": "ann", "exp": expiry(seconds)}))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_ends_when_its_jwt_expires_and_a_session_continues_with_the_next_one() {
-    let (keys, key) =
-        (Folder::new("live-jwks"), Ed25519KeyPair::from_seed_unchecked(&[1; 32]).expect("a key"));
-    let jwks = json!({"keys": [{"kty": "OKP", "kid": "test", "crv": "Ed25519", "x": BASE64.encode(key.public_key())}]});
-    let file = keys.path().join("jwks.json");
-    std::fs::write(&file, jwks.to_string()).expect("a writable directory");
-    let settings = [
-        &format!("jwt.issuer={ISSUER}"),
-        "jwt.audience=annals",
-        &format!("jwt.jwks_file={}", file.display()),
-    ];
-    let cluster = Cluster::start("jwt", 1, &settings);
+    let keys = Folder::empty();
+    let file = keys.write("jwks.json", ISSUER.key_set());
+    let settings =
+        [&format!("jwt.issuer={}", ISSUER.0), "jwt.audience=annals", &format!("jwt.jwks_file={file}")];
+    let cluster = Cluster::start(1, &settings);
     let users = v1::Grant { principal: "jwt:*".to_owned(), policy: None, ..grant("users", &[SHOP], "") };
     cluster.admin.update_access(vec![Change::CreateGrant(users)]).await.expect("a grant");
     create_shop(&cluster.admin, 1).await;
 
-    let (tokens, calls) = ([jwt(&key, 4), jwt(&key, 3600)], Arc::new(AtomicUsize::new(0)));
+    let (tokens, calls) = ([jwt(4), jwt(3600)], Arc::new(AtomicUsize::new(0)));
     let caller = Caller::with_bearer(&cluster.folder, 0, &tokens[0]);
     let counter = calls.clone();
     let bearer =
@@ -76,7 +60,7 @@ async fn a_stream_ends_when_its_jwt_expires_and_a_session_continues_with_the_nex
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_needs_a_grant_for_its_database_and_ends_when_its_key_is_revoked() {
-    let cluster = Cluster::start("revoked", 1, &[]);
+    let cluster = Cluster::start(1, &[]);
     let admin = &cluster.admin;
     let key = admin.create_access_key("ann", v1::Grant { policy: None, ..grant("ann", &[SHOP], "") }).await;
     admin.create_database("other", v1::DatabaseOptions::default(), false).await.expect("a new database");

@@ -1,38 +1,29 @@
 //! `--watch` and `--follow` on the command line.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, ErrorKind};
 use std::os::unix::process::ExitStatusExt;
-use std::sync::mpsc;
 
+use annals_suite::harness::{Process, Signal, assert_exit, errors, signal};
 use annals_wire::v1::access_change::Change;
 use serde_json::Value;
 
 use super::{Cluster, QUOTIENTS, SHOP, create_shop};
-use crate::server::{PATIENCE, Process, errors, signal};
 
 const VALUES: &str = "[:find [?n ...] :with ?e :where [?e :item/n ?n]]";
 
 /// A running command, and the lines of its standard output and standard error.
-struct Watcher {
-    _process: Process,
-    output: mpsc::Receiver<String>,
-    errors: mpsc::Receiver<String>,
-}
+struct Watcher(Process);
 
 impl Watcher {
     /// Starts a command that prefers the peer servers at `first` to that of the cluster.
     fn start(cluster: &Cluster, first: &[String], arguments: &[&str]) -> Watcher {
         let endpoints = [first, &cluster.folder.profile().endpoints].concat().join(",");
-        let mut child =
-            cluster.folder.command(arguments).env("ANNALS_ENDPOINTS", endpoints).spawn().expect("it starts");
-        let (output, errors) = child.stdout.take().zip(child.stderr.take()).expect("both are pipes");
-        Watcher { _process: Process::of(child), output: lines_of(output), errors: lines_of(errors) }
+        Watcher(cluster.folder.with_env(&[("ANNALS_ENDPOINTS", &endpoints)]).launch(arguments))
     }
 
     fn line(&self) -> String {
-        let line = self.output.recv_timeout(PATIENCE);
-        line.unwrap_or_else(|error| panic!("{error}: {:?}", self.errors.try_iter().collect::<Vec<_>>()))
+        self.0.output.line().unwrap_or_else(|error| panic!("{error}: {}", self.0.errors.pending()))
     }
 
     fn expect(&self, lines: &str) {
@@ -40,7 +31,7 @@ impl Watcher {
     }
 
     fn expect_note(&self, text: &str) {
-        while !self.errors.recv_timeout(PATIENCE).expect(text).contains(text) {}
+        self.0.errors.until(text).expect("a note");
     }
 
     /// Reads changes in NDJSON until `t`. Each must remove only numbers in `result`, and add only others.
@@ -60,17 +51,9 @@ impl Watcher {
     }
 }
 
-fn lines_of(pipe: impl Read + Send + 'static) -> mpsc::Receiver<String> {
-    let (sender, lines) = mpsc::channel();
-    std::thread::spawn(move || {
-        BufReader::new(pipe).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
-    });
-    lines
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_watchers_neither_miss_nor_repeat_a_change_when_their_peer_server_is_killed() {
-    let cluster = Cluster::start("watchers", 1, &[]);
+    let cluster = Cluster::start(1, &[]);
     let mut t = create_shop(&cluster.admin, 3).await;
     let (peers, addresses): (Vec<_>, Vec<_>) = [(); 2].map(|()| cluster.extra_peer()).into_iter().unzip();
     let arguments = ["query", SHOP, VALUES, "--watch", "--format", "ndjson"];
@@ -106,8 +89,7 @@ async fn two_watchers_neither_miss_nor_repeat_a_change_when_their_peer_server_is
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_are_printed_in_every_streaming_format_and_errors_do_not_end_them() {
-    let cluster = Cluster::start("formats", 1, &[]);
-    create_shop(&cluster.admin, 2).await;
+    let cluster = Cluster::with_shop(2).await;
     let start = |arguments: &[&str]| Watcher::start(&cluster, &[], arguments);
     let [edn, csv, table] = ["edn", "csv", "table"]
         .map(|format| start(&["query", SHOP, QUOTIENTS, "--watch", "--format", format]));
@@ -139,7 +121,7 @@ async fn changes_are_printed_in_every_streaming_format_and_errors_do_not_end_the
     table.expect("t 4: 1 removed, 1 added\n┌───┬─────┐\n│   ┆ ?q  │\n╞═══╪═════╡\n│ - ┆ 100 │\n│ + ┆ 25  │\n└───┴─────┘");
     assert!(log.line().starts_with("{:t 3 ") && log.line().starts_with("{:t 4 "));
     assert!(future.line().starts_with("{:t 4 "));
-    assert_eq!(future.output.recv_timeout(PATIENCE), Err(mpsc::RecvTimeoutError::Disconnected));
+    assert_eq!(future.0.output.line().map_err(|error| error.kind()), Err(ErrorKind::UnexpectedEof));
 
     for (arguments, code, text) in [
         (["query", SHOP, VALUES, "--watch", "--format=json"], 12, "ndjson"),
@@ -149,25 +131,20 @@ async fn changes_are_printed_in_every_streaming_format_and_errors_do_not_end_the
         (["query", "missing", VALUES, "--watch", "--format=edn"], 15, "DB_NOT_FOUND"),
         (["explain", SHOP, VALUES, "--watch", "--format=edn"], 0, ""),
     ] {
-        let output = cluster.folder.run(&arguments, "");
-        assert!(
-            output.status.code() == Some(code) && errors(&output).contains(text),
-            "{arguments:?}: {output:?}"
-        );
+        assert_exit(&cluster.folder.output(&arguments), code, text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_closed_pipe_or_an_interrupt_ends_an_idle_watcher_silently() {
-    let cluster = Cluster::start("endings", 1, &[]);
-    create_shop(&cluster.admin, 1).await;
+    let cluster = Cluster::with_shop(1).await;
     for arguments in [&["query", SHOP, VALUES, "--watch"][..], &["log", SHOP, "--follow"]] {
         for is_interrupted in [false, true] {
             let mut child = cluster.folder.command(arguments).spawn().expect("it starts");
             let mut output = BufReader::new(child.stdout.take().expect("a pipe"));
             output.read_line(&mut String::new()).expect("a first line");
             if is_interrupted {
-                signal("INT", child.id())
+                signal(Signal::INT, child.id())
             } else {
                 drop(output)
             }

@@ -1,17 +1,17 @@
 //! Streams end when their database or their peer server can no longer be kept current.
 
 use annals_client::{Code, Kind, Read};
+use annals_suite::harness::{Folder, PATIENCE};
 use tokio::sync::watch;
 
 use super::stream::Caller;
 use super::{Cluster, NUMBERS, SHOP, create_shop, query};
 use crate::partitions::{peer_server, relayed_transactor};
 use crate::policies::latest;
-use crate::server::{Folder, PATIENCE};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_a_database_ends_its_streams_even_if_the_name_is_reused() {
-    let cluster = Cluster::start("deleted", 1, &[]);
+    let cluster = Cluster::start(1, &[]);
     let admin = &cluster.admin;
     create_shop(admin, 1).await;
     let caller = Caller::admin(&cluster.folder, 0);
@@ -34,7 +34,7 @@ async fn deleting_a_database_ends_its_streams_even_if_the_name_is_reused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_server_that_is_cut_off_ends_its_streams() {
-    let (folder, (partition, dropping)) = (Folder::new("live-cut-off"), watch::channel(false));
+    let (folder, (partition, dropping)) = (Folder::empty(), watch::channel(false));
     let (_transactor, [direct, relayed]) = relayed_transactor(&folder, dropping).await;
     let servers =
         [peer_server(&folder, "isolated", &relayed).await, peer_server(&folder, "good", &direct).await];
@@ -42,8 +42,7 @@ async fn a_peer_server_that_is_cut_off_ends_its_streams() {
     let [isolated, good] = both.each_ref().map(|endpoint| Caller::admin_at(&folder, endpoint));
     let t = create_shop(&good.client, 1).await;
     let mut stream = isolated.open(latest(SHOP), &[query(NUMBERS)]).await;
-    let profile = annals_client::Profile { endpoints: both.to_vec(), ..folder.profile() };
-    let client = annals_client::Client::new(&profile).expect("a valid profile");
+    let client = folder.client_at(&both);
     let mut subscription = client.subscribe(SHOP, NUMBERS, &[]);
     assert_eq!(subscription.next().await.expect("a result").t, t);
     let mut log = client.follow(SHOP, None, &Read::default()).await.expect("the log");
@@ -59,8 +58,7 @@ async fn a_peer_server_that_is_cut_off_ends_its_streams() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_server_that_stops_ends_its_streams_with_a_retryable_error() {
-    let cluster = Cluster::start("draining", 1, &[]);
-    create_shop(&cluster.admin, 1).await;
+    let cluster = Cluster::with_shop(1).await;
     let (peer, address) = cluster.extra_peer();
     let mut stream = Caller::admin_at(&cluster.folder, &address).open(latest(SHOP), &[query(NUMBERS)]).await;
     let stopped = tokio::task::spawn_blocking(|| peer.terminate());

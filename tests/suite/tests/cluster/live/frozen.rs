@@ -8,7 +8,7 @@ use annals_wire::{Message, v1};
 
 use super::stream::{Caller, Subscription, first_request};
 use super::transactions::{message, result};
-use super::{Cluster, NUMBERS, QUOTIENTS, SHOP, create_shop, query};
+use super::{Cluster, NUMBERS, QUOTIENTS, SHOP, query};
 use crate::compatibility::frozen_with;
 use crate::policies::latest;
 
@@ -69,8 +69,7 @@ async fn exchange(directory: &Path, freeze: bool) {
         std::fs::create_dir(directory).expect("a new directory");
         write(&requests_file, &requests());
     }
-    let cluster = Cluster::start("frozen", 1, &[]);
-    create_shop(&cluster.admin, 3).await;
+    let cluster = Cluster::with_shop(3).await;
     let (caller, requests) = (Caller::admin(&cluster.folder, 0), read::<v1::LiveRequest>(&requests_file));
     let mut stream = caller.call(requests[0].clone()).await.expect("a stream");
     let mut outcomes = stream.update().await.outcomes;

@@ -3,14 +3,13 @@
 use annals_client::live::MAX_IN_FLIGHT;
 use annals_client::{Code, ConnectionState, Edn, LiveOptions, Read, TxId};
 
-use super::{Cluster, NUMBERS, SHOP, create_shop};
+use super::{Cluster, NUMBERS, SHOP};
 use crate::load;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_with_many_subscriptions_and_transactions_survives_its_peer_server() {
     const SUBSCRIPTIONS: usize = 500;
-    let cluster = Cluster::start("session", 1, &[]);
-    create_shop(&cluster.admin, SUBSCRIPTIONS).await;
+    let cluster = Cluster::with_shop(SUBSCRIPTIONS).await;
     let (peer, address) = cluster.extra_peer();
     let session = cluster.client_via(&address).live(SHOP, LiveOptions::default());
     let number = "[:find ?n . :in $ ?id :where [?e :item/id ?id] [?e :item/n ?n]]";
@@ -57,8 +56,7 @@ async fn a_session_with_many_subscriptions_and_transactions_survives_its_peer_se
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_followed_log_equals_the_log_although_its_peer_server_dies() {
-    let cluster = Cluster::start("follow", 1, &[]);
-    create_shop(&cluster.admin, 10).await;
+    let cluster = Cluster::with_shop(10).await;
     let (peer, address) = cluster.extra_peer();
     let client = cluster.client_via(&address);
     let mut log = client.follow(SHOP, Some(0), &Read::default()).await.expect("the log");

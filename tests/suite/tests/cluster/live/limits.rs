@@ -3,13 +3,14 @@
 use annals_client::activity::ServerCall;
 use annals_client::{Code, Subject};
 use annals_edn::Error;
+use annals_suite::harness::{PATIENCE, eventually};
 use annals_wire::{decode_error, from_status, v1};
 
 use super::stream::{Caller, Stream, first_request};
 use super::transactions::message;
-use super::{Cluster, NUMBERS, SHOP, create_shop, detail, query};
+use super::{Cluster, NUMBERS, SHOP, create_shop, query};
 use crate::policies::{grant, latest};
-use crate::server::PATIENCE;
+use crate::wire::{detail, running_reads};
 
 const SETTINGS: [&str; 7] = [
     "live.subscriptions=8",
@@ -51,7 +52,7 @@ async fn assert_eventually_accepted(stream: &mut Stream, subject: &Subject) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_limit_is_rejected_by_name_and_released() {
-    let cluster = Cluster::start("limits", 1, &SETTINGS);
+    let cluster = Cluster::start(1, &SETTINGS);
     let key =
         cluster.admin.create_access_key("large", v1::Grant { policy: None, ..grant("large", &[], "") }).await;
     create_shop(&cluster.admin, 100).await;
@@ -96,7 +97,7 @@ async fn each_limit_is_rejected_by_name_and_released() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_principal_cannot_exceed_its_memory_quota_by_subscribing_on_two_streams() {
-    let cluster = Cluster::start("quota", 1, &["live.memory=4MiB", "quotas.subscription_memory=1MiB"]);
+    let cluster = Cluster::start(1, &["live.memory=4MiB", "quotas.subscription_memory=1MiB"]);
     create_shop(&cluster.admin, 1).await;
     let text = "[:find ?s :in $ ?prefix :where [_ :item/text ?t] [(str ?prefix ?t) ?s]]";
     let subjects: Vec<_> = (0..24).map(|n| Subject::query(text, &[n.to_string()])).collect();
@@ -128,8 +129,7 @@ async fn rejection(caller: &Caller, requests: Vec<v1::LiveRequest>) -> Error {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_request_ends_its_stream() {
-    let cluster = Cluster::start("invalid-requests", 1, &[]);
-    create_shop(&cluster.admin, 1).await;
+    let cluster = Cluster::with_shop(1).await;
     let caller = Caller::admin(&cluster.folder, 0);
     let (valid, open) =
         (first_request(latest(SHOP), &[point(1)]), |database| first_request(database, &[point(1)]));
@@ -168,8 +168,7 @@ async fn an_invalid_request_ends_its_stream() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_subscription_or_transaction_leaves_its_stream_open() {
-    let cluster = Cluster::start("invalid-subjects", 1, &[]);
-    create_shop(&cluster.admin, 3).await;
+    let cluster = Cluster::with_shop(3).await;
     let mut stream = Caller::admin(&cluster.folder, 0).open(latest(SHOP), &[query(NUMBERS)]).await;
     for other in [r#"#annals/db {:name "shop"}"#, r#"#annals/db {:name "shop" :as-of 9999}"#] {
         let subject =
@@ -218,24 +217,14 @@ async fn an_invalid_subscription_or_transaction_leaves_its_stream_open() {
 async fn a_cancelled_subscription_ends() {
     const ENDLESS: &str = "[:find ?a :where [?a :item/n] [?b :item/n] [?c :item/n] [?d :item/n] [?e :item/n]
                            [(str ?a ?b ?c ?d ?e) ?s] [(= ?s \"none\")]]";
-    let cluster = Cluster::start("cancel", 1, &["limits.rows=1000000000000", "live.timeout_ms=600000"]);
+    let cluster = Cluster::start(1, &["limits.rows=1000000000000", "live.timeout_ms=600000"]);
     create_shop(&cluster.admin, 100).await;
     let mut stream = Caller::admin(&cluster.folder, 0).open(latest(SHOP), &[point(1)]).await;
     let cancel = async {
-        loop {
-            let reports =
-                cluster.admin.inspect(&ServerCall::ListQueries { id: None }).await.expect("reports");
-            if let Some(job) =
-                reports.into_iter().flat_map(|report| report.queries).find(|job| job.text.contains("str"))
-            {
-                return cluster
-                    .admin
-                    .inspect(&ServerCall::CancelQuery { id: job.id })
-                    .await
-                    .expect("reports");
-            }
-            tokio::task::yield_now().await;
-        }
+        let find =
+            async || running_reads(&cluster.admin).await.into_iter().find(|job| job.text.contains("str"));
+        let job = eventually("it is evaluated", async || find().await.ok_or("it is not listed")).await;
+        cluster.admin.inspect(&ServerCall::CancelQuery { id: job.id }).await.expect("reports")
     };
     let subject = query(ENDLESS);
     let (subscription, _) = tokio::join!(stream.add(&subject), cancel);

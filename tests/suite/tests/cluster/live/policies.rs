@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use annals_client::{Client, Code, Read, Subject};
+use annals_suite::harness::PATIENCE;
 use annals_transport::auth::keys;
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, v1};
@@ -177,7 +178,7 @@ fn changes(random: &mut fastrand::Rng, serial: u64) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_response_has_a_hidden_value_under_random_policies() {
-    let (cluster, mut random) = (Cluster::start("hidden", 1, &[]), random());
+    let (cluster, mut random) = (Cluster::start(1, &[]), random());
     let (admin, mut callers) = (&cluster.admin, Vec::new());
     // Two users have each policy, with different claims.
     for (pair, policy) in random.choose_multiple(&POLICIES[..5], 3).into_iter().enumerate() {
@@ -210,12 +211,12 @@ async fn no_response_has_a_hidden_value_under_random_policies() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_gets_the_deletions_of_its_tenant_or_is_told_to_resynchronize() {
-    let cluster = Cluster::start("deletions", 1, &[]);
+    let cluster = Cluster::start(1, &[]);
     let (admin, tenant) = (&cluster.admin, user(&cluster, "u", "a", POLICIES[0]).await);
     create_docs(admin, DOCS).await;
     let docs = r#"{:doc/id 0 :doc/tenant "a" :doc/title "mark-00000"} {:doc/id 1 :doc/tenant "a"}"#;
     let start = commit_at(admin, DOCS, 1, docs).await;
-    tenant.client.sync(DOCS, Some(start), crate::server::PATIENCE).await.expect("the basis");
+    tenant.client.sync(DOCS, Some(start), PATIENCE).await.expect("the basis");
     let mut live = tenant.client.follow(DOCS, Some(start), &Read::default()).await.expect("a feed");
     commit_at(admin, DOCS, 2, "[:db/retractEntity [:doc/id 0]]").await;
     commit_at(admin, DOCS, 3, r#"{:doc/id 1 :doc/tenant "b"}"#).await;
@@ -230,7 +231,7 @@ async fn a_follower_gets_the_deletions_of_its_tenant_or_is_told_to_resynchronize
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn users_with_the_same_predicate_do_not_share_a_result() {
-    let cluster = Cluster::start("unshared", 1, &[]);
+    let cluster = Cluster::start(1, &[]);
     let (admin, mut users) = (&cluster.admin, Vec::new());
     for (at, policy) in [0, 2, 5, 6].map(|at| (at, POLICIES[at])) {
         for tenant in ["a", "b"] {
@@ -343,7 +344,7 @@ fn without_identity(change: &v1::LiveChange) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn databases_that_differ_only_in_hidden_values_give_equal_changes() {
-    let cluster = Cluster::start("twins", 1, &[]);
+    let cluster = Cluster::start(1, &[]);
     let ann = user(&cluster, "ann", "a", POLICIES[0]).await;
     let (first, second) = tokio::join!(transcript(&cluster, &ann, 0), transcript(&cluster, &ann, 1));
     for (at, (first, second)) in first.iter().zip(&second).enumerate() {

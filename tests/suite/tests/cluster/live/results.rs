@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Code, Read, Subject};
+use annals_suite::harness::PATIENCE;
 use annals_wire::v1;
 use tokio::task::JoinSet;
 
 use super::stream::{Caller, Stream, Subscription, first_request};
 use super::{Cluster, NUMBERS, QUOTIENTS, SHOP, create_shop, query, random, rounds};
 use crate::policies::latest;
-use crate::server::PATIENCE;
 
 const ITEMS: usize = 2_000;
 /// Most writes go to this many items, so that small subscriptions change too.
@@ -111,7 +111,7 @@ async fn follow(mut stream: Stream, mut random: fastrand::Rng, t: u64) -> Stream
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_update_equals_fresh_reads_under_concurrent_writes() {
-    let cluster = Cluster::start("differential", 2, &[]);
+    let cluster = Cluster::start(2, &[]);
     let (admin, mut random, all) = (&cluster.admin, random(), subjects());
     create_shop(admin, ITEMS).await;
     let mut t = write(admin.clone(), random.fork(), 20).await;
@@ -146,7 +146,7 @@ async fn every_update_equals_fresh_reads_under_concurrent_writes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_wakes_a_stream_that_has_nothing_else_to_send() {
-    let cluster = Cluster::start("wake", 1, &[]);
+    let cluster = Cluster::start(1, &[]);
     let (caller, mut random) = (Caller::admin(&cluster.folder, 0), random());
     create_shop(&cluster.admin, 300).await;
     let mut streams = Vec::new();
@@ -173,8 +173,7 @@ async fn a_change_wakes_a_stream_that_has_nothing_else_to_send() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_sends_only_its_rows_and_only_to_the_subscriptions_that_it_affects() {
-    let cluster = Cluster::start("exact", 1, &[]);
-    create_shop(&cluster.admin, ITEMS).await;
+    let cluster = Cluster::with_shop(ITEMS).await;
     let scope = Subject::scope("[:find ?e :where [?e :item/n]]", &[], None);
     let subjects = [query(NUMBERS), scope, query("[:find ?t :where [_ :item/text ?t]]"), query(QUOTIENTS)];
     let mut stream = Caller::admin(&cluster.folder, 0).open(latest(SHOP), &subjects).await;
@@ -211,8 +210,7 @@ async fn a_change_sends_only_its_rows_and_only_to_the_subscriptions_that_it_affe
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_view_at_a_future_instant_is_not_frozen_at_the_first_basis() {
-    let cluster = Cluster::start("future", 1, &[]);
-    create_shop(&cluster.admin, 1).await;
+    let cluster = Cluster::with_shop(1).await;
     let caller = Caller::admin(&cluster.folder, 0);
     let year_3000 = Some(v1::TimePoint { point: Some(v1::time_point::Point::InstantMs(32_503_680_000_000)) });
     let viewed = |as_of, since| v1::DatabaseValue {
@@ -233,8 +231,7 @@ async fn a_view_at_a_future_instant_is_not_frozen_at_the_first_basis() {
 async fn an_untyped_lookup_ref_finds_its_entity_once_its_attribute_exists() {
     use v1::value::Kind::{NumberValue, TextValue};
     const UUID: &str = "f81d4fae-7dec-11d0-a765-00a0c91e6bf6";
-    let cluster = Cluster::start("untyped", 1, &[]);
-    create_shop(&cluster.admin, 1).await;
+    let cluster = Cluster::with_shop(1).await;
     let mut stream = Caller::admin(&cluster.folder, 0).open(latest(SHOP), &[]).await;
     let mut schema = String::new();
     for (name, kind) in [("double", NumberValue(2.0)), ("uuid", TextValue(UUID.to_owned()))] {
@@ -263,8 +260,7 @@ async fn an_untyped_lookup_ref_finds_its_entity_once_its_attribute_exists() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stalled_reader_gets_coalesced_updates_and_delays_nobody() {
     const WRITES: usize = 40;
-    let cluster = Cluster::start("stalled", 1, &[]);
-    create_shop(&cluster.admin, 1).await;
+    let cluster = Cluster::with_shop(1).await;
     let subjects = [query("[:find ?e ?text :where [?e :item/text ?text]]")];
     let mut stalled = Caller::admin(&cluster.folder, 0).open(latest(SHOP), &subjects).await;
     let mut reader = Caller::admin(&cluster.folder, 0).open(latest(SHOP), &subjects).await;
@@ -288,8 +284,7 @@ async fn a_stalled_reader_gets_coalesced_updates_and_delays_nobody() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_minimum_interval_delays_changes_but_not_first_results_or_outcomes() {
     const INTERVAL: Duration = Duration::from_millis(400);
-    let cluster = Cluster::start("interval", 1, &[]);
-    create_shop(&cluster.admin, 1).await;
+    let cluster = Cluster::with_shop(1).await;
     let caller = Caller::admin(&cluster.folder, 0);
     let paced = async |interval: Duration| {
         let mut first = first_request(latest(SHOP), &[query(NUMBERS)]);

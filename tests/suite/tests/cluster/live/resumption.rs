@@ -1,6 +1,7 @@
 //! Resume tokens: a valid one yields the difference on any peer server, and any other yields the whole result.
 
 use annals_client::Subject;
+use annals_suite::harness::PATIENCE;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 use bytes::Bytes;
@@ -8,11 +9,10 @@ use bytes::Bytes;
 use super::stream::{Caller, Subscription};
 use super::{Cluster, NUMBERS, SHOP, create_shop, query};
 use crate::policies::{LISTS, MEMBER, REMOVE_ANN, TEXTS, create_lists, grant, latest};
-use crate::server::PATIENCE;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_peer_server_sends_only_the_difference() {
-    let cluster = Cluster::start("resume", 2, &[]);
+    let cluster = Cluster::start(2, &[]);
     create_shop(&cluster.admin, 1_000).await;
     let [first, second] = [0, 1].map(|peer| Caller::admin(&cluster.folder, peer));
     let subjects = [
@@ -49,8 +49,7 @@ async fn another_peer_server_sends_only_the_difference() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn resumption_notices_a_new_order_and_survives_discarded_history() {
-    let cluster = Cluster::start("resume-order", 1, &[]);
-    create_shop(&cluster.admin, 2).await;
+    let cluster = Cluster::with_shop(2).await;
     cluster.commit("[{:db/id :item/text :db/noHistory true}]").await;
     cluster.commit(r#"[{:item/id 1 :item/text "first"}]"#).await;
     let caller = Caller::admin(&cluster.folder, 0);
@@ -90,7 +89,7 @@ async fn resets(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_that_cannot_be_used_gives_a_reset() {
-    let cluster = Cluster::start("reset", 1, &[]);
+    let cluster = Cluster::start(1, &[]);
     let admin = &cluster.admin;
     let mut callers = Vec::new();
     for name in ["ann", "bob"] {
@@ -130,7 +129,7 @@ async fn a_token_that_cannot_be_used_gives_a_reset() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_right_that_changed_while_offline_arrives_as_a_difference() {
-    let cluster = Cluster::start("resume-rights", 2, &[]);
+    let cluster = Cluster::start(2, &[]);
     let admin = &cluster.admin;
     let key = admin.create_access_key("ann", grant("ann", &[LISTS], MEMBER)).await.expect("a key");
     create_lists(admin, LISTS).await;

@@ -5,17 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use annals_client::{Bearer, Client, Edn, Profile, Read, Subject, With};
 use annals_edn::Error;
-use annals_transport::{Channel, ConnectOptions, TlsIdentity, connect};
+use annals_suite::harness::{Folder, PATIENCE};
+use annals_transport::{Channel, TlsIdentity};
 use annals_wire::v1::live_service_client::LiveServiceClient;
 use annals_wire::v1::subscription::Subject as Kind;
-use annals_wire::{Message, Rows, decode_error, from_status, v1};
+use annals_wire::{Message, decode_error, from_status, v1};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use tonic::codegen::tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Streaming};
 
 use super::query;
-use crate::server::{Folder, PATIENCE};
+use crate::wire;
 
 /// The ids from here on belong to the subscriptions of [`Stream::reach`].
 const FIRST_BARRIER: u64 = 1 << 40;
@@ -72,15 +73,14 @@ impl Caller {
     pub fn admin_at(folder: &Folder, endpoint: &str) -> Caller {
         let profile = Profile { endpoints: vec![endpoint.to_owned()], ..folder.profile() };
         let client = Client::new(&profile).expect("a valid profile");
-        Caller { channel: crate::wire::channel(&profile, endpoint), bearer: None, client }
+        Caller { channel: wire::channel(&profile, endpoint), bearer: None, client }
     }
 
     pub fn with_bearer(folder: &Folder, peer: usize, credential: &str) -> Caller {
         let mut profile = folder.profile();
         profile.endpoints = vec![profile.endpoints.remove(peer)];
         let identity = TlsIdentity::anonymous(&profile.ca).expect("the CA is there");
-        let channel =
-            connect(&profile.endpoints[0], &identity, &ConnectOptions::client()).expect("an endpoint");
+        let channel = wire::open(&profile.endpoints[0], &identity);
         let bearer = Bearer::new(credential).expect("a credential");
         let client = Client::with_bearer(&profile, bearer.clone()).expect("a valid profile");
         Caller { channel, bearer: Some(bearer), client }
@@ -411,10 +411,8 @@ fn texts(inputs: &[v1::QueryInput]) -> Vec<String> {
     inputs.iter().map(text).collect()
 }
 
-pub fn rows_of(chunk: Option<&v1::Chunk>) -> Vec<Vec<Edn>> {
-    let Some(chunk) = chunk else { return Vec::new() };
-    let rows = Rows::new(chunk).expect("a valid chunk");
-    (0..rows.len()).map(|at| rows.row(at).expect("a row")).collect()
+fn rows_of(chunk: Option<&v1::Chunk>) -> Vec<Vec<Edn>> {
+    chunk.map(wire::rows_of).unwrap_or_default()
 }
 
 fn line(row: &[Edn]) -> String {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use annals_client::{Code, Kind, TxId};
+use annals_suite::harness::{Folder, PATIENCE, Signal, signal};
 use annals_wire::v1::access_change::Change;
 use annals_wire::v1::live_outcome::Outcome;
 use annals_wire::{decode_error, v1};
@@ -10,7 +11,6 @@ use annals_wire::{decode_error, v1};
 use super::stream::{Caller, Stream, Update, first_request};
 use super::{Cluster, NUMBERS, SHOP, create_shop, query};
 use crate::policies::{LISTS, MEMBER, TEXTS, create_lists, grant, latest};
-use crate::server::{Folder, PATIENCE, signal};
 
 /// The number of transactions in flight.
 const WINDOW: u64 = 24;
@@ -126,8 +126,7 @@ impl Writer {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_commit_once_across_reconnects_and_the_death_of_the_leader() {
-    let folder = Folder::new("live-leader");
-    let _dev = folder.dev(&["--nodes", "3", "--peers", "2"]);
+    let folder = Folder::serving(&["--nodes", "3", "--peers", "2"]);
     let admin = folder.client();
     create_shop(&admin, 0).await;
     let callers = vec![Caller::admin(&folder, 0), Caller::admin(&folder, 1)];
@@ -137,10 +136,9 @@ async fn transactions_commit_once_across_reconnects_and_the_death_of_the_leader(
         writer.write(40, false).await;
         writer.reconnect().await;
     }
-    let members = admin.status().await.expect("the status").members;
-    let leader = members.iter().find(|member| member.role() == v1::ProcessRole::Leader).expect("a leader");
+    let leader = crate::load::leader(&admin).await;
     writer.write(40, false).await;
-    signal("KILL", leader.pid);
+    signal(Signal::KILL, leader.pid);
     writer.write(60, true).await;
     assert_eq!(writer.committed.len(), (0..writer.sent).filter(|n| n % 7 != 3).count());
 
@@ -165,8 +163,7 @@ async fn resend(caller: &Caller, transactions: &[v1::LiveTransaction]) -> Vec<Re
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rejected_transaction_can_never_commit() {
-    let cluster = Cluster::start("resent", 1, &[]);
-    create_shop(&cluster.admin, 1).await;
+    let cluster = Cluster::with_shop(1).await;
     let caller = Caller::admin(&cluster.folder, 0);
     let mut stream = caller.open(latest(SHOP), &[query("[:find ?n :where [_ :item/n ?n]]")]).await;
     for (n, is_resent) in [(0, false), (2, true)] {
@@ -190,7 +187,7 @@ async fn a_rejected_transaction_can_never_commit() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_caller_that_can_no_longer_write_learns_the_outcomes_of_resent_transactions() {
-    let cluster = Cluster::start("demoted", 1, &[]);
+    let cluster = Cluster::start(1, &[]);
     let writer = v1::Grant { policy: None, ..grant("ann", &[SHOP], "") };
     let key = cluster.admin.create_access_key("ann", writer.clone()).await.expect("a key");
     let t = create_shop(&cluster.admin, 1).await;
@@ -214,7 +211,7 @@ async fn a_caller_that_can_no_longer_write_learns_the_outcomes_of_resent_transac
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_needs_the_writer_role_and_obeys_the_policy() {
-    let cluster = Cluster::start("writers", 1, &[]);
+    let cluster = Cluster::start(1, &[]);
     let admin = &cluster.admin;
     let reader =
         v1::Grant { role: v1::AccessRole::Reader.into(), policy: None, ..grant("bob", &[LISTS], "") };

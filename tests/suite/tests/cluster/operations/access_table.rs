@@ -6,20 +6,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use annals_client::{Bearer, Client, Code};
+use annals_suite::harness::Folder;
 use annals_transport::Role::{Admin, Node, Reader, Writer};
-use annals_transport::{
-    Channel, ConnectOptions, Identity, Role, TlsFiles, TlsIdentity, Transactions, connect,
-};
+use annals_transport::{Channel, Identity, Role, TlsFiles, TlsIdentity, Transactions};
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, from_status, method_names, v1};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::signature::{Ed25519KeyPair, KeyPair};
 use tonic::Request;
 
 use self::Needs::{Credential, Everywhere, Named, Nothing, Somewhere, Unrestricted};
+use crate::issuer::Issuer;
 use crate::operations::live_streams::{opening, subscription};
-use crate::operations::plant::{CLUSTER, Cluster, Folder, StoreKind};
+use crate::operations::plant::{CLUSTER, Cluster, StoreKind};
 use crate::operations::rights::{call, query, value};
 
 /// What an operation requires of its caller.
@@ -70,7 +67,8 @@ const OWN: &str = "shop";
 const OTHER: &str = "wages";
 const LIST: [&str; 2] = ["shop", "shop-gone"];
 pub(crate) const PAIR: &str = "app:secret";
-const ISSUER_SEED: [u8; 32] = [7; 32];
+/// The issuer in [`peer_settings`].
+pub(crate) const ISSUER: Issuer = Issuer("test");
 
 /// A method, what it requires, and the error that it returned.
 type Outcome = (&'static str, Needs, Option<Code>);
@@ -195,9 +193,9 @@ fn expected(rights: Rights, needs: Needs, database: &str) -> Option<Code> {
 }
 
 /// Starts a cluster with both databases and every subject. The directory holds the issuer's keys.
-async fn start(test: &str) -> (Cluster, Vec<Subject>, Folder) {
-    let keys = Folder(std::env::temp_dir().join(format!("annals-{test}-keys-{}", std::process::id())));
-    let cluster = Cluster::start_with(test, 1, StoreKind::Own, &peer_settings(&keys)).await;
+async fn start() -> (Cluster, Vec<Subject>, Folder) {
+    let keys = Folder::empty();
+    let cluster = Cluster::start_with(1, StoreKind::Own, &peer_settings(&keys)).await;
     let client = cluster.client();
     for name in [OWN, OTHER] {
         client.create_database(name, v1::DatabaseOptions::default(), false).await.expect("a database");
@@ -213,7 +211,7 @@ async fn start(test: &str) -> (Cluster, Vec<Subject>, Folder) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_operation_is_permitted_exactly_as_the_table_says() {
-    let (cluster, subjects, _keys) = start("access-table").await;
+    let (cluster, subjects, _keys) = start().await;
     let (peer, transactors) = cluster.endpoints();
     let mut runs = tokio::task::JoinSet::new();
     for subject in subjects {
@@ -243,7 +241,7 @@ async fn every_operation_is_permitted_exactly_as_the_table_says() {
 
 /// Calls every operation at `endpoint`. Returns each outcome with its description and the error that `rights` cause.
 async fn run(subject: Subject, endpoint: String, rights: Rights) -> Vec<(String, Outcome, Option<Code>)> {
-    let channel = connect(&endpoint, &subject.identity, &ConnectOptions::client()).expect("an endpoint");
+    let channel = crate::wire::open(&endpoint, &subject.identity);
     let bearer = subject.credential.as_ref().map(|credential| Bearer::new(credential).expect("a credential"));
     let (bearer, mut all) = (bearer.as_ref(), Vec::new());
     for (database, outcomes) in [
@@ -266,7 +264,7 @@ async fn subjects(cluster: &Cluster, client: &Client) -> Vec<Subject> {
     };
     let certified = |label: String, name: &str, roles: &[Role], databases: &[String], rights| {
         let identity = Identity::client(CLUSTER, name, roles).and_then(|all| all.limited_to(databases));
-        let files = cluster.authority.issue(&identity.expect("a name"), &[], &cluster.folder.0, name);
+        let files = cluster.authority.issue(&identity.expect("a name"), &[], cluster.folder.path(), name);
         let files = files.expect("a certificate");
         let identity = TlsIdentity::load(files.clone()).expect("a certificate");
         Subject { label, identity, files: Some(files), credential: None, rights, is_replicated: true }
@@ -291,7 +289,8 @@ async fn subjects(cluster: &Cluster, client: &Client) -> Vec<Subject> {
     let revoked =
         client.create_access_key("revoked", grant("", Role::Admin, Scope::All)).await.expect("a key");
     subjects.push(certified("revoked certificate".into(), "revoked", &[Role::Admin], &[], None));
-    let certificate = annals_transport::tls::certificate::read_file(&cluster.folder.0.join("revoked.pem"));
+    let certificate =
+        annals_transport::tls::certificate::read_file(&cluster.folder.path().join("revoked.pem"));
     let serial = certificate.expect("it was just issued").1;
     changes.push(Change::RevokeCertificate(v1::RevokedCertificate { serial, ..Default::default() }));
     changes.push(Change::RevokeKey("revoked".into()));
@@ -329,28 +328,13 @@ fn grant(principal: &str, role: Role, scope: Scope) -> v1::Grant {
 /// Writes the issuer's key set into `folder`, and returns the settings that accept its tokens and one pair, and
 /// that open the web listener.
 pub(crate) fn peer_settings(folder: &Folder) -> String {
-    let (public, file) = (URL_SAFE_NO_PAD.encode(issuer().public_key()), folder.0.join("jwks.json"));
-    let keys = serde_json::json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": public}]});
-    std::fs::create_dir_all(&folder.0)
-        .and_then(|()| std::fs::write(&file, keys.to_string()))
-        .expect("a file");
+    let file = folder.write("jwks.json", ISSUER.key_set());
     format!(
         "[auth]\npairs = ['app,secret']\n[jwt]\nissuer = 'test'\naudience = 'annals'\njwks_file = {file:?}\n\
          [web]\nlisten = '127.0.0.1:0'\n"
     )
 }
 
-fn issuer() -> Ed25519KeyPair {
-    Ed25519KeyPair::from_seed_unchecked(&ISSUER_SEED).expect("a seed of the right length")
-}
-
 fn token(subject: &str, audience: &str) -> String {
-    signed(&serde_json::json!({"iss": "test", "aud": audience, "sub": subject, "exp": 10_000_000_000_u64}))
-}
-
-/// A JWT of the issuer in [`peer_settings`].
-pub(crate) fn signed(claims: &serde_json::Value) -> String {
-    let header = serde_json::json!({"alg": "EdDSA", "kid": "1"});
-    let signed = [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-    format!("{signed}.{}", URL_SAFE_NO_PAD.encode(issuer().sign(signed.as_bytes())))
+    ISSUER.token(serde_json::json!({"aud": audience, "sub": subject}))
 }

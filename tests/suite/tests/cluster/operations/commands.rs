@@ -1,24 +1,19 @@
 //! `annals config` and `annals doctor` on the configuration of a running cluster.
 
-use std::path::Path;
-use std::process::Command;
+use annals_suite::harness::{Folder, errors, printed};
 
 use crate::operations::plant::Cluster;
-use crate::server::annals;
 
 /// Exit code and everything that was written, with these variables in the environment.
-fn run(folder: &Path, arguments: &str, variables: &[(&str, &str)]) -> (Option<i32>, String) {
-    let mut command = Command::new(annals());
-    command.current_dir(folder).args(arguments.split_whitespace()).envs(variables.iter().copied());
-    let output = command.output().expect("annals runs");
-    let written = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8(written).expect("text"))
+fn run(folder: &Folder, arguments: &str, variables: &[(&str, &str)]) -> (Option<i32>, String) {
+    let output = folder.shell().with_env(variables).output(arguments);
+    (output.status.code(), printed(&output) + &errors(&output))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_doctor_finds_nothing_where_nothing_is_wrong_and_names_what_is() {
-    let cluster = Cluster::start("doctor", 1).await;
-    let folder = &cluster.folder.0;
+    let cluster = Cluster::start(1).await;
+    let folder = &cluster.folder;
     let (code, told) = run(folder, "doctor --config peer.toml", &[]);
     assert_eq!(code, Some(0), "{told}");
     for part in ["ok    certificate: ", "names node peer", "ok    reach: 127.0.0.1:", "ok    clock: "] {
@@ -39,12 +34,11 @@ async fn a_doctor_finds_nothing_where_nothing_is_wrong_and_names_what_is() {
 
 #[test]
 fn a_configuration_is_shown_with_its_sources_and_checked() {
-    let folder = std::env::temp_dir().join(format!("annals-config-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).expect("the folder is writable");
+    let folder = Folder::empty();
     let (code, sample) = run(&folder, "config init transactor", &[]);
     assert_eq!(code, Some(0), "{sample}");
-    std::fs::write(folder.join("t.toml"), &sample).expect("written");
-    std::fs::write(folder.join("bad.toml"), sample.replace("\nlisten", "\nlisen")).expect("written");
+    folder.write("t.toml", &sample);
+    folder.write("bad.toml", sample.replace("\nlisten", "\nlisen"));
     let variables = [("ANNALS_ADVERTISE", "a:1"), ("ANNALS_TLS_CERT", "x")];
     for (arguments, exit, parts) in [
         ("config check t.toml", 0, &["in order", "did you mean ANNALS_TLS__CERT?"][..]),
@@ -65,12 +59,11 @@ fn a_configuration_is_shown_with_its_sources_and_checked() {
             "{arguments}: {parts:?} are not all in\n{told}"
         );
     }
-    std::fs::remove_dir_all(&folder).expect("it is ours");
 }
 
 #[test]
 fn pem_text_is_accepted_and_no_command_prints_a_key() {
-    let folder = crate::server::Folder::new("pem-text");
+    let folder = Folder::empty();
     let pki = folder.path().join("pki");
     let authority = annals_transport::Authority::create(&pki, "shop").expect("a new CA");
     let node = annals_transport::Identity::node("shop", "1").expect("a valid name");
@@ -85,7 +78,7 @@ fn pem_text_is_accepted_and_no_command_prints_a_key() {
         ("ANNALS_TLS__CERT", &cert),
         ("ANNALS_TLS__KEY", &key),
     ];
-    let (_, printed) = run(folder.path(), "doctor", &server);
+    let (_, printed) = run(&folder, "doctor", &server);
     assert!(printed.contains("ok    certificate: matches the key and the CA"), "{printed}");
 
     let lines: Vec<&str> = key.lines().collect();
@@ -103,18 +96,18 @@ fn pem_text_is_accepted_and_no_command_prints_a_key() {
                 (&name, value),
             ];
             for arguments in ["db list", "doctor", "config show", "--help"] {
-                let (_, printed) = run(folder.path(), arguments, &variables);
+                let (_, printed) = run(&folder, arguments, &variables);
                 assert!(!printed.is_empty() && !printed.contains(secret), "{name}, {arguments}: {printed}");
             }
         }
         for arguments in
-            [&[][..], &["db", "list", "--profile"], &["config", "check", "--for=profile", "--set"]]
+            [&[] as &[&str], &["db", "list", "--profile"], &["config", "check", "--for=profile", "--set"]]
         {
-            let output = Command::new(annals()).args(arguments).arg(value).output().expect("annals runs");
+            let output = folder.shell().with(arguments).output(&[value]);
             let printed = String::from_utf8_lossy(&output.stderr);
             assert!(!output.status.success() && !printed.contains(secret), "{arguments:?}: {printed}");
         }
-        let (code, printed) = run(folder.path(), &format!("dev --set={secret}="), &[]);
+        let (code, printed) = run(&folder, &format!("dev --set={secret}="), &[]);
         assert!(code != Some(0) && printed.contains("has a key (not shown)"), "{printed}");
     }
 }

@@ -1,6 +1,7 @@
 //! `LiveService.Follow`: complete transactions, resumption, policies and the errors that end it.
 
 use annals_client::{Bearer, Code};
+use annals_suite::harness::PATIENCE;
 use annals_transport::{ConnectOptions, TlsIdentity, connect};
 use annals_wire::v1::live_service_client::LiveServiceClient;
 use annals_wire::{Cell, Rows, from_status, v1};
@@ -8,7 +9,6 @@ use tonic::Streaming;
 
 use crate::operations::access_table::PAIR;
 use crate::operations::live_streams::{DATABASE, Site, jwt};
-use crate::operations::plant::PATIENCE;
 use crate::operations::rights::value;
 
 struct Follower(Streaming<v1::FollowResponse>);
@@ -65,7 +65,7 @@ fn after(after_t: Option<u64>) -> v1::FollowRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_gets_whole_transactions_from_any_t_under_its_policy() {
-    let site = Site::start("follow-log").await;
+    let site = Site::start().await;
     let start = site.commit(r#"[{:note/tenant "earlier"}]"#).await;
     let mut now = Follower::start(&site, PAIR, after(None)).await.expect("a stream");
     let first = now.next().await.expect("a response");
@@ -95,7 +95,7 @@ async fn a_follower_gets_whole_transactions_from_any_t_under_its_policy() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_ends_with_the_reason() {
-    let site = Site::start("follow-errors").await;
+    let site = Site::start().await;
     let of = |database| v1::FollowRequest { database: Some(database), ..after(None) };
     let history = Some(v1::View { history: true, ..Default::default() });
     let exactly = Some(v1::ReadLevel { level: Some(v1::read_level::Level::ExactlyT(1)) });
@@ -120,7 +120,7 @@ async fn a_follower_ends_with_the_reason() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_leaves_a_server_that_is_cut_off() {
-    let mut site = Site::start("follow-alone").await;
+    let mut site = Site::start().await;
     let follower = Follower::start(&site, PAIR, after(None)).await.expect("a stream");
     site.cluster.members.remove(0).stop().await;
     assert_eq!(follower.error().await, Code::Unreachable);

@@ -5,9 +5,9 @@
 mod websocket_client;
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use annals_client::Code;
+use annals_suite::harness::{Folder, PATIENCE, accept, eventually};
 use annals_transport::Role;
 use annals_wire::v1::access_change::Change;
 use annals_wire::v1::live_outcome::Outcome;
@@ -17,15 +17,14 @@ use serde_json::{Value, json};
 use tonic::codegen::tokio_stream;
 
 use self::websocket_client::{BINARY, Socket};
-use crate::operations::access_table::{PAIR, peer_settings, signed};
-use crate::operations::plant::{Cluster, Folder, PATIENCE, StoreKind};
+use crate::issuer::expiry;
+use crate::operations::access_table::{ISSUER, PAIR, peer_settings};
+use crate::operations::plant::{Cluster, StoreKind};
 use crate::operations::rights::value;
 
 pub(crate) const DATABASE: &str = "shop";
 const SCHEMA: &str = "[{:db/ident :note/tenant :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
                        {:db/ident :note/of? :db/fn {:params [?e ?tenant] :where [[?e :note/tenant ?tenant]]}}]";
-/// How long a JWT is accepted after its `exp`.
-const LEEWAY_SECONDS: u64 = 30;
 const HOUR_SECONDS: u64 = 3600;
 
 /// A cluster in which every JWT can read and write the notes of its claim `tenant`.
@@ -35,10 +34,10 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    pub(crate) async fn start(test: &str) -> Site {
-        let files = Folder(std::env::temp_dir().join(format!("annals-{test}-files-{}", std::process::id())));
-        let audit = format!("[audit]\nlevel = 'writes'\nfile = {:?}\n", files.0.join("audit.log"));
-        let cluster = Cluster::start_with(test, 1, StoreKind::Own, &(peer_settings(&files) + &audit)).await;
+    pub(crate) async fn start() -> Site {
+        let files = Folder::empty();
+        let audit = format!("[audit]\nlevel = 'writes'\nfile = {:?}\n", files.file("audit.log"));
+        let cluster = Cluster::start_with(1, StoreKind::Own, &(peer_settings(&files) + &audit)).await;
         let client = cluster.client();
         client.create_database(DATABASE, v1::DatabaseOptions::default(), false).await.expect("a database");
         client.transact(DATABASE, SCHEMA).await.expect("a schema");
@@ -72,17 +71,13 @@ impl Site {
 
     /// Waits for `count` audit records of transactions on live streams.
     async fn audited(&self, count: usize) -> Vec<Value> {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let text = std::fs::read_to_string(self.files.0.join("audit.log")).unwrap_or_default();
+        let read = async || {
+            let text = std::fs::read_to_string(self.files.file("audit.log")).unwrap_or_default();
             let records = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
             let records: Vec<Value> = records.filter(|it| it["operation"] == "LiveTransaction").collect();
-            if records.len() >= count {
-                return records;
-            }
-            assert!(Instant::now() < deadline, "{text}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+            accept(records, |records| records.len() >= count)
+        };
+        eventually("the transactions are audited", read).await
     }
 }
 
@@ -159,14 +154,12 @@ fn grant(name: &str, principal: &str, role: Role) -> v1::Grant {
 
 /// A JWT that is accepted for between `seconds - 1` and `seconds`.
 pub(crate) fn jwt(subject: &str, tenant: &str, seconds: u64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_secs();
-    let exp = now + seconds - LEEWAY_SECONDS;
-    signed(&json!({"iss": "test", "aud": "annals", "sub": subject, "tenant": tenant, "exp": exp}))
+    ISSUER.token(json!({"aud": "annals", "sub": subject, "tenant": tenant, "exp": expiry(seconds)}))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_websocket_outlives_its_token_only_if_that_is_renewed() {
-    let site = Site::start("live-tokens").await;
+    let site = Site::start().await;
     for token in ["", "annals_wrong", "no.jwt.either", &jwt("ann", "acme", 0)] {
         assert_eq!(Live::connect(site.web(), token).await.error().await, Code::Unauthenticated, "{token}");
     }
@@ -192,7 +185,7 @@ async fn a_websocket_outlives_its_token_only_if_that_is_renewed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_principal_or_other_rights_end_a_websocket() {
-    let site = Site::start("live-rights").await;
+    let site = Site::start().await;
     let (client, ann) = (site.cluster.client(), jwt("ann", "acme", HOUR_SECONDS));
     for (token, code) in [
         (jwt("bob", "acme", HOUR_SECONDS), Code::Unauthenticated),
@@ -215,7 +208,7 @@ async fn another_principal_or_other_rights_end_a_websocket() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_messages_and_a_drain_end_a_stream_with_their_error() {
-    let site = Site::start("live-messages").await;
+    let site = Site::start().await;
     let mut garbage = Live(Socket::open(site.web(), "/v1/live", "").await);
     garbage.0.send(BINARY, &[0xff; 8]).await;
     assert_eq!(garbage.error().await, Code::InvalidArgument);
@@ -242,7 +235,7 @@ async fn invalid_messages_and_a_drain_end_a_stream_with_their_error() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_transaction_of_a_live_stream_has_an_audit_record() {
-    let site = Site::start("live-audit").await;
+    let site = Site::start().await;
     let mut live = site.subscribed(&jwt("ann", "acme", HOUR_SECONDS)).await;
     let t = live.transact(r#"[{:note/tenant "acme"}]"#).await.expect("its own tenant");
     assert_eq!(live.transact(r#"[{:note/tenant "globex"}]"#).await, Err(Code::PolicyDenied));

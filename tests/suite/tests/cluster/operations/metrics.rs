@@ -2,11 +2,10 @@
 //! is defined.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::time::Instant;
 
+use annals_suite::harness::{PATIENCE, accept, eventually, files, http_get, metric};
 use annals_transport::telemetry::metrics::definitions::all;
 use annals_wire::v1;
 use annals_wire::v1::live_service_client::LiveServiceClient;
@@ -16,7 +15,7 @@ use tonic::Streaming;
 use tonic::codegen::tokio_stream;
 
 use crate::operations::live_streams::opening;
-use crate::operations::plant::{Cluster, PATIENCE};
+use crate::operations::plant::Cluster;
 
 const MEMBERS: usize = 3;
 /// What stays at 0 while nothing goes wrong, nobody waits, and the store is no bucket (tests/buckets asks for those).
@@ -45,7 +44,7 @@ const QUIET: &[&str] = &[
 
 /// Takes in every sample of every process, by name without labels: the greatest value.
 fn add_samples(cluster: &Cluster, samples: &mut BTreeMap<String, f64>) {
-    for text in cluster.probes.iter().map(|port| scrape(*port)) {
+    for text in cluster.probes.iter().map(|address| scrape(address)) {
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let (name, value) = line.rsplit_once(' ').expect("a name and a value");
             let name = name.split('{').next().expect("a name").to_owned();
@@ -56,12 +55,9 @@ fn add_samples(cluster: &Cluster, samples: &mut BTreeMap<String, f64>) {
     }
 }
 
-fn scrape(port: u16) -> String {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the probe port");
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n").expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a whole answer");
+fn scrape(address: &str) -> String {
+    let response = http_get(address, "/metrics");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a whole response");
     assert!(head.starts_with("HTTP/1.1 200") && head.contains("text/plain; version=0.0.4"), "{head}");
     body.to_owned()
 }
@@ -115,40 +111,33 @@ async fn subscribe(cluster: &Cluster) -> Streaming<v1::LiveResponse> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_metric_moves() {
-    let cluster = Cluster::start("metrics", MEMBERS).await;
+    let cluster = Cluster::start(MEMBERS).await;
     work(&cluster).await;
     let _live = subscribe(&cluster).await;
     let defined: BTreeSet<&str> = all().map(|metric| metric.name).collect();
     assert!(QUIET.iter().all(|name| defined.contains(name)), "{QUIET:?}");
-    let until = Instant::now() + PATIENCE;
     let mut samples = BTreeMap::new();
     // While members elect, some tell less.
-    loop {
+    let unmoved = async || {
         add_samples(&cluster, &mut samples);
         let told = |name: &str| samples.get(name).or_else(|| samples.get(&format!("{name}_count"))).copied();
         let moves = |name: &str| told(name).is_some_and(|value| value > 0.0 || QUIET.contains(&name));
         let still: Vec<&str> = all().map(|metric| metric.name).filter(|name| !moves(name)).collect();
-        if still.is_empty() {
-            break;
-        }
-        assert!(Instant::now() < until, "{still:?} stay at 0 or are not told");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        accept(still, Vec::is_empty)
+    };
+    eventually("every metric is reported and above 0", unmoved).await;
     assert_eq!(samples["annals_raft_voters"], MEMBERS as f64);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_writes_indexes_for_the_leader() {
-    let cluster = Cluster::start("followers", MEMBERS).await;
+    let cluster = Cluster::start(MEMBERS).await;
     let client = cluster.client();
     client.create_database("shop", v1::DatabaseOptions::default(), false).await.expect("made");
-    let told = |text: &str, name: &str| -> f64 {
-        let line = text.lines().find_map(|line| line.strip_prefix(name)).expect("a metric");
-        line.trim().parse().expect("a number")
-    };
-    let by_follower = |port: &u16| {
-        let text = scrape(*port);
+    let told = |text: &str, name: &str| metric(text, name).expect("a metric");
+    let by_follower = |address: &String| {
+        let text = scrape(address);
         told(&text, "annals_index_written_bytes_total") > 0.0
             && told(&text, "annals_index_job_seconds_count") == 0.0
             && told(&text, "annals_index_jobs_failed_total") == 0.0
@@ -169,13 +158,6 @@ fn named(text: &str) -> impl Iterator<Item = &str> {
     words.filter(|word| word.strip_prefix("annals_").is_some_and(|rest| !rest.is_empty()))
 }
 
-fn files(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).expect("the folder is there") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() { files(&path, found) } else { found.push(path) }
-    }
-}
-
 #[test]
 fn every_metric_that_is_named_is_defined() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -188,9 +170,7 @@ fn every_metric_that_is_named_is_defined() {
         "annals_replica_native",
         "annals_server",
     ];
-    let mut found = Vec::new();
-    ["docs", "deploy"].iter().for_each(|folder| files(&root.join(folder), &mut found));
-    for file in found {
+    for file in ["docs", "deploy"].iter().flat_map(|folder| files(root.join(folder))) {
         let Ok(text) = std::fs::read_to_string(&file) else { continue };
         for name in named(&text).filter(|name| !others.contains(name)) {
             let plain = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix));

@@ -1,38 +1,18 @@
 //! A small cluster in this process.
 
-use std::fmt::Write as _;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use annals_client::{Client, Profile};
 use annals_peer_server::PeerServer;
+use annals_suite::harness::{Folder, PATIENCE};
 use annals_transactor::config::Config;
 use annals_transactor::engine::db::DbEngine;
 use annals_transactor::node::{Node, process};
-use annals_transport::{Authority, Channel, ConnectOptions, Identity, Role, TlsFiles, TlsIdentity, connect};
+use annals_transport::{Authority, Channel, Identity, Role, TlsFiles, TlsIdentity};
 
 pub(crate) const CLUSTER: &str = "plant";
-/// For what takes a second or two.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-
-/// A folder that goes away.
-pub(crate) struct Folder(pub(crate) PathBuf);
-
-impl Folder {
-    fn write(&self, name: &str, text: &str) -> PathBuf {
-        let file = self.0.join(name);
-        std::fs::write(&file, text).expect("the folder is writable");
-        file
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
 
 /// Where a cluster keeps its segments.
 #[derive(Clone, Copy, Debug)]
@@ -47,8 +27,8 @@ pub(crate) enum StoreKind {
 pub(crate) struct Cluster {
     pub(crate) members: Vec<Node<DbEngine>>,
     pub(crate) peer: PeerServer,
-    /// Plain ports, the peer server's last.
-    pub(crate) probes: Vec<u16>,
+    /// The addresses of the plain ports, the peer server's last.
+    pub(crate) probes: Vec<String>,
     /// An administrator's certificate.
     pub(crate) admin: TlsFiles,
     pub(crate) authority: Authority,
@@ -56,12 +36,12 @@ pub(crate) struct Cluster {
 }
 
 /// Ports that nobody has now, each given out once, and below those that the system gives to connections meanwhile.
-fn free_ports(count: usize) -> Vec<u16> {
+fn free_ports(count: usize) -> Vec<String> {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
     let first = std::process::id() % 100 * 100;
     let next = || (20_000 + first + GIVEN.fetch_add(1, Ordering::Relaxed)) as u16;
     let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    std::iter::repeat_with(next).filter(is_free).take(count).collect()
+    std::iter::repeat_with(next).filter(is_free).take(count).map(|port| format!("127.0.0.1:{port}")).collect()
 }
 
 fn tls(files: &TlsFiles) -> String {
@@ -70,53 +50,51 @@ fn tls(files: &TlsFiles) -> String {
 
 impl Cluster {
     /// Starts `count` transactors with stores of their own, and a peer server that follows them.
-    pub(crate) async fn start(test: &str, count: usize) -> Cluster {
-        Cluster::start_on(test, count, StoreKind::Own).await
+    pub(crate) async fn start(count: usize) -> Cluster {
+        Cluster::start_on(count, StoreKind::Own).await
     }
 
     /// The same with either kind of store.
-    pub(crate) async fn start_on(test: &str, count: usize, store: StoreKind) -> Cluster {
-        Cluster::start_with(test, count, store, "").await
+    pub(crate) async fn start_on(count: usize, store: StoreKind) -> Cluster {
+        Cluster::start_with(count, store, "").await
     }
 
     /// The same with more tables in the peer server's configuration.
-    pub(crate) async fn start_with(test: &str, count: usize, store: StoreKind, peer_tables: &str) -> Cluster {
-        let folder = Folder(std::env::temp_dir().join(format!("annals-{test}-{}", std::process::id())));
-        let authority = Authority::create(&folder.0, CLUSTER).expect("a new folder");
-        let (ports, probes) = (free_ports(count), free_ports(count + 1));
-        let addresses: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let list = addresses.iter().enumerate().fold(String::new(), |mut list, (at, address)| {
-            let _ = write!(list, "{{ id = {}, addr = \"{address}\" }},", at + 1);
-            list
-        });
+    pub(crate) async fn start_with(count: usize, store: StoreKind, peer_tables: &str) -> Cluster {
+        let folder = Folder::empty();
+        let authority = Authority::create(folder.path(), CLUSTER).expect("a new folder");
+        let (addresses, probes) = (free_ports(count), free_ports(count + 1));
+        let member = |(address, id): (&String, usize)| format!("{{ id = {id}, addr = \"{address}\" }},");
+        let list: String = addresses.iter().zip(1..).map(member).collect();
         let certified = |id: &str| {
             let identity = Identity::node(CLUSTER, id).expect("a name");
-            tls(&authority.issue(&identity, &[], &folder.0, id).expect("a certificate"))
+            tls(&authority.issue(&identity, &[], folder.path(), id).expect("a certificate"))
         };
         let store = match store {
             StoreKind::Own => String::new(),
-            StoreKind::Shared => format!("store = 'file://{}/shared'\n", folder.0.display()),
+            StoreKind::Shared => format!("store = 'file://{}/shared'\n", folder.path().display()),
         };
         let mut members = Vec::new();
         for (at, address) in addresses.iter().enumerate() {
-            let (id, probe, tls) = (at + 1, probes[at], certified(&(at + 1).to_string()));
+            let (id, probe, tls) = (at + 1, &probes[at], certified(&(at + 1).to_string()));
             let text = format!(
                 "cluster_id = '{CLUSTER}'\nnode_id = {id}\nlisten = '{address}'\nbootstrap = true\n\
-                 health_listen = '127.0.0.1:{probe}'\ndata_dir = 'data-{id}'\nmembers = [{list}]\n{store}{tls}"
+                 health_listen = '{probe}'\ndata_dir = 'data-{id}'\nmembers = [{list}]\n{store}{tls}"
             );
-            let config = Config::read(&folder.write(&format!("{id}.toml"), &text)).expect("a configuration");
+            let config =
+                Config::read(folder.write(&format!("{id}.toml"), &text).as_ref()).expect("a configuration");
             members.push(process::start(&config).await.expect("a member"));
         }
-        let (probe, tls) = (probes[count], certified("peer"));
+        let (probe, tls) = (&probes[count], certified("peer"));
         let text = format!(
             "cluster_id = '{CLUSTER}'\nid = 'peer'\nlisten = '127.0.0.1:0'\ntransactors = {addresses:?}\n\
-             health_listen = '127.0.0.1:{probe}'\n{store}{tls}{peer_tables}"
+             health_listen = '{probe}'\n{store}{tls}{peer_tables}"
         );
-        let config = annals_peer_server::Config::load(&folder.write("peer.toml", &text));
+        let config = annals_peer_server::Config::load(folder.write("peer.toml", &text).as_ref());
         let peer = PeerServer::start(config.expect("a configuration")).await.expect("a peer server");
         peer.ready().await.expect("it follows");
         let admin = Identity::client(CLUSTER, "admin", &[Role::Admin]).expect("a name");
-        let admin = authority.issue(&admin, &[], &folder.0, "admin").expect("a certificate");
+        let admin = authority.issue(&admin, &[], folder.path(), "admin").expect("a certificate");
         Cluster { members, peer, probes, admin, authority, folder }
     }
 
@@ -140,20 +118,13 @@ impl Cluster {
 
     /// Runs `annals` as an administrator in the cluster's directory, and returns its output.
     pub(crate) fn run(&self, arguments: &[&str]) -> String {
-        let profile = self.folder.0.join("profile.toml");
-        self.profile().save(&profile).expect("the directory is writable");
-        let mut command = std::process::Command::new(crate::server::annals());
-        let output =
-            command.current_dir(&self.folder.0).env("ANNALS_PROFILE", profile).args(arguments).output();
-        let output = output.expect("annals runs");
-        assert!(output.status.success(), "{arguments:?}: {}", crate::server::errors(&output));
-        String::from_utf8(output.stdout).expect("text")
+        self.profile().save(&self.folder.profile_file()).expect("the directory is writable");
+        self.folder.shell().with_env(&[("ANNALS_PROFILE", "profile.toml")]).ok(arguments)
     }
 
     /// A connection with a certificate of this cluster.
     pub(crate) fn channel(&self, files: &TlsFiles, endpoint: &str) -> Channel {
-        let identity = TlsIdentity::load(files.clone()).expect("it is whole");
-        connect(endpoint, &identity, &ConnectOptions::client()).expect("an endpoint")
+        crate::wire::open(endpoint, &TlsIdentity::load(files.clone()).expect("valid files"))
     }
 
     /// Starts a member again with the store at `url`, or one of its own, and waits until it does its work.
@@ -179,10 +150,9 @@ impl Cluster {
     /// The configuration of a process with another store.
     fn with_store(&self, name: &str, url: &str) -> PathBuf {
         let file = format!("{name}.toml");
-        let held = std::fs::read_to_string(self.folder.0.join(&file)).expect("it is ours");
-        let rest: Vec<&str> = held.lines().filter(|line| !line.starts_with("store = ")).collect();
+        self.folder.use_own_store(name, "");
         let line = if url.is_empty() { String::new() } else { format!("store = {url:?}\n") };
-        self.folder.write(&file, &format!("{line}{}\n", rest.join("\n")))
+        self.folder.write(&file, line + &self.folder.read(&file)).into()
     }
 
     pub(crate) async fn stop(self) {

@@ -1,29 +1,17 @@
 //! Disaster recovery: a backup is restored into a new cluster of any shape, and an unusable store shows in readiness.
 //! tests/buckets covers clusters whose store is a bucket.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
+use annals_suite::harness::{accept, eventually, http_get};
 use annals_wire::v1;
 
-use crate::operations::plant::{Cluster, PATIENCE, StoreKind};
+use crate::operations::plant::{Cluster, StoreKind};
 
 /// The body of the first response of `/readyz` that has this status.
-async fn readyz(port: u16, status: u16) -> String {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the probe port");
-        stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").expect("sent");
-        let mut response = String::new();
-        stream.read_to_string(&mut response).expect("a response");
-        if response.starts_with(&format!("HTTP/1.1 {status}")) {
-            return response;
-        }
-        assert!(Instant::now() < deadline, "{response}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+async fn readyz(address: &str, status: u16) -> String {
+    let has_status = |response: &String| response.starts_with(&format!("HTTP/1.1 {status}"));
+    eventually("/readyz has the status", async || accept(http_get(address, "/readyz"), has_status)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -32,7 +20,7 @@ async fn a_backup_is_restored_into_a_cluster_that_has_never_written_an_index() {
     let backup = frozen.join("backup").to_string_lossy().into_owned();
     let expected = std::fs::read_to_string(frozen.join("answers/things.log")).expect("the frozen log");
     for (members, store) in [1, 3].into_iter().flat_map(|n| [(n, StoreKind::Own), (n, StoreKind::Shared)]) {
-        let cluster = Cluster::start_on(&format!("recovery-{members}-{store:?}"), members, store).await;
+        let cluster = Cluster::start_on(members, store).await;
         cluster.run(&["restore", &backup, "things"]);
         assert!(cluster.run(&["log", "things"]) == expected, "{members} members, {store:?}");
 
@@ -52,14 +40,14 @@ async fn a_backup_is_restored_into_a_cluster_that_has_never_written_an_index() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn processes_are_not_ready_while_their_store_is_unusable() {
-    let cluster = Cluster::start_on("unusable-store", 1, StoreKind::Shared).await;
-    let store = cluster.folder.0.join("shared");
+    let cluster = Cluster::start_on(1, StoreKind::Shared).await;
+    let store = cluster.folder.path().join("shared");
     for port in &cluster.probes {
-        readyz(*port, 200).await;
+        readyz(port, 200).await;
     }
     std::fs::write(&store, "a file where the directory belongs").expect("nothing has created the store yet");
     for port in &cluster.probes {
-        let response = readyz(*port, 503).await;
+        let response = readyz(port, 503).await;
         assert!(
             response.contains("the store is unusable") && response.contains("Not a directory"),
             "{response}"
@@ -67,7 +55,7 @@ async fn processes_are_not_ready_while_their_store_is_unusable() {
     }
     std::fs::remove_file(&store).expect("it is there");
     for port in &cluster.probes {
-        readyz(*port, 200).await;
+        readyz(port, 200).await;
     }
     cluster.stop().await;
 }

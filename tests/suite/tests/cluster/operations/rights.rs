@@ -44,14 +44,15 @@ pub(crate) fn value(name: &str) -> v1::DatabaseValue {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_of_one_database_meets_no_other() {
-    let cluster = Cluster::start("rights", 1).await;
+    let cluster = Cluster::start(1).await;
     let client = cluster.client();
     for name in ["shop", "wages"] {
         client.create_database(name, v1::DatabaseOptions::default(), false).await.expect("made");
     }
     let identity = Identity::client(CLUSTER, "clerk", &[Role::Admin]).expect("a name");
     let identity = identity.limited_to(&["shop".into()]).expect("a database");
-    let files = cluster.authority.issue(&identity, &[], &cluster.folder.0, "clerk").expect("a certificate");
+    let files =
+        cluster.authority.issue(&identity, &[], cluster.folder.path(), "clerk").expect("a certificate");
     let (endpoint, transactors) = cluster.endpoints();
     let peer = cluster.channel(&files, &endpoint);
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_client::Client;
+use annals_suite::harness::PATIENCE;
 use annals_wire::v1;
 
-use crate::operations::plant::{Cluster, PATIENCE};
+use crate::operations::plant::Cluster;
 
 /// Writes until it is told to stop; answers how many transactions were committed.
 async fn write(client: Client, first: u64, stop: Arc<AtomicBool>) -> u64 {
@@ -31,8 +32,8 @@ async fn lead(client: &Client, number: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_changes_its_store_while_it_works() {
-    let mut cluster = Cluster::start("stores", 3).await;
-    let folder = cluster.folder.0.clone();
+    let mut cluster = Cluster::start(3).await;
+    let folder = cluster.folder.path().to_owned();
     let writer = cluster.client();
     writer.create_database("shop", v1::DatabaseOptions::default(), false).await.expect("a new name");
     let schema = "[{:db/ident :order/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one

@@ -4,11 +4,11 @@
 use std::cell::Cell;
 use std::io::{BufRead, BufReader, Read as _, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Error, Outcome, Read, StreamOptions, TxId};
+use annals_suite::harness::{Folder, PATIENCE, Process, accept, errors, eventually};
 use annals_wire::v1;
 use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTracePartialSuccess, ExportTraceServiceRequest, ExportTraceServiceResponse,
@@ -16,8 +16,6 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
-
-use crate::server::{Folder, PATIENCE, Process, annals, errors};
 
 /// Part of every value that must not leave the cluster.
 const CANARY: &str = "canary";
@@ -129,19 +127,14 @@ fn attribute(span: &Span, key: &str) -> String {
 }
 
 fn request_id(error: &Error) -> u128 {
-    let (_, id) = error.details().iter().find(|(name, _)| name == "request_id").expect("a request id");
+    let id = crate::wire::detail(error, "request_id").expect("a request id");
     u128::from_str_radix(id, 16).expect("hex digits")
 }
 
 /// Starts `annals dev`, and creates the database `shop`.
 async fn dev(folder: &Folder, arguments: &[&str], variables: &[(&str, &str)]) -> (Process, Client) {
-    let mut command = Command::new(annals());
-    command.args(["dev", "--listen", "127.0.0.1:0", "--data"]).arg(folder.path()).args(arguments);
-    command.env("OTEL_BSP_SCHEDULE_DELAY", "20").envs(variables.iter().copied());
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("annals starts");
-    let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
-    let process = Process::of(child);
-    assert!(lines.any(|line| line.contains("ready")), "annals dev ended");
+    let shell = folder.shell().with_env(&[("OTEL_BSP_SCHEDULE_DELAY", "20")]).with_env(variables);
+    let process = shell.start(&folder.dev_arguments(arguments));
     let client = folder.client();
     client.create_database("shop", v1::DatabaseOptions::default(), false).await.expect("a database");
     client.transact("shop", SCHEMA).await.expect("a schema");
@@ -150,7 +143,7 @@ async fn dev(folder: &Folder, arguments: &[&str], variables: &[(&str, &str)]) ->
 
 #[tokio::test]
 async fn requests_are_traced_across_a_cluster_without_their_data() {
-    let (folder, mut collector) = (Folder::new("tracing"), Collector::start(true));
+    let (folder, mut collector) = (Folder::empty(), Collector::start(true));
     let endpoint = format!("--set=tracing.endpoint={}", collector.url);
     let cap = format!("--set=tracing.forced_per_second={FORCED_PER_SECOND}");
     let arguments = ["--nodes=3", "--peers=2", "--set=tracing.sample_ratio=0", &endpoint, &cap];
@@ -164,7 +157,7 @@ async fn requests_are_traced_across_a_cluster_without_their_data() {
     let is_expected = |span: &Span| (1..=7).any(|trace: u128| span.trace_id == trace.to_be_bytes());
     assert!(collector.spans.iter().all(is_expected), "a request without trace context was sampled");
     forced_sampling_is_capped(&client, &mut collector).await;
-    let log = std::fs::read_to_string(folder.path().join("peer-1.log")).expect("the log");
+    let log = folder.read("peer-1.log");
     assert_eq!(log.matches(REJECTION).count(), 1, "{log}");
 }
 
@@ -250,13 +243,11 @@ async fn forced_sampling_is_capped(client: &Client, collector: &mut Collector) {
 
 #[tokio::test]
 async fn http_requests_are_traced_under_their_final_route_without_their_query_string() {
-    let (folder, mut collector) = (Folder::new("http-tracing"), Collector::start(true));
+    let (folder, mut collector) = (Folder::empty(), Collector::start(true));
     let endpoint = format!("--set=tracing.endpoint={}", collector.url);
     let arguments = ["--memory", "--set=tracing.sample_ratio=0", &endpoint];
     let (_server, _client) = dev(&folder, &arguments, &[]).await;
-    let web = std::fs::read(folder.path().join("web.json")).expect("the addresses");
-    let web: serde_json::Value = serde_json::from_slice(&web).expect("JSON");
-    let [url, key] = [&web["urls"][0], &web["key"]].map(|text| text.as_str().expect("a string"));
+    let [url, key] = folder.web();
     let list = r#"["^ ","~:op","~:datomic.catalog/list-dbs"]"#;
     for (trace, line, body, name, status) in [
         (1, "GET /v1/databases/shop/stats?canary=1", "", "GET v1/stats", "400"),
@@ -279,7 +270,7 @@ async fn http_requests_are_traced_under_their_final_route_without_their_query_st
 
 #[tokio::test]
 async fn a_stalled_collector_holds_up_neither_requests_nor_shutdown() {
-    let (folder, mut collector) = (Folder::new("stalled-collector"), Collector::start(false));
+    let (folder, mut collector) = (Folder::empty(), Collector::start(false));
     let url = collector.url.clone();
     let variables = [
         ("OTEL_EXPORTER_OTLP_ENDPOINT", url.as_str()),
@@ -299,7 +290,7 @@ async fn a_stalled_collector_holds_up_neither_requests_nor_shutdown() {
 
 #[tokio::test]
 async fn errors_and_log_lines_have_a_request_id_while_tracing_is_off() {
-    let folder = Folder::new("request-ids");
+    let folder = Folder::empty();
     let arguments = ["--peers=2", "--set=slow_queries.threshold_ms=1"];
     let (_cluster, client) = dev(&folder, &arguments, &[]).await;
     let mut ids = Vec::new();
@@ -321,11 +312,10 @@ async fn errors_and_log_lines_have_a_request_id_while_tracing_is_off() {
     assert!(results.next().await.expect("the first rows arrive").is_some());
     assert_eq!(request_id(&results.answer().await.expect_err("the last row divides by zero")), 1);
 
-    let (started, field) = (Instant::now(), format!(" request_id={:032x}", 1));
-    let log =
-        || std::fs::read_to_string(folder.path().join("peer-1.log")).expect("the log of the peer server");
-    while !log().lines().any(|line| line.contains("slow query") && line.matches(&field).count() == 1) {
-        assert!(started.elapsed() < PATIENCE, "{}", log());
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let field = format!(" request_id={:032x}", 1);
+    let is_it = |line: &str| line.contains("slow query") && line.matches(&field).count() == 1;
+    eventually("the query is logged", async || {
+        accept(folder.read("peer-1.log"), |log| log.lines().any(is_it))
+    })
+    .await;
 }

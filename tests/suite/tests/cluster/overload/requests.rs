@@ -1,16 +1,14 @@
 //! The memory of parsed requests and of prepared queries counts towards `memory.limit`.
 
-use std::time::Duration;
-
 use annals_client::Code;
-use annals_client::activity::ServerCall;
+use annals_suite::harness::{Folder, PATIENCE, Process, accept, eventually, memory_mib, skip_test};
 use annals_wire::{from_status, v1};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use super::{DATABASE, User, detail};
-use crate::server::{Folder, PATIENCE, Process};
+use super::{DATABASE, User};
+use crate::wire::{detail, http_client, running_reads};
 
 const LIMIT_MIB: u64 = 256;
 const JSON: &str = "application/json";
@@ -42,13 +40,8 @@ impl Web {
 async fn start(folder: &Folder) -> (Process, Web) {
     let server = folder.dev(&["--web", "127.0.0.1:0", "--set", &format!("memory.limit={LIMIT_MIB}MiB")]);
     folder.client().create_database(DATABASE, Default::default(), false).await.expect("a database");
-    let web = std::fs::read(folder.path().join("web.json")).expect("the web listener is described");
-    let web: Value = serde_json::from_slice(&web).expect("web.json is JSON");
-    let [url, key] = [&web["urls"][0], &web["key"]].map(|text| text.as_str().expect("a string").to_owned());
-    // Fails only if another test has installed it.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client");
-    (server, Web { client, url, key })
+    let [url, key] = folder.web();
+    (server, Web { client: http_client(), url, key })
 }
 
 /// A request of half a megabyte, whose argument is a dictionary column that expands to 500 MB.
@@ -62,17 +55,15 @@ fn query_with_repeated_string() -> v1::QueryRequest {
 }
 
 fn assert_peak_is_within_the_limit(server: &Process) {
-    let Ok(status) = std::fs::read_to_string(format!("/proc/{}/status", server.pid())) else {
-        return annals_suite::harness::skip_test("the peak memory is read from /proc");
+    let Ok(peak_mib) = memory_mib(server.pid(), "VmHWM") else {
+        return skip_test("the peak memory is read from /proc");
     };
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
-    let peak_mib = peak.and_then(|kib| kib.parse::<u64>().ok()).expect("the peak resident size") >> 10;
-    assert!(peak_mib <= LIMIT_MIB, "{peak_mib} MiB");
+    assert!(peak_mib.floor() <= LIMIT_MIB as f64, "{peak_mib} MiB");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_that_cannot_fit_is_rejected_before_it_is_parsed() {
-    let folder = Folder::new("oversized-requests");
+    let folder = Folder::empty();
     let (server, web) = start(&folder).await;
     let nested = format!("[{}]", "[[[[1]]]]".repeat(350_000));
     let numbers = format!("[[{}1]]", "1,".repeat(1_500_000));
@@ -98,7 +89,7 @@ async fn a_request_that_cannot_fit_is_rejected_before_it_is_parsed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_large_requests_take_turns() {
-    let folder = Folder::new("concurrent-requests");
+    let folder = Folder::empty();
     let (server, web) = start(&folder).await;
     let mut responses = JoinSet::new();
     for number in 0..8 {
@@ -117,7 +108,7 @@ async fn concurrent_large_requests_take_turns() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_server_admits_a_request_whatever_is_resident() {
-    let folder = Folder::new("lone-request");
+    let folder = Folder::empty();
     let (_server, web) = start(&folder).await;
     // Each estimate is nearly three quarters of the limit, which does not fit next to what is resident.
     let text = format!("[{}]", "a,".repeat(435_000));
@@ -130,7 +121,7 @@ async fn an_idle_server_admits_a_request_whatever_is_resident() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_reads_keep_no_reservation() {
-    let folder = Folder::new("running-reads");
+    let folder = Folder::empty();
     let (_server, web) = start(&folder).await;
     // The string might be EDN, so each request reserves more than a third of the limit.
     let text = format!("[{}1]", "1,".repeat(330_000));
@@ -142,24 +133,17 @@ async fn running_reads_keep_no_reservation() {
         responses.spawn(async move { web.query(&body).await });
     }
     let client = folder.client();
-    let all_running = async {
-        loop {
-            let reports = client.inspect(&ServerCall::ListQueries { id: None }).await.expect("reports");
-            if reports.into_iter().flat_map(|report| report.queries).count() == 3 {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
+    let all_running =
+        eventually("all run", async || accept(running_reads(&client).await.len(), |count| *count == 3));
     tokio::select! {
-        () = all_running => {}
+        _ = all_running => {}
         response = responses.join_next() => panic!("a read ended before all had started: {response:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn distinct_queries_do_not_fill_the_memory() {
-    let folder = Folder::new("distinct-queries");
+    let folder = Folder::empty();
     let (server, web) = start(&folder).await;
     // Each text is prepared with four sets of rules.
     let (query, constants) = ("[:find (count ?x) . :in % :where (rule ?x)]", "[1]".repeat(20_000));

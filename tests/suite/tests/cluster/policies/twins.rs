@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 
 use annals_client::Client;
+use annals_suite::harness::Folder;
 use annals_wire::error::REQUEST_ID;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
@@ -13,7 +14,6 @@ use annals_wire::{from_status, v1};
 use tonic::{Response, Status};
 
 use super::{User, as_of, latest, query, rows_of};
-use crate::server::Folder;
 
 const DOCS: usize = 400;
 const NAMES: [&str; 2] = ["twin-1", "twin-2"];
@@ -253,8 +253,7 @@ async fn transcript(admin: &Client, user: &User, twin: usize) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hidden_values_do_not_change_any_response() {
-    let folder = Folder::new("twins");
-    let _dev = folder.dev(&["--nodes", "1", "--peers", "1"]);
+    let folder = Folder::serving(&[]);
     let admin = folder.client();
     let user = User::with_policy(&folder, "ann", &["twin-*"], r#"(doc/read? ?e "a")"#).await;
     let (first, second) = tokio::join!(transcript(&admin, &user, 0), transcript(&admin, &user, 1));

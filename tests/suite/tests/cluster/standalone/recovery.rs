@@ -1,75 +1,58 @@
 //! Backup, restore and recovery of a standalone store, from the command line.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::path::PathBuf;
 
-use annals_suite::harness::annals;
-use tempfile::TempDir;
+use annals_suite::harness::{Cli, Folder, errors, files};
 
 const TEXTS: &str = "[:find [?t ...] :where [1 :text ?t]]";
 
 /// A working directory. Its store `data` has the database `notes`, with the texts "a" at t 1 and "b" at t 2.
-struct Home(TempDir);
+struct Home {
+    shell: Cli,
+    _folder: Folder,
+}
 
 impl Home {
     fn new() -> Home {
-        let home = Home(tempfile::tempdir().unwrap());
+        let folder = Folder::empty();
+        let home = Home { shell: folder.shell(), _folder: folder };
         home.ok("--store data db create notes --schema-flexibility read");
         home.write("data", "notes", &["a", "b"]);
         home
     }
 
-    fn run(&self, line: &str, last: &[&str]) -> Output {
-        Command::new(annals()).current_dir(self.0.path()).args(line.split(' ')).args(last).output().unwrap()
-    }
-
-    fn ok_with(&self, line: &str, last: &[&str]) -> String {
-        let output = self.run(line, last);
-        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
-    }
-
     fn ok(&self, line: &str) -> String {
-        self.ok_with(line, &[])
+        self.shell.ok(line)
     }
 
     fn fails(&self, line: &str, expected: &str) {
-        let output = self.run(line, &[]);
-        let message = String::from_utf8_lossy(&output.stderr);
-        let words = message.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(!output.status.success() && words.contains(expected), "{line}: {message}");
+        self.shell.fails(line, expected);
     }
 
     /// Commits each text as a log entry of its own.
     fn write(&self, store: &str, database: &str, texts: &[&str]) {
         for text in texts {
-            fs::write(self.path("tx.edn"), format!("[{{:db/id 1 :text {text:?}}}]")).unwrap();
+            self.shell.write("tx.edn", format!("[{{:db/id 1 :text {text:?}}}]"));
             self.ok(&format!("--store {store} transact {database} tx.edn"));
         }
     }
 
     /// The texts in the history of a database, which may be followed by options.
     fn texts(&self, store: &str, database: &str) -> String {
-        let output =
-            self.ok_with(&format!("--store {store} query {database} --history --format edn"), &[TEXTS]);
+        let output = self.ok(&format!("--store {store} query {database} --history --format edn '{TEXTS}'"));
         let mut texts: Vec<char> = output.chars().filter(char::is_ascii_lowercase).collect();
         texts.sort_unstable();
         texts.into_iter().collect()
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.shell.path().join(name)
     }
 
     fn entry(&self, position: u64) -> PathBuf {
         self.path(&format!("data/logs/notes/entries/{position:020}"))
     }
-}
-
-fn first_file(directory: &Path) -> PathBuf {
-    let mut paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    paths.next().map(|path| if path.is_dir() { first_file(&path) } else { path }).unwrap()
 }
 
 #[test]
@@ -127,8 +110,8 @@ fn a_lost_segment_is_repaired_from_a_backup() {
     let home = Home::new();
     home.ok("--store data gc");
     home.ok("clone data backup");
-    fs::write(first_file(&home.path("data/seg")), "garbage").unwrap();
-    assert!(!home.run("verify data", &[]).status.success());
+    fs::write(&files(home.path("data/seg"))[0], "garbage").unwrap();
+    assert!(!home.shell.output("verify data").status.success());
     home.ok("verify data --repair --from backup");
     assert_eq!(home.texts("data", "notes"), "ab");
 }
@@ -173,7 +156,7 @@ fn a_commit_after_one_from_the_future_gives_a_warning() {
     use annals_store::standalone::{Config, Standalone};
 
     let home = Home::new();
-    let warnings = || String::from_utf8(home.run("--store data transact notes tx.edn", &[]).stderr).unwrap();
+    let warnings = || errors(&home.shell.output("--store data transact notes tx.edn"));
     assert_eq!(warnings(), "");
     let store = Standalone::open(&annals_store::url_of(&home.path("data")), &Config::default());
     let mut log = store.unwrap().unwrap().log("notes").unwrap();

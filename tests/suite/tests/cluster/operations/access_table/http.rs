@@ -8,6 +8,7 @@ use annals_client::Code;
 use annals_edn::{Edn, read_one};
 use annals_formats::transit::{self, Encoding};
 use annals_formats::{instant_text, uuid_text};
+use annals_suite::harness::PATIENCE;
 use annals_transport::Role::{Admin, Reader, Writer};
 use annals_transport::TlsFiles;
 use reqwest::{Method, RequestBuilder};
@@ -18,7 +19,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::Needs::{self, Credential, Named, Nothing, Somewhere, Unrestricted};
 use super::{OTHER, OWN, PAIR, Subject, expected, start};
 use crate::operations::live_streams::{Live, opening};
-use crate::operations::plant::{Cluster, PATIENCE};
+use crate::operations::plant::Cluster;
 
 const QUERY: &str = "[:find ?e :where [?e :db/ident :db/doc]]";
 const TRANSIT: &str = "application/transit+json";
@@ -137,7 +138,7 @@ fn datahike(Database { name, pointer, .. }: &Database) -> Vec<Row> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_http_route_is_permitted_exactly_as_the_table_says() {
-    let (cluster, subjects, _keys) = start("access-table-http").await;
+    let (cluster, subjects, _keys) = start().await;
     let (peer, transactors) = cluster.endpoints();
     let (main, web) = (format!("https://{peer}"), cluster.peer.web_url().expect("a web listener"));
     let pair = Caller::new(&cluster, &main, None, Some(PAIR));
