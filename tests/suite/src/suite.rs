@@ -1,15 +1,19 @@
 //! Runs case files against a system and reports the passed, failed and pending cases.
 
 use std::fmt::Write;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
+
+use annals_db::segment::Hash;
 
 use crate::case::{Case, read_cases};
 use crate::differences::Differences;
 use crate::pending::Pending;
 use crate::runner::{Failure, Outcome, run_case};
 use crate::system::{Feature, System};
+use crate::{data, harness};
 
 /// How long a case may take before it counts as hung.
 const CASE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -18,11 +22,18 @@ const STACK_BYTES: usize = 16 << 20;
 /// Characters of an answer that a report shows.
 const SHOWN: usize = 4_000;
 
+/// The directories of the cases that write their own data.
+pub const SELF_CONTAINED: &[&str] = &["oracle", "annals"];
+/// The directories of the cases that need a data set from outside the repository.
+pub const EXTERNAL: &[&str] = &["mbrainz"];
+
 /// Which cases run, and how.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     /// only the case of this id, each step printed
     pub only: Option<String>,
+    /// Runs about one case in this many. A hash of the id decides, so every run has the same sample.
+    pub sample: Option<NonZeroU64>,
     /// the cases that must fail
     pub pending: Pending,
     /// the cases that are answered otherwise than recorded
@@ -42,6 +53,41 @@ pub struct Tally {
     pub surprising: Vec<String>,
     /// cases that only the oracle can run, or whose data is not at hand
     pub skipped: Vec<String>,
+}
+
+impl Selection {
+    /// All cases, or the one in `ANNALS_CASE`. The file `failing` of tests/conformance lists those that must fail.
+    pub fn all(failing: &str) -> Selection {
+        Selection {
+            only: std::env::var("ANNALS_CASE").ok(),
+            sample: None,
+            pending: Pending::read(&directory().join(failing)).expect("the list of pending cases"),
+            differences: Differences::read(&directory().join("differences.edn"))
+                .expect("the list of differences"),
+        }
+    }
+
+    /// The same, but only the sample of `ANNALS_SAMPLE` if that is set.
+    pub fn sampled(failing: &str) -> Selection {
+        let sample = std::env::var("ANNALS_SAMPLE").ok();
+        let sample = sample.map(|text| text.parse().expect("ANNALS_SAMPLE is a positive number"));
+        Selection { sample, ..Selection::all(failing) }
+    }
+
+    /// Runs the selected cases of `directories`, and panics if one has the wrong result or none passes.
+    pub fn check(&self, system: Arc<dyn System>, directories: &[&str]) {
+        let tally = run_files(system, &case_files(directories), self).expect("the case files");
+        assert!(tally.is_good(), "cases failed, or passed although pending; see above");
+        assert!(
+            self.only.is_some() || !tally.passed.is_empty(),
+            "no case ran; ANNALS_SAMPLE may be too large"
+        );
+    }
+
+    fn includes(&self, id: &str) -> bool {
+        let hash = u64::from_le_bytes(*Hash::of(id.as_bytes()).0.first_chunk().expect("a hash is longer"));
+        self.only.as_ref().map_or(self.sample.is_none_or(|sample| hash % sample == 0), |only| only == id)
+    }
 }
 
 impl Tally {
@@ -67,7 +113,7 @@ impl Tally {
         let id = case.id.clone();
         match (outcome, is_pending) {
             (Outcome::Skipped, _) => {
-                crate::harness::skip(&format!("case {id}: its data set is not available"));
+                harness::skip(&format!("case {id}: its data set is not available"));
                 self.skipped.push(id);
             }
             (Outcome::Passed, false) => self.passed.push(id),
@@ -95,6 +141,28 @@ impl Tally {
             self.skipped.len()
         )
     }
+}
+
+/// The directory tests/conformance.
+pub fn directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../conformance")
+}
+
+/// The case files in these directories of tests/conformance.
+pub fn case_files(directories: &[&str]) -> Vec<PathBuf> {
+    let all = directories.iter().flat_map(|name| harness::files(directory().join(name)));
+    all.filter(|path| path.extension().is_some_and(|end| end == "edn")).collect()
+}
+
+/// Whether the data of the [`EXTERNAL`] cases is available. If it is not, reports the calling test as skipped.
+pub fn has_external_data() -> bool {
+    let is_available = data::files("mbrainz").is_some();
+    if !is_available {
+        harness::skip_test(
+            "the MusicBrainz sample is missing: set ANNALS_SHARED to a directory with data/mbrainz",
+        );
+    }
+    is_available
 }
 
 /// Runs the cases of `files` and prints a line a file, then each failure with step, expected and got.
@@ -131,7 +199,7 @@ fn run_file(system: &Arc<dyn System>, file: &Path, selection: &Selection) -> Res
     let mut tally = Tally::default();
     for mut case in read_cases(file)? {
         selection.differences.apply(&mut case)?;
-        if selection.only.as_ref().is_some_and(|only| *only != case.id) {
+        if !selection.includes(&case.id) {
             continue;
         }
         let missing = |feature| !system.offers(feature) && case.needs(feature);
