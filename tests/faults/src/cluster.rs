@@ -13,6 +13,7 @@ use annals_wire::v1;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::load::DATABASE;
 use crate::network::{self, Machine, Network};
@@ -52,6 +53,8 @@ pub struct Cluster {
     authority: Authority,
     client: TlsFiles,
     founders: Vec<Machine>,
+    /// Whether all processes use one store. Otherwise each transactor has its own.
+    shares_store: bool,
     processes: BTreeMap<Machine, Process>,
 }
 
@@ -68,7 +71,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If `annals` is not built, or this process may not make machines.
-    pub fn start(folder: &Path, transactors: u8, peers: u8) -> Result<Cluster> {
+    pub fn start(folder: &Path, transactors: u8, peers: u8, shares_store: bool) -> Result<Cluster> {
         let sibling = std::env::current_exe()?.with_file_name("annals");
         let binary = std::env::var_os("ANNALS").map_or(sibling, PathBuf::from);
         ensure!(binary.exists(), "{} is missing: cargo build --bin annals", binary.display());
@@ -83,6 +86,7 @@ impl Cluster {
             authority,
             client,
             founders: (1..=transactors).collect(),
+            shares_store,
             processes: BTreeMap::new(),
         };
         let machines = (1..=transactors).chain(FIRST_PEER..FIRST_PEER + peers);
@@ -115,7 +119,7 @@ impl Cluster {
     }
 
     fn config(&self, machine: Machine, id: &str, tls: &TlsFiles) -> String {
-        let common = format!(
+        let mut common = format!(
             "cluster_id = \"{NAME}\"\nlisten = \"{}\"\n\
              tls = {{ ca = {:?}, cert = {:?}, key = {:?} }}\n",
             endpoint(machine),
@@ -123,6 +127,9 @@ impl Cluster {
             tls.cert,
             tls.key
         );
+        if self.shares_store {
+            common += &format!("store = \"file://{}/store\"\n", self.folder.display());
+        }
         if machine >= FIRST_PEER {
             return format!("{common}id = {id:?}\ntransactors = {:?}\n", self.endpoints(&self.founders));
         }
@@ -134,9 +141,10 @@ impl Cluster {
             format!("join = {:?}\nadvertise = {:?}\n", self.endpoints(&self.transactors()), endpoint(machine))
         };
         // Small enough that roots are published all the time.
+        let threshold = if self.shares_store { 20_000 } else { 100_000 };
         let data = self.disk(machine).join("data");
         format!(
-            "{common}{group}node_id = {id}\ndata_dir = {data:?}\nindex = {{ threshold_bytes = 100000 }}\n"
+            "{common}{group}node_id = {id}\ndata_dir = {data:?}\nindex = {{ threshold_bytes = {threshold} }}\n"
         )
     }
 
@@ -244,13 +252,12 @@ impl Cluster {
         process.child.as_mut().with_context(|| format!("machine {machine} does not run"))
     }
 
-    /// Sends a signal by name.
+    /// Sends a signal.
     ///
     /// # Errors
     /// If the process does not run.
-    pub fn signal(&mut self, machine: Machine, name: &str) -> Result<()> {
-        let id = self.child(machine)?.id().to_string();
-        network::run(Command::new("kill").args(["-s", name, &id]))
+    pub fn signal(&mut self, machine: Machine, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(self.child(machine)?), signal)?)
     }
 
     /// Waits until the process of a machine has ended; its exit code, nothing if a signal ended it.
@@ -336,10 +343,14 @@ impl Cluster {
 
     /// How far a process is, nothing if it does not say.
     pub async fn basis(&self, machine: Machine) -> Option<Basis> {
+        let database = self.database(machine).await?;
+        Some(Basis { t: database.t, lineage: database.lineage.to_vec() })
+    }
+
+    async fn database(&self, machine: Machine) -> Option<v1::DatabaseInfo> {
         let mut client = DatabaseServiceClient::new(self.channel(machine).ok()?);
         let call = client.basis(v1::BasisRequest { database: DATABASE.into() });
-        let database = tokio::time::timeout(ASKED, call).await.ok()?.ok()?.into_inner().database?;
-        Some(Basis { t: database.t, lineage: database.lineage.to_vec() })
+        tokio::time::timeout(ASKED, call).await.ok()?.ok()?.into_inner().database
     }
 
     /// The transactor that leads, by its own word and the highest term.
@@ -392,14 +403,20 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until all transactors have the same, once nothing is written any more.
+    /// Waits until all transactors have the same log after the last write, and on a shared store also an index.
     ///
     /// # Errors
     /// If they do not come to the same end.
     pub async fn alike(&mut self) -> Result<()> {
         self.caught_up().await?;
-        let mut ends = Vec::new();
+        let (mut ends, until) = (Vec::new(), Instant::now() + PATIENCE);
         for machine in self.transactors() {
+            while self.shares_store
+                && self.database(machine).await.is_none_or(|database| database.root_t == 0)
+            {
+                ensure!(Instant::now() < until, "machine {machine} has no index");
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
             ends.push(self.basis(machine).await);
         }
         ensure!(ends.windows(2).all(|pair| pair[0] == pair[1]), "the transactors differ: {ends:?}");

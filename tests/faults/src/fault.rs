@@ -8,6 +8,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use rustix::process::Signal;
 
 use crate::cluster::Cluster;
 use crate::network::{self, CLIENTS, Machine};
@@ -126,7 +127,7 @@ impl Fault {
                 cluster.configure(*machine, line)?;
                 stop(cluster, *machine).await
             }
-            Fault::Paused(machine) => cluster.signal(*machine, "STOP"),
+            Fault::Paused(machine) => cluster.signal(*machine, Signal::STOP),
             Fault::Silenced(from, to) => {
                 pairs(from, to).try_for_each(|(from, to)| cluster.network.silence(from, to))
             }
@@ -207,7 +208,7 @@ impl Fault {
                 }
                 cluster.run(*machine)
             }
-            Fault::Paused(machine) => cluster.signal(*machine, "CONT"),
+            Fault::Paused(machine) => cluster.signal(*machine, Signal::CONT),
             Fault::Silenced(from, to) => {
                 pairs(from, to).try_for_each(|(from, to)| cluster.network.hear(from, to))
             }
@@ -252,7 +253,7 @@ impl Fault {
 }
 
 async fn kill(cluster: &mut Cluster, machine: Machine) -> Result<()> {
-    cluster.signal(machine, "KILL")?;
+    cluster.signal(machine, Signal::KILL)?;
     cluster.ended(machine).await.map(drop)
 }
 
@@ -269,14 +270,14 @@ async fn spoil(cluster: &mut Cluster, machine: Machine, how: Spoil) -> Result<()
 /// For one that is no member any more, and may have ended by itself.
 async fn end(cluster: &mut Cluster, machine: Machine) -> Result<()> {
     // Gone already: that is what is wanted.
-    let _ = cluster.signal(machine, "KILL");
+    let _ = cluster.signal(machine, Signal::KILL);
     cluster.ended(machine).await?;
     cluster.forget(machine);
     Ok(())
 }
 
 async fn stop(cluster: &mut Cluster, machine: Machine) -> Result<()> {
-    cluster.signal(machine, "TERM")?;
+    cluster.signal(machine, Signal::TERM)?;
     let code = cluster.ended(machine).await?;
     ensure!(code == Some(0), "machine {machine} stopped with {code:?}");
     Ok(())

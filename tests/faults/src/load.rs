@@ -132,10 +132,10 @@ impl Load {
         errors.iter().map(told).collect::<Vec<_>>().join("; ")
     }
 
-    /// Ends the sessions after their calls, and reads the log.
+    /// Ends the sessions after their calls, resends some transactions, and reads the log.
     ///
     /// # Errors
-    /// If the log cannot be read.
+    /// If a resent transaction is not replayed, or the log cannot be read.
     pub async fn stop(mut self, client: &Client) -> Result<History> {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut events = vec![self.opening];
@@ -143,6 +143,7 @@ impl Load {
             events.extend(recorded?);
         }
         events.sort_by_key(|event| event.id);
+        resend(client, &events).await?;
         client.sync(DATABASE, None, PATIENCE).await?;
         Ok(History { events, log: log(client).await? })
     }
@@ -199,6 +200,23 @@ impl Shared {
     }
 }
 
+fn tx_id(call: u64) -> TxId {
+    TxId(u128::from(call + 1).to_be_bytes())
+}
+
+/// Sends every seventh committed transaction again. Each must be reported as a replay, with its original t.
+async fn resend(client: &Client, events: &[Event]) -> Result<()> {
+    let committed = events.iter().filter_map(|event| match (&event.call, &event.answer) {
+        (Call::Write(changes), Answer::Committed(t, _)) => Some((event.id, changes, *t)),
+        _ => None,
+    });
+    for (id, changes, t) in committed.step_by(7) {
+        let report = client.transact_as(DATABASE, &tx_data(id, changes), tx_id(id), PATIENCE).await?;
+        ensure!(report.replayed && report.t == t, "call {id} of t {t} is not replayed: {report:?}");
+    }
+    Ok(())
+}
+
 fn tx_data(id: u64, changes: &[Change]) -> String {
     let form = |change: &Change| match change {
         Change::Add(key, item) => format!("{{:db/id \"{key}\" :cell/key \"{key}\" :cell/item {item}}}"),
@@ -210,7 +228,7 @@ fn tx_data(id: u64, changes: &[Change]) -> String {
 }
 
 async fn write(client: &Client, id: u64, changes: &[Change]) -> Result<Answer, Error> {
-    match client.transact_as(DATABASE, &tx_data(id, changes), TxId::random(), TIMEOUT).await {
+    match client.transact_as(DATABASE, &tx_data(id, changes), tx_id(id), TIMEOUT).await {
         Ok(report) => {
             let named = report.tempids.iter().filter_map(|(name, entity)| Some((Key::parse(name)?, *entity)));
             Ok(Answer::Committed(report.t, named.collect()))

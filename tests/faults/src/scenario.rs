@@ -60,6 +60,8 @@ pub struct Scenario {
     pub name: &'static str,
     /// whether it is part of the short form
     pub short: bool,
+    /// Whether its cluster keeps all segments in one store.
+    pub shares_store: bool,
     steps: fn(&Roles) -> Vec<Step>,
 }
 
@@ -68,7 +70,7 @@ pub struct Scenario {
 /// # Errors
 /// What did not hold.
 pub async fn run(folder: &Path, scenarios: &[&Scenario], seed: u64) -> Result<()> {
-    let mut cluster = Cluster::start(folder, 3, 2)?;
+    let mut cluster = Cluster::start(folder, 3, 2, scenarios.iter().any(|scenario| scenario.shares_store))?;
     let clients: Result<Vec<_>> = (0..SESSIONS).map(|number| cluster.client(number / 4)).collect();
     let load = Load::start(clients?, seed).await?;
     for scenario in scenarios {

@@ -8,11 +8,15 @@ use crate::network::{CLIENTS, Machine};
 use crate::wire::Wire;
 
 const fn gate(name: &'static str, steps: fn(&Roles) -> Vec<Step>) -> Scenario {
-    Scenario { name, short: true, steps }
+    Scenario { name, short: true, shares_store: false, steps }
 }
 
 const fn long(name: &'static str, steps: fn(&Roles) -> Vec<Step>) -> Scenario {
-    Scenario { name, short: false, steps }
+    Scenario { name, short: false, shares_store: false, steps }
+}
+
+const fn on_one_store(name: &'static str, steps: fn(&Roles) -> Vec<Step>) -> Scenario {
+    Scenario { name, short: false, shares_store: true, steps }
 }
 
 /// Faults under which every client is answered.
@@ -51,6 +55,11 @@ pub const ALL: &[Scenario] = &[
     long("members_are_killed_again_and_again_while_indexes_are_built", |roles| {
         let victims = roles.transactors().into_iter().cycle().take(15);
         victims.map(|machine| through(200, vec![Fault::Killed(machine)])).collect()
+    }),
+    on_one_store("members_on_one_store_are_killed_singly_and_in_pairs", |_| {
+        let single = |machine| through(300, vec![Fault::Killed(machine)]);
+        let pair = || briefly(vec![Fault::Killed(3), Fault::Killed(1)]);
+        (0..3).flat_map(|_| [single(1), single(2), through(300, Vec::new()), pair()]).collect()
     }),
     long("a_follower_that_fell_far_behind_is_killed_while_it_is_filled", |roles| {
         let follower = roles.followers[0];

@@ -6,16 +6,25 @@ use std::path::Path;
 use std::process::Command;
 
 use annals_faults::{namespace, scenario};
-use annals_suite::harness::{annals, skip_test};
+use annals_suite::harness::{annals, files, skip_test};
 
-#[test]
-fn clients_see_one_machine_while_a_cluster_fails_in_many_ways() {
+fn run(scenarios: &str) {
     if let Some(reason) = namespace::refused() {
         return skip_test(&reason);
     }
     let mut faults = Command::new(env!("CARGO_BIN_EXE_annals-faults"));
-    let status = faults.env("ANNALS", annals()).args(["--seed", "1", "short"]).status();
+    let status = faults.env("ANNALS", annals()).args(["--seed", "1", scenarios]).status();
     assert!(status.expect("it is built").success(), "see above");
+}
+
+#[test]
+fn clients_see_one_machine_while_a_cluster_fails_in_many_ways() {
+    run("short");
+}
+
+#[test]
+fn members_that_are_killed_at_any_moment_lose_and_repeat_nothing() {
+    run("members_on_one_store_are_killed_singly_and_in_pairs");
 }
 
 /// As in a container with a low limit of tasks.
@@ -23,8 +32,7 @@ fn clients_see_one_machine_while_a_cluster_fails_in_many_ways() {
 fn a_server_without_threads_says_so() {
     let group = Path::new("/sys/fs/cgroup/pids").join(format!("annals-start-{}", std::process::id()));
     if let Err(error) = std::fs::create_dir(&group) {
-        skip_test(&format!("cannot create {}: {error}", group.display()));
-        return;
+        return skip_test(&format!("needs root and cgroup v1; cannot create {}: {error}", group.display()));
     }
     std::fs::write(group.join("pids.max"), "6").expect("the group is ours");
     let started = Command::new("sh")
@@ -38,28 +46,16 @@ fn a_server_without_threads_says_so() {
     assert!(said.contains("this process can start only 4 threads") && said.contains("pids.max"), "{said}");
 }
 
-/// Every Rust source below `folder`, in one text.
-fn sources(folder: &Path) -> String {
-    let mut all = String::new();
-    for entry in std::fs::read_dir(folder).expect("a folder of the repository").flatten() {
-        let path = entry.path();
-        if path.is_dir() {
-            all += &sources(&path);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            all += &std::fs::read_to_string(path).expect("a source file is readable");
-        }
-    }
-    all
-}
-
 #[test]
 fn the_tables_of_faults_name_tests_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let text = std::fs::read_to_string(root.join("docs/faults.md")).expect("the page is there");
-    let code: String = ["proto", "tests/faults/tests", "tests/suite", "transactor"]
-        .iter()
-        .map(|folder| sources(&root.join(folder)))
-        .collect();
+    let all =
+        ["proto", "tests/faults/tests", "tests/suite", "transactor"].map(|folder| files(root.join(folder)));
+    let sources =
+        all.iter().flatten().filter(|path| path.extension().is_some_and(|extension| extension == "rs"));
+    let code: String =
+        sources.map(|path| std::fs::read_to_string(path).expect("a readable source")).collect();
     let exists = |name: &str| {
         scenario::ALL.iter().any(|scenario| scenario.name == name) || code.contains(&format!("fn {name}()"))
     };
