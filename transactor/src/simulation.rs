@@ -27,7 +27,7 @@ mod world;
 use planted::Planted;
 
 /// Seeds that the gate runs.
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 24;
 
 /// Seeds within which a planted fault must be found.
 const PLANTED_SEEDS: u64 = 60;

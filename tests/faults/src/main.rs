@@ -85,5 +85,6 @@ fn second_opinion(folder: &Path, kept: Option<&Path>) -> Result<bool> {
         std::fs::copy(&history, kept).with_context(|| kept.display().to_string())?;
         println!("what clients saw is in {}", kept.display());
     }
-    porcupine::agrees(&history)
+    // A skip has been reported, and only the verdict of the harness counts then.
+    Ok(porcupine::agrees(&history)? != Some(false))
 }

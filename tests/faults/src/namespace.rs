@@ -23,7 +23,8 @@ pub fn inside() -> Option<PathBuf> {
 /// Why there can be no such room on this machine, if there cannot.
 #[must_use]
 pub fn refused() -> Option<String> {
-    try_room(&[]).and_then(|reason| try_room(&[AS_ROOT]).map(|_| reason))
+    let reason = try_room(&[]).filter(|_| try_room(&[AS_ROOT]).is_some())?;
+    Some(format!("needs Linux, the packages util-linux and iproute2, and root or user namespaces ({reason})"))
 }
 
 fn try_room(more: &[&str]) -> Option<String> {

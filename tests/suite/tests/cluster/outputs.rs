@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{PipeReader, PipeWriter, Write, pipe};
 use std::process::Stdio;
 
-use annals_suite::harness::{Folder, Process, errors, wait_until};
+use annals_suite::harness::{Folder, Process, assert_exit, errors, skip_test, wait_until};
 
 /// What a pipe holds on Linux.
 const PIPE_BYTES: usize = 64 << 10;
@@ -21,8 +21,8 @@ fn closed_pipe() -> PipeWriter {
     pipe().expect("a pipe").1
 }
 
-fn full_disk() -> File {
-    File::options().write(true).open("/dev/full").expect("Linux has it")
+fn full_disk() -> Option<File> {
+    File::options().write(true).open("/dev/full").inspect_err(|_| skip_test("there is no /dev/full")).ok()
 }
 
 /// Starts a server with these streams, writes to it, and stops it.
@@ -40,9 +40,11 @@ fn serves(name: &str, output: impl Into<Stdio>, errors_to: impl Into<Stdio>) {
 #[test]
 fn a_server_goes_on_whose_output_is_gone_full_or_never_read() {
     serves("closed", closed_pipe(), closed_pipe());
-    serves("full", full_disk(), full_disk());
     let (one, other) = (full_pipe(), full_pipe());
     serves("unread", one.1, other.1);
+    if let Some(disk) = full_disk() {
+        serves("full", disk.try_clone().expect("a file"), disk);
+    }
 }
 
 #[test]
@@ -62,11 +64,12 @@ fn a_reader_that_has_seen_enough_ends_a_command_well() {
     for command in commands {
         let closed = folder.command(command).stdout(closed_pipe()).output().expect("annals starts");
         assert_eq!((closed.status.code(), errors(&closed)), (Some(0), String::new()), "{command:?}");
-        let full = folder.command(command).stdout(full_disk()).output().expect("annals starts");
-        assert_eq!(full.status.code(), Some(17), "{command:?}: {}", errors(&full));
-        assert!(errors(&full).contains("standard output cannot be written"), "{}", errors(&full));
         let silent = folder.command(command).stderr(closed_pipe()).output().expect("annals starts");
         assert_eq!(silent.status.code(), Some(0), "{command:?}");
+    }
+    for (command, disk) in commands.into_iter().zip(std::iter::from_fn(full_disk)) {
+        let full = folder.command(command).stdout(disk).output().expect("annals starts");
+        assert_exit(&full, 17, "standard output cannot be written");
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::io::{Read, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::process::{ChildStdin, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc;
 
 use annals_suite::harness::{
-    Folder, PATIENCE, Process, annals, assert_exit, errors, free_addresses, http_get, metric, ok, wait_until,
+    Folder, PATIENCE, Process, annals, assert_exit, errors, free_addresses, http_get, metric, ok, printed,
+    skip_test, wait_until,
 };
 
 const SCHEMA: &str = "[{:db/ident :pet/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one
@@ -19,6 +20,15 @@ fn start() -> (Folder, Process) {
     folder.ok(&["db", "create", "pets"]);
     ok(&folder.run(&["repl", "pets"], SCHEMA));
     (folder, server)
+}
+
+/// The same for a test that needs a [`Terminal`]. Reports a skip if there can be none.
+fn start_for_terminal() -> Option<(Folder, Process)> {
+    if !Command::new("script").arg("--version").output().is_ok_and(|it| printed(&it).contains("util-linux")) {
+        skip_test("script from util-linux is missing; on Debian, install bsdutils");
+        return None;
+    }
+    Some(start())
 }
 
 /// The standard output of a script that must succeed.
@@ -89,7 +99,7 @@ fn a_script_stops_at_its_first_error_and_marks_it() {
 
 #[test]
 fn ctrl_c_stops_the_query_on_the_server_and_keeps_the_shell() {
-    let (folder, _server) = start();
+    let Some((folder, _server)) = start_for_terminal() else { return };
     // A second peer server, because that of `annals dev` does not serve metrics.
     let [endpoint, metrics] = free_addresses();
     let (listen, health) = (format!("listen={endpoint}"), format!("health_listen={metrics}"));
@@ -109,7 +119,7 @@ fn ctrl_c_stops_the_query_on_the_server_and_keeps_the_shell() {
 
 #[test]
 fn ctrl_c_ends_a_watch_and_returns_to_the_prompt() {
-    let (folder, _server) = start();
+    let Some((folder, _server)) = start_for_terminal() else { return };
     let mut terminal = Terminal::open(&folder, &folder.profile().endpoints[0], 200);
     let query = "[:find ?name :in $ ?not :where [_ :pet/name ?name] [(not= ?name ?not)]] \"Tom\"";
     terminal.send(&format!("\\watch {query}\r"));
@@ -124,7 +134,7 @@ fn ctrl_c_ends_a_watch_and_returns_to_the_prompt() {
 
 #[test]
 fn a_terminal_has_completion_history_and_no_control_characters_from_data() {
-    let (folder, _server) = start();
+    let Some((folder, _server)) = start_for_terminal() else { return };
     let endpoint = &folder.profile().endpoints[0];
     let mut terminal = Terminal::open(&folder, endpoint, 200);
     terminal.send("[{:pet/n\t");
@@ -146,7 +156,7 @@ fn a_terminal_has_completion_history_and_no_control_characters_from_data() {
 
 #[test]
 fn a_narrow_terminal_is_not_overrun_and_a_stopped_peer_server_is_named() {
-    let (folder, server) = start();
+    let Some((folder, server)) = start_for_terminal() else { return };
     let mut terminal = Terminal::open(&folder, &folder.profile().endpoints[0], 40);
     let query = "[:find ?e :where [?e :pet/name ?name] [?e :pet/name \"Rex\"]]";
     let cases = [

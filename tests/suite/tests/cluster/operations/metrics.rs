@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Instant;
 
-use annals_suite::harness::{PATIENCE, accept, eventually, files, http_get, metric};
+use annals_suite::harness::{PATIENCE, accept, eventually, files, http_get, memory_mib, metric, skip_test};
 use annals_transport::telemetry::metrics::definitions::all;
 use annals_wire::v1;
 use annals_wire::v1::live_service_client::LiveServiceClient;
@@ -116,13 +116,19 @@ async fn every_metric_moves() {
     let _live = subscribe(&cluster).await;
     let defined: BTreeSet<&str> = all().map(|metric| metric.name).collect();
     assert!(QUIET.iter().all(|name| defined.contains(name)), "{QUIET:?}");
+    let has_proc = memory_mib(std::process::id(), "VmRSS").is_ok();
+    if !has_proc {
+        skip_test("annals_resident_memory_bytes is read from /proc; the other metrics are checked");
+    }
+    let is_expected = |name: &&str| has_proc || *name != "annals_resident_memory_bytes";
     let mut samples = BTreeMap::new();
     // While members elect, some tell less.
     let unmoved = async || {
         add_samples(&cluster, &mut samples);
         let told = |name: &str| samples.get(name).or_else(|| samples.get(&format!("{name}_count"))).copied();
         let moves = |name: &str| told(name).is_some_and(|value| value > 0.0 || QUIET.contains(&name));
-        let still: Vec<&str> = all().map(|metric| metric.name).filter(|name| !moves(name)).collect();
+        let still: Vec<&str> =
+            all().map(|metric| metric.name).filter(is_expected).filter(|name| !moves(name)).collect();
         accept(still, Vec::is_empty)
     };
     eventually("every metric is reported and above 0", unmoved).await;
