@@ -49,9 +49,14 @@ impl Engine {
     }
 }
 
+/// Commits a transaction elsewhere, and returns its report and the value after it.
+pub(crate) type Writer = Box<dyn FnMut(&Edn) -> Result<(Committed, Db), Error>>;
+
 /// A database value, and how it goes on.
 pub(crate) struct EngineDatabase {
-    pub(crate) db: Db,
+    db: Db,
+    /// If it is set, transactions are not applied here.
+    writer: Option<Writer>,
     /// The clock of the next transaction; two are never in one millisecond.
     now: i64,
     /// Where its index is, if it has one.
@@ -76,7 +81,7 @@ impl System for Engine {
             Ok(found.then_some(database.db))
         });
         let database = |db: Db| {
-            let database = EngineDatabase { now: db.last_instant(), db, index: None, subscriptions: None };
+            let database = EngineDatabase { now: db.last_instant(), ..EngineDatabase::of(db) };
             Box::new(database) as Box<dyn Database>
         };
         Ok(loaded.clone()?.map(database))
@@ -89,8 +94,13 @@ impl System for Engine {
 
 impl EngineDatabase {
     /// Goes on from `db`.
-    pub(crate) fn of(db: Db) -> Self {
-        EngineDatabase { db, now: data::now_ms(), index: None, subscriptions: None }
+    fn of(db: Db) -> Self {
+        EngineDatabase { db, writer: None, now: data::now_ms(), index: None, subscriptions: None }
+    }
+
+    /// Reads `db`, and then each value that `writer` returns.
+    pub(crate) fn written_by(db: Db, writer: Writer) -> Self {
+        EngineDatabase { writer: Some(writer), ..EngineDatabase::of(db) }
     }
 
     fn subscriptions(&self) -> Option<MutexGuard<'_, Subscriptions>> {
@@ -205,6 +215,11 @@ fn collect(db: &Db, selection: &Selection, limit: Option<usize>) -> Result<Vec<D
 
 impl Database for EngineDatabase {
     fn transact(&mut self, tx_data: &Edn) -> Result<Committed, Error> {
+        if let Some(write) = &mut self.writer {
+            let (committed, after) = write(tx_data)?;
+            self.db = after;
+            return Ok(committed);
+        }
         self.now += 2;
         let (after, body) = self.decide(&self.db, tx_data)?;
         let committed = committed(&after, &body);

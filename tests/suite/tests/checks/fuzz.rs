@@ -10,6 +10,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Edn, read_one};
+use annals_suite::harness::files;
 use annals_wire::value::from_edn;
 use prost::Message;
 
@@ -24,11 +25,8 @@ fn corpus_of(target: &str) -> PathBuf {
 }
 
 fn read_corpus(target: &str) -> Vec<(String, Vec<u8>)> {
-    let entries = std::fs::read_dir(corpus_of(target)).expect("the corpus is committed");
-    let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
-    files.sort();
     let read = |path: PathBuf| (path.display().to_string(), std::fs::read(&path).expect("a file reads"));
-    files.into_iter().map(read).collect()
+    files(corpus_of(target)).into_iter().map(read).collect()
 }
 
 fn number(variable: &str, default: usize) -> usize {

@@ -13,7 +13,10 @@ const ENDLESS: &str = "[:find ?a :where [?a :db/ident] [?b :db/ident] [?c :db/id
 const THRESHOLD_MS: f64 = 200.0;
 
 /// A principal whose profile lists one peer server and no transactor, like that of a load balancer.
-struct User(Profile, Cli);
+struct User {
+    profile: Profile,
+    cli: Cli,
+}
 
 impl User {
     fn new(folder: &Folder, name: &str, role: Role, databases: &[&str], peer: usize) -> User {
@@ -23,16 +26,16 @@ impl User {
             Profile { endpoints, transactors: Vec::new(), ca: files.ca, cert: files.cert, key: files.key };
         let file = folder.file(&format!("{name}-{peer}.toml"));
         profile.save(file.as_ref()).expect("a writable directory");
-        User(profile, folder.shell().with(&["--profile", &file]))
+        User { profile, cli: folder.shell().with(&["--profile", &file]) }
     }
 
     fn client(&self) -> Client {
-        Client::new(&self.0).expect("valid certificates")
+        Client::new(&self.profile).expect("valid certificates")
     }
 
     /// The values of `keys` in each row, separated by spaces.
     fn rows(&self, arguments: &[&str], keys: &[&str]) -> Vec<String> {
-        let rows: Vec<Value> = serde_json::from_value(self.1.json(arguments)).expect("a list");
+        let rows: Vec<Value> = serde_json::from_value(self.cli.json(arguments)).expect("a list");
         let value = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         rows.iter().map(|row| keys.iter().map(|key| value(&row[key])).collect::<Vec<_>>().join(" ")).collect()
     }
@@ -81,18 +84,18 @@ async fn running_queries(folder: &Folder, root: &User, ann: &User, others: &[Use
     let keys = ["id", "principal", "database", "server", "state", "text"];
     assert_eq!(root.rows(&["top"], &keys), [format!("{id} ann shop peer-2 running {ENDLESS}")]);
     assert_eq!(ann.rows(&["top"], &["id"]), [id]);
-    let shown = root.1.ok(&["top", request_id, "--format", "table"]);
+    let shown = root.cli.ok(&["top", request_id, "--format", "table"]);
     assert!(shown.contains("principal   ann\n") && shown.contains("every row with every other"), "{shown}");
     assert!(shown.contains("secret\\u001b[2J") && !shown.contains('\x1b'), "{shown}");
     for other in others {
         assert!(other.rows(&["top"], &["id"]).is_empty());
-        assert_eq!(other.1.output(&["top", id]).status.code(), Some(15));
-        assert_eq!(other.1.output(&["cancel", id]).status.code(), Some(15));
+        assert_eq!(other.cli.output(&["top", id]).status.code(), Some(15));
+        assert_eq!(other.cli.output(&["cancel", id]).status.code(), Some(15));
     }
-    root.1.fails(&["cancel", ""], "INVALID_ARGUMENT");
+    root.cli.fails(&["cancel", ""], "INVALID_ARGUMENT");
 
     let owner = User::new(folder, "owner", Role::Admin, &["shop"], 0);
-    assert_eq!(owner.1.ok(&["cancel", request_id]), format!("cancelled query {id} of ann on peer-2\n"));
+    assert_eq!(owner.cli.ok(&["cancel", request_id]), format!("cancelled query {id} of ann on peer-2\n"));
     let error = query.await.expect("no panic").expect_err("it was cancelled");
     assert_eq!((error.code(), error.message()), (Code::Cancelled, "the query was cancelled by owner"));
     assert!(error.details().contains(&("cancelled-by".into(), "owner".to_owned())), "{error:?}");
@@ -107,7 +110,7 @@ async fn running_queries(folder: &Folder, root: &User, ann: &User, others: &[Use
 async fn statistics(folder: &Folder, root: &User, ann: &User, others: &[User]) {
     let same = User::new(folder, "ann", Role::Reader, &[], 0);
     for (user, ident) in [(ann, ":db/doc"), (&same, ":db/ident")] {
-        user.1.ok(&["query", "shop", &format!("[:find ?e :where [?e :db/ident {ident}]]")]);
+        user.cli.ok(&["query", "shop", &format!("[:find ?e :where [?e :db/ident {ident}]]")]);
     }
     let keys = ["principal", "database", "calls", "errors", "rows-sent", "text"];
     let shapes = root.rows(&["top", "--stats", "--sort", "calls"], &keys);
@@ -116,19 +119,19 @@ async fn statistics(folder: &Folder, root: &User, ann: &User, others: &[User]) {
     for other in others {
         assert!(other.rows(&["top", "--stats"], &keys).is_empty());
     }
-    ann.1.fails(&["top", "--reset"], "ROLE_MISSING");
-    others[1].1.ok(&["top", "--reset"]);
+    ann.cli.fails(&["top", "--reset"], "ROLE_MISSING");
+    others[1].cli.ok(&["top", "--reset"]);
     assert_eq!(ann.rows(&["top", "--stats", "--by", "database"], &["database", "calls"]), ["shop 3"]);
-    root.1.ok(&["top", "--reset"]);
+    root.cli.ok(&["top", "--reset"]);
     assert!(root.rows(&["top", "--stats"], &keys).is_empty());
 }
 
 async fn log_levels(folder: &Folder, root: &User, others: &[User]) {
     let keys = ["server", "level"];
     for other in others {
-        other.1.fails(&["log-level", "error"], "ROLE_MISSING");
+        other.cli.fails(&["log-level", "error"], "ROLE_MISSING");
     }
-    root.1.fails(&["log-level", "loud"], "invalid log level");
+    root.cli.fails(&["log-level", "loud"], "invalid log level");
     assert_eq!(root.rows(&["log-level"], &keys), ["1 info", "peer-1 info", "peer-2 info"]);
     assert_eq!(root.rows(&["log-level", "warn"], &keys), ["1 warn", "peer-1 warn", "peer-2 warn"]);
     assert_eq!(root.rows(&["log-level", "info", "--server", "1"], &keys), ["1 info"]);
@@ -138,9 +141,9 @@ async fn log_levels(folder: &Folder, root: &User, others: &[User]) {
 
 fn a_server_that_cannot_be_reached(folder: &Folder, root: &User) {
     let _lost = folder.start_server("peer-2", &["id=lost", "listen=127.0.0.1:0", "advertise=0.0.0.0:1"]);
-    let output = root.1.output(&["top", "--reset"]);
+    let output = root.cli.output(&["top", "--reset"]);
     assert!(errors(&output).starts_with("warning: peer server lost at 0.0.0.0:1 is missing: "), "{output:?}");
     assert_eq!(output.stdout, b"reset the statistics of peer-1\nreset the statistics of peer-2\n");
     assert!(output.status.success());
-    assert_eq!(root.1.output(&["cancel", "0123456789abcdef"]).status.code(), Some(10));
+    assert_eq!(root.cli.output(&["cancel", "0123456789abcdef"]).status.code(), Some(10));
 }

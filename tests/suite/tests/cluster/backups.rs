@@ -69,7 +69,7 @@ async fn what_a_backup_has_lost_is_named_and_mended() {
     let name = backup.to_string_lossy().into_owned();
     folder.ok(&["backup", DATABASE, &name]);
     folder.ok(&["verify", &name]);
-    for (number, segment) in files(&backup.join("seg")).iter().enumerate() {
+    for (number, segment) in files(backup.join("seg")).iter().enumerate() {
         let whole = std::fs::read(segment).expect("a segment");
         match number % 2 {
             0 => std::fs::remove_file(segment).expect("it is ours"),
@@ -134,10 +134,10 @@ async fn a_new_datom_costs_a_copy_one_small_file_and_an_excision_a_root() {
     folder.ok(&["clone", "cluster", place]);
     let before = &folder.file("before");
     folder.ok(&["clone", place, before]);
-    let indexed = files(&folder.path().join("store"));
+    let indexed = files(folder.path().join("store"));
     write("[{:item/n 1}]").await;
-    assert_eq!(files(&folder.path().join("store")), indexed, "the cluster has not indexed");
-    let [piece] = &files(&copy.join("tails"))[..] else { panic!("one piece") };
+    assert_eq!(files(folder.path().join("store")), indexed, "the cluster has not indexed");
+    let [piece] = &files(copy.join("tails"))[..] else { panic!("one piece") };
     let mut bytes = std::fs::read(piece).expect("it is there");
     assert!(bytes.len() < 1024);
     let new = "[:find ?n . :in $ $then :where [?e :item/n ?n] (not [$then ?e :item/n])]";
@@ -155,7 +155,7 @@ async fn a_new_datom_costs_a_copy_one_small_file_and_an_excision_a_root() {
     write("[{:item/n 2}]").await;
     let e = folder.ok(&["query", DATABASE, "[:find ?e . :where [?e :item/n 2]]", "--format", "edn"]);
     write(&format!("[{{:db/excise {e}}}]")).await;
-    let excised = files(&copy.join("tails"));
+    let excised = files(copy.join("tails"));
     assert!(excised.iter().all(|piece| piece.ends_with("3-3")), "{excised:?}");
     folder.ok(&["restore", place, DATABASE, "--as", "whole"]);
     assert_eq!(folder.ok(&["log", "whole"]), folder.ok(&["log", DATABASE]));

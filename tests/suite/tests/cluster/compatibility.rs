@@ -238,7 +238,7 @@ fn restores_whole(frozen: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_this_version_stores_can_be_frozen() {
-    let kept = std::env::var_os("ANNALS_FREEZE").map(PathBuf::from);
+    let kept = std::env::var_os("ANNALS_FREEZE").map(|to| std::path::absolute(to).expect("a path"));
     let scratch = Folder::empty();
     let to = kept.as_deref().unwrap_or(scratch.path());
     freeze(to).await;

@@ -46,7 +46,7 @@ async fn a_transaction_of_any_size_is_told_and_can_be_read() {
     };
     let answer = transact(&peer, request.clone()).await;
     let report = answer.report.expect("a report");
-    let count = report.tempid_count as usize;
+    let (count, database) = (report.tempid_count as usize, Some(at_least(DATABASE, report.t)));
     assert_eq!((report.datom_count as usize, count, report.datoms.is_none()), (MANY + 1, MANY, true));
     assert!((1000..MANY).contains(&report.tempids.len()), "{} tempids", report.tempids.len());
     let mut patient = TransactServiceClient::new(peer.clone()).max_decoding_message_size(64 << 20);
@@ -60,7 +60,7 @@ async fn a_transaction_of_any_size_is_told_and_can_be_read() {
 
     // Its part of the log comes in chunks, and another peer server goes on within it.
     let peers: Vec<Channel> = profile.endpoints.iter().map(|endpoint| channel(&profile, endpoint)).collect();
-    let mut log = v1::LogRequest { database: Some(at_least(DATABASE, report.t)), ..Default::default() };
+    let mut log = v1::LogRequest { database: database.clone(), ..Default::default() };
     let (mut rows, mut chunks) = (0, 0);
     for peer in peers.iter().cycle() {
         let part = v1::ReadChunkRequest { request: Some(Part::Log(log.clone())) };
@@ -78,7 +78,7 @@ async fn a_transaction_of_any_size_is_told_and_can_be_read() {
     assert!(rows > MANY && chunks > 5, "{rows} rows in {chunks} chunks");
 
     let pull = v1::PullRequest {
-        database: Some(at_least(DATABASE, report.t)),
+        database: database.clone(),
         pattern: "[(:item/n :as \"the number of this item, told at length\")]".into(),
         entity_refs: told
             .tempids
@@ -94,12 +94,7 @@ async fn a_transaction_of_any_size_is_told_and_can_be_read() {
     let text = "the number of an item, told at the length that fills a message: ";
     let query = format!("[:find (distinct ?s) :where [_ :item/n ?n] [(str \"{text}\" ?n) ?s]]");
     let options = Some(v1::StreamOptions { answer_bytes: 4 << 20, ..Default::default() });
-    let row = v1::QueryRequest {
-        database: Some(at_least(DATABASE, report.t)),
-        query,
-        options,
-        ..Default::default()
-    };
+    let row = v1::QueryRequest { database, query, options, ..Default::default() };
     let refused = queries.query(plain(row)).await.map(|_| ()).expect_err("a row that is too much");
     assert_eq!(from_status(&refused).code(), Code::MessageTooLarge, "{refused:?}");
 }

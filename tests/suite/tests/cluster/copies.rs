@@ -95,7 +95,7 @@ async fn a_flipped_bit_in_any_file_is_found_changes_no_answer_and_is_mended_from
     dev.kill();
     folder.ok(&["clone", copy, other]);
     // The older state is in one of them only.
-    for file in files(&Path::new(copy).join("seg")) {
+    for file in files(Path::new(copy).join("seg")) {
         let there = Path::new(other).join(file.strip_prefix(copy).expect("it is below"));
         std::fs::create_dir_all(there.parent().expect("a folder")).expect("it is ours");
         std::fs::copy(file, there).expect("it is ours");
@@ -120,7 +120,7 @@ async fn a_flipped_bit_in_any_file_is_found_changes_no_answer_and_is_mended_from
         folder.ok(&["verify", copy, "--repair", "--from", other]);
     }
     for end in ["tails", "roots"] {
-        let last = files(&Path::new(copy).join(end)).into_iter().max().expect("there is one");
+        let last = files(Path::new(copy).join(end)).into_iter().max().expect("there is one");
         std::fs::remove_file(last).expect("it is ours");
         folder.ok(&["verify", copy, "--repair", "--from", other]);
     }
@@ -135,7 +135,7 @@ async fn a_backup_without_its_newest_state_does_not_pass_for_an_older_one() {
         write(&folder, n).await;
         folder.ok(&["backup", DATABASE, backup]);
     }
-    let newest = files(&Path::new(backup).join("roots")).into_iter().max().expect("there is one");
+    let newest = files(Path::new(backup).join("roots")).into_iter().max().expect("there is one");
     std::fs::remove_file(newest).expect("it is ours");
     assert!(errors(&read(&folder, backup)).contains("DATA_LOSS"));
     for command in [
@@ -159,7 +159,7 @@ async fn a_backup_that_succeeds_can_be_restored_whatever_has_expired() {
         folder.ok(&["backup", DATABASE, backup]);
     }
     let expire = |part: &str| {
-        let all = files(&Path::new(backup).join(part));
+        let all = files(Path::new(backup).join(part));
         all.iter().for_each(|file| std::fs::remove_file(file).expect("it is ours"));
     };
     for (round, part) in ["seg", "roots", "databases", ""].into_iter().enumerate() {
@@ -169,7 +169,7 @@ async fn a_backup_that_succeeds_can_be_restored_whatever_has_expired() {
         folder.ok(&["restore", backup, DATABASE, "--as", &restored]);
         assert_eq!(folder.ok(&["log", &restored]), folder.ok(&["log", DATABASE]), "{part}");
     }
-    for segment in files(&Path::new(backup).join("seg")) {
+    for segment in files(Path::new(backup).join("seg")) {
         std::fs::remove_file(&segment).expect("it is ours");
         folder.ok(&["backup", DATABASE, backup]);
         std::fs::write(&segment, "truncated").expect("it is ours");
@@ -212,7 +212,7 @@ async fn a_prune_keeps_databases_of_the_same_name_that_are_in_use_in_two_cluster
         folder.ok(&["backup", DATABASE, backup]);
     }
     production.ok(&["backup", "prune", backup, "--keep", "1"]);
-    assert_eq!(files(&Path::new(backup).join("roots")).len(), 2);
+    assert_eq!(files(Path::new(backup).join("roots")).len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -234,9 +234,9 @@ async fn a_prune_removes_earlier_databases_of_the_same_name() {
     assert_exit(&folder.output(&["backup", "prune", backup, "--keep", "2"]), 0, "an earlier database");
     folder.ok(&["backup", "prune", backup, "--keep", "1"]);
     for (part, count) in [("roots", 1), ("tails", 0), ("databases", 2)] {
-        assert_eq!(files(&Path::new(backup).join(part)).len(), count, "{part}");
+        assert_eq!(files(Path::new(backup).join(part)).len(), count, "{part}");
     }
-    let segments = files(&Path::new(backup).join("seg")).len();
+    let segments = files(Path::new(backup).join("seg")).len();
     assert!(folder.ok(&["verify", backup]).starts_with(&format!("{segments} segments")));
     assert_eq!(numbers(&folder, backup), "[1]");
 }

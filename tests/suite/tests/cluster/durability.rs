@@ -1,17 +1,9 @@
 //! Durability of one node that is killed under load and restarted, and exclusive use of its data directory.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use annals_suite::harness::{Folder, assert_exit, errors};
 
 use crate::compatibility::{copy, home};
 use crate::load::{self, Writers};
-
-/// A number that differs from run to run: when to kill.
-fn any_of(range: std::ops::Range<u32>) -> u32 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is past 1970");
-    range.start + now.subsec_micros() % range.len() as u32
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_transactions_survive_kill_and_stop() {
@@ -20,8 +12,8 @@ async fn acknowledged_transactions_survive_kill_and_stop() {
     let client = folder.client();
     load::create(&client).await;
     let mut writers = Writers::start(&client, 16);
-    let count = any_of(200..1000);
-    writers.wait(count as usize).await;
+    // The kill comes at another point in each run.
+    writers.wait(fastrand::usize(200..1000)).await;
     dev.kill();
     let acknowledged = writers.stop().await;
 

@@ -18,7 +18,7 @@ fn entry<'a>(map: &'a Edn, name: &str) -> &'a Edn {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plan_is_explained_and_its_run_measured() {
-    let (folder, client) = load::serve(&[]).await;
+    let (_folder, client) = load::serve(&[]).await;
     load::fill(&client, 2_000).await;
     let query = "[:find ?e :in $ ?n :where [?e :item/n ?n]]";
     let (args, read) = (["7".to_string()], Read::default());
@@ -40,7 +40,7 @@ async fn a_plan_is_explained_and_its_run_measured() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_time_of_a_query_is_a_limit_that_names_its_step() {
-    let (folder, client) = load::serve(&[]).await;
+    let (_folder, client) = load::serve(&[]).await;
     load::fill(&client, 3_000).await;
     let options = v1::StreamOptions { timeout_ms: 400, ..v1::StreamOptions::default() };
     let read = Read { options, ..Read::default() };
@@ -53,12 +53,8 @@ async fn the_time_of_a_query_is_a_limit_that_names_its_step() {
         let error = refused.expect("27 thousand million rows take longer");
         assert_eq!(error.code(), Code::DeadlineExceeded, "{error:?}");
         assert_eq!(detail(&error, "limit"), Some("400 ms"));
-        assert!(
-            plan.text.contains(detail(&error, "operator").expect("a detail")),
-            "{error:?}\n{}",
-            plan.text
-        );
-        assert!(PRODUCT.contains(detail(&error, "clause").expect("a detail")), "{error:?}");
+        let [operator, clause] = ["operator", "clause"].map(|name| detail(&error, name).expect(name));
+        assert!(plan.text.contains(operator) && PRODUCT.contains(clause), "{error:?}\n{}", plan.text);
         assert!(error.hint_text().is_some_and(|hint| hint.contains("--timeout")), "{error:?}");
     }
 }

@@ -1,8 +1,8 @@
 //! `annals import` and `annals export` with files as users and spreadsheets save them.
 
-use annals_suite::harness::{Folder, assert_exit, errors, ok};
-
 mod tables;
+
+use annals_suite::harness::{Folder, assert_exit, errors, ok};
 
 /// An attribute of every type, one with many values, references by identity, by ident and to what has neither.
 const THINGS: &str = r#"
@@ -86,8 +86,8 @@ fn a_spreadsheet_is_imported_and_its_mistakes_are_kept() {
     let kept = folder.read("more.rejected.csv");
     assert_eq!(kept, "\u{feff}items/code,items/count\nb,many\n");
     let found =
-        folder.output(&["query", "shop", "[:find ?c ?n :where [?i :items/code ?c] [?i :items/count ?n]]"]);
-    assert_eq!(ok(&found), "#{[\"a\" 10]\n  [\"b\" 2]}\n");
+        folder.ok(&["query", "shop", "[:find ?c ?n :where [?i :items/code ?c] [?i :items/count ?n]]"]);
+    assert_eq!(found, "#{[\"a\" 10]\n  [\"b\" 2]}\n");
 }
 
 #[test]
@@ -100,19 +100,15 @@ fn a_file_with_keys_is_applied_as_often_as_it_is_imported() {
     };
     for price in [10, 12, 10, 12, 12, 10] {
         import("price.csv", format!("sku,price\nA1,{price}\n"), "--key=sku");
-        assert_eq!(
-            folder.ok(&["query", "shop", "[:find ?p . :where [_ :price/price ?p]]"]),
-            format!("{price}\n")
-        );
+        let found = folder.ok(&["query", "shop", "[:find ?p . :where [_ :price/price ?p]]"]);
+        assert_eq!(found, format!("{price}\n"));
     }
     // Rows without a key would be there twice.
     for (option, count) in [("--batch=1000", 1), ("--batch=1000", 1), ("--again", 2), ("--batch=1000", 2)] {
         let said = import("notes.csv", "text\nhello\n".into(), option);
         assert_eq!(said.contains("--again"), said.starts_with("0 lines"), "{said}");
-        assert_eq!(
-            folder.ok(&["query", "shop", "[:find (count ?n) . :where [?n :notes/text]]"]),
-            format!("{count}\n")
-        );
+        let found = folder.ok(&["query", "shop", "[:find (count ?n) . :where [?n :notes/text]]"]);
+        assert_eq!(found, format!("{count}\n"));
     }
 }
 

@@ -52,7 +52,7 @@ async fn assert_whole(import: Child, client: &Client) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_behind_a_refusal_is_applied() {
-    let (folder, client) = load::serve(&[]).await;
+    let (_folder, client) = load::serve(&[]).await;
     let mut stream = client.transact_stream(DATABASE, StreamOptions::default());
     let ids: Vec<TxId> = (0..1000).map(|_| TxId::random()).collect();
     for (n, id) in ids.iter().enumerate() {

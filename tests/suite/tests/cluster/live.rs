@@ -40,7 +40,7 @@ fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("the variable is a number"))
 }
 
-/// A cluster with one member.  
+/// A cluster with one member.
 struct Cluster {
     folder: Folder,
     admin: Client,

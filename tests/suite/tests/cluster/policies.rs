@@ -117,7 +117,7 @@ pub(crate) fn query(database: v1::DatabaseValue, text: &str) -> v1::QueryRequest
 
 /// Each row as its values, separated by spaces.
 pub(crate) fn rows_of(chunk: &v1::Chunk) -> Vec<String> {
-    let line = |row: &Vec<_>| row.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+    let line = |row: &annals_client::Row| row.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
     wire::rows_of(chunk).iter().map(line).collect()
 }
 

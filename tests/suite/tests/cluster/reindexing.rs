@@ -32,7 +32,7 @@ fn is_leaf(segment: &Segment) -> bool {
 /// Deletes every other one of the `chosen` segments of a store, and corrupts the rest.
 fn damage(store: &Path, chosen: impl Fn(&Segment) -> bool) {
     let is_chosen = |stored: &[u8]| Segment::decode(&Hash::of(stored), stored).is_ok_and(|it| chosen(&it));
-    let mut segments = files(&store.join("seg"));
+    let mut segments = files(store.join("seg"));
     segments.retain(|file| is_chosen(&std::fs::read(file).expect("it is readable")));
     assert!(segments.len() >= 4, "{segments:?}");
     for (at, file) in segments.iter().enumerate() {
@@ -120,7 +120,7 @@ fn lost_index_segments_of_a_standalone_store_are_replaced() {
     assert_eq!(store.ok(&HISTORY), history);
 
     store.transact("shop", "[]");
-    let entry = files(&folder.path().join("standalone/logs/shop/entries")).remove(0);
+    let entry = files(folder.path().join("standalone/logs/shop/entries")).remove(0);
     std::fs::write(entry, "garbage").expect("it is writable");
     store.fails(&["reindex", "shop"], "is corrupt");
 }

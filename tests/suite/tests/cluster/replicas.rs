@@ -10,7 +10,7 @@ use annals_replica_native::{DRAFT_SCHEMA, Options, Replica, Scope, Status, Subje
 use annals_suite::harness::{Folder, PATIENCE, Signal, signal};
 use annals_wire::v1;
 
-use crate::compatibility::frozen_with;
+use crate::compatibility::{copy, frozen_with};
 use crate::policies::grant;
 
 const DATABASE: &str = "board";
@@ -268,12 +268,12 @@ async fn what_this_replica_stores_and_what_earlier_ones_stored_opens() {
     drop(board);
     Board::open(&offline(&folder), &current).await.replica.transact(r#"[{:task/title "queued"}]"#).unwrap();
     if let Some(frozen) = std::env::var_os("ANNALS_FREEZE") {
-        copy(&current, &PathBuf::from(frozen).join("directory"));
+        copy(&current, &PathBuf::from(frozen).join("directory")).unwrap();
     }
     let mut earlier = Vec::new();
     for frozen in frozen_with("directory/queue") {
         let directory = folder.path().join(frozen.file_name().unwrap());
-        copy(&frozen.join("directory"), &directory);
+        copy(&frozen.join("directory"), &directory).unwrap();
         earlier.push(directory);
     }
     for directory in earlier.iter().chain([&current]) {
@@ -287,12 +287,5 @@ async fn what_this_replica_stores_and_what_earlier_ones_stored_opens() {
         board.until(|status| status.rejections == 1 && status.complete).await;
         assert!(board.replica.take_rejections()[0].tx_data.contains("queued"));
         assert_eq!(board.titles(&View::Current), r#"["second"]"#);
-    }
-}
-
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for name in ["format", "queue", "records"] {
-        std::fs::copy(from.join(name), to.join(name)).unwrap();
     }
 }

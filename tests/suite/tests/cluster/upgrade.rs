@@ -1,7 +1,7 @@
 //! Rolling upgrades, rollbacks and finalization under write load: from the previous release, and from the last release of
 //! cluster version 1. tests/upgrade/run builds those releases and runs these tests.
 
-use std::fs::{self};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use annals_client::{Client, Code, Read, Row};

@@ -56,18 +56,20 @@ fn forms(values: Vec<v1::Value>) -> Option<v1::TransactionData> {
 /// A program that knows one peer server, and nothing but the contract.
 struct Program {
     channel: annals_transport::Channel,
+    _folder: Folder,
     t: u64,
     sent: u8,
 }
 
 impl Program {
-    async fn start(folder: &Folder) -> Program {
+    async fn start() -> Program {
+        let folder = Folder::serving(&[]);
         let profile = folder.profile();
         let channel = channel(&profile, &profile.endpoints[0]);
         let create = v1::CreateDatabaseRequest { name: DATABASE.into(), ..Default::default() };
         let created = DatabaseServiceClient::new(channel.clone()).create_database(create).await;
         assert!(created.expect("a peer server passes it on").into_inner().created);
-        Program { channel, t: 0, sent: 0 }
+        Program { channel, _folder: folder, t: 0, sent: 0 }
     }
 
     async fn transact(&mut self, data: Option<v1::TransactionData>) -> Result<v1::TransactionReport, Status> {
@@ -126,8 +128,7 @@ fn lookup(attribute: &str, value: v1::Value) -> v1::entity_ref::Ref {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_typed_into_a_form_is_text() {
-    let folder = Folder::serving(&[]);
-    let mut program = Program::start(&folder).await;
+    let mut program = Program::start().await;
     program.declare(SCHEMA).await;
     let root = entity(vec![("user/email", text("root@x")), ("user/name", text("root"))]);
     program.transact(forms(vec![root])).await.expect("an account");
@@ -198,8 +199,7 @@ fn samples() -> Vec<(&'static str, Kind, &'static str)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_type_of_value_comes_back_as_it_was_given() {
-    let folder = Folder::serving(&[]);
-    let mut program = Program::start(&folder).await;
+    let mut program = Program::start().await;
     let attribute = |ty: &str| {
         let more = if ty == "tuple" { ":db/tupleTypes [:db.type/long :db.type/string]" } else { "" };
         format!(
@@ -238,8 +238,7 @@ async fn every_type_of_value_comes_back_as_it_was_given() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_no_value_is_refused_with_its_place() {
-    let folder = Folder::serving(&[]);
-    let mut program = Program::start(&folder).await;
+    let mut program = Program::start().await;
     program.declare(SCHEMA).await;
     let place = |status: &Status| {
         let error = from_status(status);
@@ -296,8 +295,7 @@ fn object(entries: &[(&str, v1::Value)]) -> v1::Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn untyped_values_take_the_types_of_their_attributes() {
-    let folder = Folder::serving(&[]);
-    let mut program = Program::start(&folder).await;
+    let mut program = Program::start().await;
     let attribute = |ty: &str| {
         object(&[
             ("db/ident", untyped(&format!("v/{ty}"))),
@@ -338,8 +336,7 @@ async fn untyped_values_take_the_types_of_their_attributes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_positional_input_is_read_by_its_place() {
-    let folder = Folder::serving(&[]);
-    let mut program = Program::start(&folder).await;
+    let mut program = Program::start().await;
     program.declare(SCHEMA).await;
     let rules = "[[(named ?u ?n) [?u :user/name ?n]]]";
     program.transact(forms(vec![entity(vec![("user/name", text(rules))])])).await.expect("a user");

@@ -6,26 +6,14 @@ use annals_wire::v1;
 use annals_wire::v1::next_request::Request as Asked;
 
 use crate::load::{self, DATABASE, ITEMS};
-use crate::wire::{Peer, peers, request, rows_of};
+use crate::wire::{Peer, in_chunks, options_of, peers, request, rows_of};
 
 const ROWS: usize = 20_000;
 
-/// The rows of a result that is taken by unary calls; `asked` makes the request that goes on at a token.
-async fn chunk_by_chunk(peers: &[Peer], asked: impl Fn(Vec<u8>) -> Asked) -> Vec<Row> {
-    let (mut rows, mut token) = (Vec::new(), Vec::new());
-    for call in 0.. {
-        let next = v1::NextRequest { request: Some(asked(token.clone())) };
-        let answer = peers[call % peers.len()].clone().next(next).await.expect("a chunk").into_inner();
-        if let Some(chunk) = answer.chunk {
-            rows.extend(rows_of(&chunk));
-            token = chunk.resume_token.to_vec();
-        }
-        if answer.trailer.is_some() {
-            assert!(call > 3, "only {call} chunks");
-            return rows;
-        }
-    }
-    unreachable!("a result ends")
+/// Checks that a result that is read in small chunks has the rows of `whole`.
+async fn same_in_chunks(peers: &[Peer], mut request: Asked, whole: &[Row]) {
+    *options_of(&mut request) = v1::StreamOptions { chunk_bytes: 32 << 10, ..Default::default() };
+    same(&in_chunks(peers, request).await.0, whole);
 }
 
 /// Says where two results part.
@@ -33,14 +21,6 @@ fn same(rows: &[Row], whole: &[Row]) {
     let differ = rows.iter().zip(whole).position(|(x, y)| x != y);
     assert_eq!(differ.map(|at| (at, &rows[at], &whole[at])), None);
     assert_eq!(rows.len(), whole.len());
-}
-
-fn options(token: Vec<u8>) -> Option<v1::StreamOptions> {
-    Some(v1::StreamOptions {
-        chunk_bytes: 32 << 10,
-        resume_token: token.into(),
-        ..v1::StreamOptions::default()
-    })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -60,30 +40,22 @@ async fn walks_and_filtered_results_go_on_at_either_peer() {
 
     let whole = load::rows(client.query(DATABASE, ITEMS, &[], &filtered).await.expect("the query")).await;
     assert_eq!(whole.len(), ROWS / 2);
-    let rows = chunk_by_chunk(&peers, |token| {
-        let database = Some(value.clone());
-        Asked::Query(v1::QueryRequest { database, options: options(token), ..request(t) })
-    })
-    .await;
-    same(&rows, &whole);
+    let query = v1::QueryRequest { database: Some(value.clone()), ..request(t) };
+    same_in_chunks(&peers, Asked::Query(query), &whole).await;
 
     let mode = v1::DatomsMode::Datoms;
     let components = [":item/n".to_owned()];
     let whole = client.datoms(DATABASE, v1::IndexKind::Aevt, mode, &components, &filtered).await;
     let whole = load::rows(whole.expect("the datoms")).await;
     assert_eq!(whole.len(), ROWS / 2);
-    let rows = chunk_by_chunk(&peers, |token| {
-        Asked::Datoms(v1::DatomsRequest {
-            database: Some(value.clone()),
-            index: v1::IndexKind::Aevt.into(),
-            mode: mode.into(),
-            components: components.to_vec(),
-            options: options(token),
-            ..v1::DatomsRequest::default()
-        })
-    })
-    .await;
-    same(&rows, &whole);
+    let request = v1::DatomsRequest {
+        database: Some(value.clone()),
+        index: v1::IndexKind::Aevt.into(),
+        mode: mode.into(),
+        components: components.to_vec(),
+        ..v1::DatomsRequest::default()
+    };
+    same_in_chunks(&peers, Asked::Datoms(request), &whole).await;
 
     counts_and_entities(&client, &filtered).await;
 }
@@ -98,19 +70,15 @@ async fn walked(client: &Client, peers: &[Peer], filtered: &Read, value: &v1::Da
     let whole = load::rows(client.index_pull(DATABASE, &walk, filtered).await.expect("the walk")).await;
     assert_eq!(whole.len(), 7501);
     assert_eq!(whole[1][0].get("item/n").and_then(Edn::as_long), Some(14_998));
-    let rows = chunk_by_chunk(peers, |token| {
-        Asked::IndexPull(v1::IndexPullRequest {
-            database: Some(value.clone()),
-            index: walk.index.into(),
-            selector: walk.selector.clone(),
-            start: walk.start.clone(),
-            reverse: true,
-            options: options(token),
-            ..v1::IndexPullRequest::default()
-        })
-    })
-    .await;
-    same(&rows, &whole);
+    let request = v1::IndexPullRequest {
+        database: Some(value.clone()),
+        index: walk.index.into(),
+        selector: walk.selector.clone(),
+        start: walk.start.clone(),
+        reverse: true,
+        ..v1::IndexPullRequest::default()
+    };
+    same_in_chunks(peers, Asked::IndexPull(request), &whole).await;
 }
 
 async fn counts_and_entities(client: &Client, filtered: &Read) {
@@ -145,12 +113,7 @@ async fn by_rows(
     for call in 0.. {
         options.chunk_rows = sizes[call.min(1)];
         let mut request = request.clone();
-        *match &mut request {
-            Asked::Query(request) => &mut request.options,
-            Asked::Datoms(request) => &mut request.options,
-            Asked::Log(request) => &mut request.options,
-            Asked::IndexPull(request) => &mut request.options,
-        } = Some(options.clone());
+        *options_of(&mut request) = options.clone();
         let next = v1::NextRequest { request: Some(request) };
         let response = peers[call % peers.len()].clone().next(next).await.expect("a chunk").into_inner();
         if let Some(chunk) = response.chunk {

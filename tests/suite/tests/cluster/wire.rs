@@ -123,24 +123,40 @@ pub(crate) fn peers(folder: &Folder) -> Vec<Peer> {
 }
 
 /// The rows of a result that is taken by unary calls, at the peers in turns; the datoms that the last run read.
-async fn chunk_by_chunk(peers: &[Peer], mut request: v1::QueryRequest) -> (Vec<Row>, i64) {
+async fn chunk_by_chunk(peers: &[Peer], request: v1::QueryRequest) -> (Vec<Row>, i64) {
+    let (rows, trailer) = in_chunks(peers, Asked::Query(request)).await;
+    let stats = read_one(&trailer.stats).expect("statistics were asked for");
+    let datoms = stats.get("run").and_then(|run| run.get("datoms")).and_then(Edn::as_long);
+    (rows, datoms.expect("datoms are counted"))
+}
+
+/// Reads a result of more than four chunks with unary calls that alternate between the peers.
+pub(crate) async fn in_chunks(peers: &[Peer], mut request: Asked) -> (Vec<Row>, v1::ResultTrailer) {
     let mut rows = Vec::new();
-    for call in 0.. {
-        let asked = v1::NextRequest { request: Some(Asked::Query(request.clone())) };
-        let answer = peers[call % peers.len()].clone().next(asked).await.expect("a chunk").into_inner();
-        if let Some(chunk) = answer.chunk {
+    for (call, peer) in peers.iter().cycle().enumerate() {
+        let next = v1::NextRequest { request: Some(request.clone()) };
+        let response = peer.clone().next(next).await.expect("a chunk").into_inner();
+        if let Some(chunk) = response.chunk {
             rows.extend(rows_of(&chunk));
-            request.options.as_mut().expect("made with options").resume_token = chunk.resume_token;
+            options_of(&mut request).resume_token = chunk.resume_token;
         }
-        if let Some(trailer) = answer.trailer {
+        if let Some(trailer) = response.trailer {
             assert!(call > 3, "only {call} chunks");
             assert_eq!(trailer.row_count, rows.len() as u64);
-            let stats = read_one(&trailer.stats).expect("statistics were asked for");
-            let datoms = stats.get("run").and_then(|run| run.get("datoms")).and_then(Edn::as_long);
-            return (rows, datoms.expect("datoms are counted"));
+            return (rows, trailer);
         }
     }
-    unreachable!("a result ends")
+    unreachable!("there are peers")
+}
+
+pub(crate) fn options_of(request: &mut Asked) -> &mut v1::StreamOptions {
+    let options = match request {
+        Asked::Query(request) => &mut request.options,
+        Asked::Datoms(request) => &mut request.options,
+        Asked::Log(request) => &mut request.options,
+        Asked::IndexPull(request) => &mut request.options,
+    };
+    options.get_or_insert_default()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

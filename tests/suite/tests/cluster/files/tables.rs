@@ -27,6 +27,10 @@ impl Store {
         self.cli.run(&format!("import db {name} --yes {options}"), text)
     }
 
+    fn transact(&self, data: &str) {
+        self.cli.transact("db", data);
+    }
+
     fn query(&self, query: &str) -> String {
         one_line(&self.cli.ok(&["query", "db", query]))
     }
@@ -91,15 +95,14 @@ fn foreign_keys_are_linked_or_stop_the_import() {
     let links = "[:find ?i ?n ?j :where [?p :posts/id ?i] [?p :posts/user-id ?u] [?u :users/name ?n]
                   [?p :posts/parent-id ?q] [?q :posts/id ?j]]";
     assert_eq!(store.query(links), r#"#{[1 "Bob" 3] [3 "Ann" 3]}"#);
-    store.cli.transact("db", "[[:db/retractEntity [:posts/id 1]]]");
+    store.transact("[[:db/retractEntity [:posts/id 1]]]");
     assert_eq!(store.query(USER_NAMES), r#"["Ann" "Bob"]"#);
 }
 
 #[test]
 fn an_entity_id_must_have_facts_in_any_format() {
     let store = Store::new();
-    store.cli.transact(
-        "db",
+    store.transact(
         "[{:db/ident :n/next :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}
           {:db/ident :n/pair :db/valueType :db.type/tuple :db/tupleTypes [:db.type/long :db.type/ref]
            :db/cardinality :db.cardinality/one}]
@@ -156,10 +159,7 @@ fn postgresql_values_keep_their_meaning() {
 fn a_column_follows_its_renamed_attribute() {
     let store = Store::new();
     ok(&store.import("users.csv", USERS, "--key id"));
-    store.cli.transact(
-        "db",
-        "[{:db/id :users/id :db/ident :users/no} {:db/id :users/name :db/ident :users/label}]",
-    );
+    store.transact("[{:db/id :users/id :db/ident :users/no} {:db/id :users/name :db/ident :users/label}]");
     assert_reports(
         &store.import("users.csv", "id,name\n1,Anna\n", "--key id"),
         "0 entities created, 1 updated",
@@ -201,10 +201,7 @@ fn only_a_qualified_key_names_the_table() {
 fn a_former_namespace_is_not_offered_as_a_separate_table() {
     let store = Store::new();
     ok(&store.import("users.csv", "id,name\n1,Ann\n", "--key id"));
-    store.cli.transact(
-        "db",
-        "[{:db/id :users/id :db/ident :staff/id} {:db/id :users/name :db/ident :staff/name}]",
-    );
+    store.transact("[{:db/id :users/id :db/ident :staff/id} {:db/id :users/name :db/ident :staff/name}]");
     let text = "id,name\n1,Zed\n";
     assert_stops(&store.import("users.csv", text, "--key id"), "--namespace NAME imports it as a separate");
     assert_reports(&store.import("users.csv", text, "--namespace users --dry-run"), ":staff/name");
@@ -216,7 +213,7 @@ fn a_namespace_that_was_guessed_before_is_still_a_guess() {
     ok(&store.import("users.csv", "id,name\n1,Ann\n", "--key id"));
     let products = "id,name\n2,Lamp\n";
     ok(&store.import("products.csv", products, "--key id"));
-    store.cli.transact("db", r#"[{:users/id 2 :users/name "Bob"}]"#);
+    store.transact(r#"[{:users/id 2 :users/name "Bob"}]"#);
     assert_stops(&store.import("products.csv", products, "--key id"), "--namespace products");
     assert_eq!(store.query(USER_NAMES), r#"["Ann" "Bob"]"#);
 }

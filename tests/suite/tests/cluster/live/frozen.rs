@@ -74,9 +74,7 @@ async fn exchange(directory: &Path, freeze: bool) {
     let mut stream = caller.call(requests[0].clone()).await.expect("a stream");
     let mut outcomes = stream.update().await.outcomes;
     stream.send(requests[1].clone());
-    while outcomes.len() < requests[1].transactions.len() {
-        outcomes.extend(stream.update().await.outcomes);
-    }
+    outcomes.extend(stream.outcomes(requests[1].transactions.len() - outcomes.len()).await);
     if freeze {
         return write(&responses_file, &stream.frames);
     }

@@ -202,10 +202,7 @@ async fn an_invalid_subscription_or_transaction_leaves_its_stream_open() {
     let empty = v1::LiveTransaction { data: None, ..message(0, "") };
     let transactions = vec![empty, message(1, "[{:item/n 4}]")];
     stream.send(v1::LiveRequest { unsubscribe: vec![999], transactions, ..Default::default() });
-    let mut outcomes = Vec::new();
-    while outcomes.len() < 2 {
-        outcomes.extend(stream.update().await.outcomes);
-    }
+    let mut outcomes = stream.outcomes(2).await;
     let Some(v1::live_outcome::Outcome::Rejected(status)) = outcomes.remove(0).outcome else {
         panic!("accepted")
     };

@@ -215,6 +215,15 @@ impl Stream {
         Ok(update)
     }
 
+    /// Reads updates until they have had `count` outcomes, and returns those.
+    pub async fn outcomes(&mut self, count: usize) -> Vec<v1::LiveOutcome> {
+        let mut outcomes = Vec::new();
+        while outcomes.len() < count {
+            outcomes.extend(self.update().await.outcomes);
+        }
+        outcomes
+    }
+
     /// Reads updates until the stream ends, and returns its error.
     pub async fn end(&mut self) -> Error {
         let ended = async {

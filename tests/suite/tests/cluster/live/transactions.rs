@@ -35,12 +35,9 @@ pub fn result(outcome: &v1::LiveOutcome) -> Result<u64, Code> {
 
 /// Sends transactions, and waits for their results.
 async fn submit(stream: &mut Stream, transactions: Vec<v1::LiveTransaction>) -> Vec<Result<u64, Code>> {
-    let (count, mut results) = (transactions.len(), Vec::new());
+    let count = transactions.len();
     stream.send(v1::LiveRequest { transactions, ..Default::default() });
-    while results.len() < count {
-        results.extend(stream.update().await.outcomes.iter().map(result));
-    }
-    results
+    stream.outcomes(count).await.iter().map(result).collect()
 }
 
 /// Sends numbered transactions, of which every seventh is invalid, and checks each update against their outcomes.
@@ -154,11 +151,15 @@ async fn transactions_commit_once_across_reconnects_and_the_death_of_the_leader(
 async fn resend(caller: &Caller, transactions: &[v1::LiveTransaction]) -> Vec<Result<u64, Code>> {
     let resent = transactions.iter().map(|one| v1::LiveTransaction { resent: true, ..one.clone() });
     let first = v1::LiveRequest { transactions: resent.collect(), ..first_request(latest(SHOP), &[]) };
-    let (mut stream, mut results) = (caller.call(first).await.expect("a stream"), Vec::new());
-    while results.len() < transactions.len() {
-        results.extend(stream.update().await.outcomes.iter().map(result));
-    }
-    results
+    caller
+        .call(first)
+        .await
+        .expect("a stream")
+        .outcomes(transactions.len())
+        .await
+        .iter()
+        .map(result)
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,7 @@
 
 use annals_client::{Bearer, Code};
 use annals_suite::harness::PATIENCE;
-use annals_transport::{ConnectOptions, TlsIdentity, connect};
+use annals_transport::TlsIdentity;
 use annals_wire::v1::live_service_client::LiveServiceClient;
 use annals_wire::{Cell, Rows, from_status, v1};
 use tonic::Streaming;
@@ -16,10 +16,10 @@ struct Follower(Streaming<v1::FollowResponse>);
 impl Follower {
     async fn start(site: &Site, credential: &str, request: v1::FollowRequest) -> Result<Follower, Code> {
         let identity = TlsIdentity::anonymous(&site.cluster.admin.ca).expect("the CA");
-        let channel = connect(&site.cluster.endpoints().0, &identity, &ConnectOptions::client());
+        let channel = crate::wire::open(&site.cluster.endpoints().0, &identity);
         let request =
             Bearer::new(credential).and_then(|bearer| bearer.request(request)).expect("a credential");
-        let responses = LiveServiceClient::new(channel.expect("an endpoint")).follow(request).await;
+        let responses = LiveServiceClient::new(channel).follow(request).await;
         responses
             .map(|responses| Follower(responses.into_inner()))
             .map_err(|status| from_status(&status).code())

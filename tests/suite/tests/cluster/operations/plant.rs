@@ -82,7 +82,7 @@ impl Cluster {
                  health_listen = '{probe}'\ndata_dir = 'data-{id}'\nmembers = [{list}]\n{store}{tls}"
             );
             let config =
-                Config::read(folder.write(&format!("{id}.toml"), &text).as_ref()).expect("a configuration");
+                Config::read(folder.write(&format!("{id}.toml"), text).as_ref()).expect("a configuration");
             members.push(process::start(&config).await.expect("a member"));
         }
         let (probe, tls) = (&probes[count], certified("peer"));
@@ -90,7 +90,7 @@ impl Cluster {
             "cluster_id = '{CLUSTER}'\nid = 'peer'\nlisten = '127.0.0.1:0'\ntransactors = {addresses:?}\n\
              health_listen = '{probe}'\n{store}{tls}{peer_tables}"
         );
-        let config = annals_peer_server::Config::load(folder.write("peer.toml", &text).as_ref());
+        let config = annals_peer_server::Config::load(folder.write("peer.toml", text).as_ref());
         let peer = PeerServer::start(config.expect("a configuration")).await.expect("a peer server");
         peer.ready().await.expect("it follows");
         let admin = Identity::client(CLUSTER, "admin", &[Role::Admin]).expect("a name");

@@ -1,8 +1,6 @@
 //! Disaster recovery: a backup is restored into a new cluster of any shape, and an unusable store shows in readiness.
 //! tests/buckets covers clusters whose store is a bucket.
 
-use std::path::Path;
-
 use annals_suite::harness::{accept, eventually, http_get};
 use annals_wire::v1;
 
@@ -16,7 +14,7 @@ async fn readyz(address: &str, status: u16) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_is_restored_into_a_cluster_that_has_never_written_an_index() {
-    let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("../compatibility/format-4");
+    let frozen = crate::compatibility::home().join("format-4");
     let backup = frozen.join("backup").to_string_lossy().into_owned();
     let expected = std::fs::read_to_string(frozen.join("answers/things.log")).expect("the frozen log");
     for (members, store) in [1, 3].into_iter().flat_map(|n| [(n, StoreKind::Own), (n, StoreKind::Shared)]) {

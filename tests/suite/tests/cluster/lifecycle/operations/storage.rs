@@ -6,6 +6,7 @@ use std::rc::Rc;
 use annals_client::DEFAULT_TIMEOUT;
 use annals_wire::v1;
 
+use super::changes::redefine;
 use crate::lifecycle::life::Life;
 use crate::lifecycle::model::{Fact, Facts};
 use crate::lifecycle::observer::{assert_same, facts, log};
