@@ -32,7 +32,7 @@ jobs:
           # The upgrade test builds earlier releases.
           fetch-depth: 0
       - name: Install Rust
-        run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+        run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt --target wasm32-unknown-unknown && rustup default 1.95
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -40,6 +40,8 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - name: Let the browser tests use the runner's Chrome
+        run: command -v chromium || sudo ln -s "$(command -v google-chrome)" /usr/local/bin/chromium
       - uses: Swatinem/rust-cache@v2
       - name: Allow the fault and deployment tests to create namespaces
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
@@ -60,7 +62,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          fetch-depth: 0
       - run: rustup toolchain install 1.95 --profile minimal --component clippy && rustup default 1.95
       - uses: mamba-org/setup-micromamba@v2
         with:
