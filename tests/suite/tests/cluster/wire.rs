@@ -162,7 +162,7 @@ pub(crate) fn options_of(request: &mut Asked) -> &mut v1::StreamOptions {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_is_of_one_request_and_one_database() {
     let (folder, client) = load::serve(&["--peers", "2"]).await;
-    let t = load::fill(&client, ROWS).await;
+    let t = load::fill(&client, 10_000).await;
     let profile = folder.profile();
     let mut peer = QueryServiceClient::new(channel(&profile, &profile.endpoints[0]));
     let mut asked = request(t);
