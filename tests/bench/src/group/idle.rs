@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::Client;
 use annals_wire::v1::DatabaseOptions;
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::{DATABASE, PUTS, SCHEMA, put};
 use crate::measure::{Figure, percentile};

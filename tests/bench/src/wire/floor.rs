@@ -13,7 +13,7 @@ use annals_wire::v1::{
     TransactManyRequest, TransactManyResponse, TransactRequest, TransactResponse, TransactStreamRequest,
     TransactStreamResponse, TransactionReport, TxStatusRequest, TxStatusResponse,
 };
-use anyhow::{Context, Result};
+use anyhow::Result;
 use futures_util::stream;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;

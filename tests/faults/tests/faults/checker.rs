@@ -125,7 +125,10 @@ fn an_honest_history_breaks_no_rule() {
 fn porcupine_finds_nothing_in_an_honest_history() {
     let lines = Path::new(env!("CARGO_TARGET_TMPDIR")).join("honest.jsonl");
     std::fs::write(&lines, recorded(0).lines()).expect("the folder is there");
-    assert!(porcupine::agrees(&lines).expect("there is a shell"), "see above");
+    match porcupine::agrees(&lines).expect("there is a shell") {
+        Some(agrees) => assert!(agrees, "see above"),
+        None => annals_suite::harness::skip_test("porcupine needs Go, and access to its module"),
+    }
 }
 
 #[test]
