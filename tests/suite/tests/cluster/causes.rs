@@ -6,7 +6,7 @@ use annals_suite::harness::{Folder, Process, annals, errors, free_addresses};
 
 #[test]
 fn adding_a_member_at_a_dead_address_names_that_address_while_it_waits() {
-    let folder = Folder::serving(&[]);
+    let folder = Folder::serving(&["--nodes", "3"]);
     let [dead] = free_addresses();
     let adding = folder.launch(&["cluster", "add", "4", &dead]);
     let progress = adding.errors.line().expect("a line");

@@ -175,6 +175,7 @@ fn every_metric_that_is_named_is_defined() {
         "annals_query",
         "annals_replica_native",
         "annals_server",
+        "annals_wire",
     ];
     for file in ["docs", "deploy"].iter().flat_map(|folder| files(root.join(folder))) {
         let Ok(text) = std::fs::read_to_string(&file) else { continue };
