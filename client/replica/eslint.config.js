@@ -1,3 +1,2 @@
-import typescript from "typescript-eslint";
-
-export default [{ ignores: ["dist", "src/generated"] }, ...typescript.configs.strict];
+// ESLint and its plugins are installed with annalsdb.
+export { default } from "../typescript/eslint.config.js";
