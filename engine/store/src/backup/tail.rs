@@ -180,10 +180,19 @@ impl Store {
         let bodies = other.tail(incarnation, start)?;
         let is_damaged =
             |piece| self.read_piece(incarnation, piece).is_err_and(|why| why.code() == Code::DataLoss);
-        let mut pieces = self.pieces(incarnation)?;
-        pieces.retain(|piece| piece.last <= start.t.0 + bodies.len() as u64 && is_damaged(*piece));
-        self.backend.remove(pieces.into_iter().map(|piece| piece.file(incarnation)).collect())?;
-        self.append(incarnation, start, &bodies).map(drop)
+        let (end, pieces) = (start.t.0 + bodies.len() as u64, self.pieces(incarnation)?);
+        let (corrupt, kept): (Vec<_>, Vec<_>) =
+            pieces.into_iter().partition(|piece| piece.last <= end && is_damaged(*piece));
+        self.backend.remove(corrupt.into_iter().map(|piece| piece.file(incarnation)).collect())?;
+        // Only the gaps are filled, because a piece that another one covers is never read or verified.
+        let mut t = self.last_t(incarnation, start.t)?.0;
+        while t < end {
+            let next = kept.iter().map(|piece| piece.first - 1).filter(|next| *next > t).fold(end, u64::min);
+            let (before, gap) = bodies[..(next - start.t.0) as usize].split_at((t - start.t.0) as usize);
+            self.append(incarnation, start.after(before), gap)?;
+            t = self.last_t(incarnation, T(next))?.0;
+        }
+        self.put_listing()
     }
 
     /// The last transaction after `after` and up to `until` in any intact piece.

@@ -79,4 +79,7 @@ fn another_copy_mends_what_is_damaged_or_gone_before_the_last_piece() {
     std::fs::remove_file(file(3)).unwrap();
     store.mend_tail(INCARNATION, other).unwrap();
     assert_eq!((store.verify_tail(INCARNATION).unwrap(), newest(store)), (T(4), history.at(4)));
+    // The repair has not made the last piece redundant, so it is still verified.
+    std::fs::write(file(4), "damaged").unwrap();
+    assert_eq!(store.verify_tail(INCARNATION).unwrap_err().code(), Code::DataLoss);
 }
