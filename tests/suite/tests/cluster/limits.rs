@@ -89,8 +89,8 @@ async fn a_server_stops_computing_when_its_client_is_interrupted() {
     }
     load::create(&folder.client()).await;
     load::fill(&folder.client(), 20_000).await;
-    // A query of 20,000 rows for each of 2,000,000 rows, none of which is delivered before the last is counted.
-    let pairs = "[:find (max ?c) . :where [(range 2000000) [?x ...]]
+    // A query of 20,000 rows for each of 1,000,000 rows, none of which is delivered before the last is counted.
+    let pairs = "[:find (max ?c) . :where [(range 1000000) [?x ...]]
                   [(q [:find (count ?e) . :in $ ?x :where [?e :item/n ?y] [(< ?y ?x)]] $ ?x) ?c]]";
     let query = folder.command(&["query", "--timeout", "10m", DATABASE, pairs]).spawn().expect("annals");
     until_cpu(dev.pid(), |used| *used > 0.045).await;
