@@ -35,14 +35,14 @@ impl Fixture {
     }
 
     async fn client(&self) -> Client {
-        connect(&self.location()).await.unwrap()
+        connect(&self.location()).await.expect("the store opens")
     }
 }
 
 async fn create(client: &Client) {
-    client.create_database("db", Default::default(), false).await.unwrap();
-    client.transact("db", SCHEMA).await.unwrap();
-    client.transact("db", COUNTER).await.unwrap();
+    client.create_database("db", Default::default(), false).await.expect("the name is unused");
+    client.transact("db", SCHEMA).await.expect("the schema is valid");
+    client.transact("db", COUNTER).await.expect("the counter is valid");
 }
 
 fn swap(old: i64) -> String {
@@ -51,8 +51,8 @@ fn swap(old: i64) -> String {
 
 /// Queries without a preceding `Sync`.
 async fn long(client: &Client, name: &str, query: &str) -> i64 {
-    let results = client.query(name, query, &[], &Read::default()).await.unwrap();
-    results.answer().await.unwrap().as_long().unwrap()
+    let results = client.query(name, query, &[], &Read::default()).await.expect("the query starts");
+    results.answer().await.expect("the query succeeds").as_long().expect("an integer")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
