@@ -5,6 +5,9 @@
 
 #![allow(clippy::print_stdout)]
 
+#[path = "support/transactions.rs"]
+mod support;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -14,12 +17,9 @@ use annals_db::build::{SegmentSink, build};
 use annals_db::segment::port::missing;
 use annals_db::segment::{Base, Build, Hash, Segment, SegmentPort};
 use annals_db::{
-    AttrId, Batch, Columns, Datom, Db, EntityId, Incarnation, Keyword, Lineage, Options, Partition, Range,
-    Result, T, TxBody, Value, ValueType,
+    AttrId, Batch, Columns, Db, EntityId, Keyword, Lineage, Partition, Range, Result, Value, ValueType,
 };
-
-/// An assertion or, with `false`, a retraction.
-type Fact = (EntityId, AttrId, Value, bool);
+use support::{Fact, body};
 
 const CUSTOMER: AttrId = AttrId(1000);
 const STATUS: AttrId = AttrId(1001);
@@ -166,31 +166,11 @@ fn declared() -> Result<Db> {
         (TOTAL, "order/total", ValueType::Long),
         (NUMBER, "order/number", ValueType::String),
     ];
-    let declare = |(a, ident, ty): (AttrId, &str, ValueType)| {
-        [
-            (a.entity(), attr::IDENT, Value::Keyword(Keyword::new(ident)), true),
-            (a.entity(), attr::VALUE_TYPE, Value::Ref(bootstrap::type_entity(ty)), true),
-            (a.entity(), attr::CARDINALITY, Value::Ref(bootstrap::CARDINALITY_ONE), true),
-        ]
-    };
-    let indexes = [
+    let more = vec![
         (STATUS.entity(), attr::INDEX, Value::Boolean(true), true),
         (NUMBER.entity(), attr::UNIQUE, Value::Ref(bootstrap::UNIQUE_IDENTITY), true),
     ];
-    let facts = attributes.into_iter().flat_map(declare).chain(indexes).collect();
-    Db::empty(Incarnation(1), Options::default()).apply(&body(1, facts))
-}
-
-fn body(t: u64, facts: Vec<Fact>) -> Arc<TxBody> {
-    Arc::new(TxBody {
-        t: T(t),
-        instant: 1_700_000_000_000 + t as i64,
-        client_id: None,
-        request_hash: 0,
-        next_counter: 100_000_000,
-        tempids: Vec::new(),
-        datoms: facts.into_iter().map(|(e, a, v, added)| Datom { e, a, v, t: T(t), added }).collect(),
-    })
+    support::declared(&attributes, more)
 }
 
 fn new_order(number: u64) -> [Fact; ATTRIBUTES as usize] {
