@@ -7,13 +7,13 @@
 
 pub mod changes;
 pub mod csv;
-pub mod edn;
 pub mod escape;
 pub mod json;
 pub mod layout;
 #[cfg_attr(not(feature = "parquet"), path = "output/without_parquet.rs")]
 pub mod parquet;
 pub mod progress;
+mod sequence;
 pub mod shell;
 pub mod steps;
 pub mod table;
@@ -27,6 +27,7 @@ use annals_wire::v1;
 
 use crate::args::Format;
 use escape::Escaping;
+use sequence::SequencePrinter;
 
 /// Buffered standard output.
 pub type Out = BufWriter<Escaping<std::io::Stdout>>;
@@ -73,34 +74,11 @@ pub fn printer(format: Format, header: &v1::ResultHeader) -> Box<dyn Printer> {
         _ => stdout(),
     };
     match format {
-        Format::Edn => Box::new(edn::EdnPrinter::new(out, header.shape())),
-        Format::Json => Box::new(json::JsonPrinter::new(out, header.shape())),
+        Format::Edn => Box::new(SequencePrinter::edn(out, header.shape())),
+        Format::Json => Box::new(SequencePrinter::json(out, header.shape())),
         Format::Ndjson => Box::new(json::NdjsonPrinter::new(out)),
         Format::Csv => Box::new(csv::CsvPrinter::new(out, header)),
         Format::Table => Box::new(table::TablePrinter::new(out, header)),
-    }
-}
-
-/// The delimiters of a result and the separator between its elements. A single value has no delimiters.
-struct Sequence {
-    open: &'static str,
-    separator: &'static str,
-    close: &'static str,
-    nothing: &'static str,
-    rows: usize,
-}
-
-impl Sequence {
-    fn before(&mut self, out: &mut impl Write) -> std::io::Result<()> {
-        let text = if self.rows == 0 { self.open } else { self.separator };
-        self.rows += 1;
-        out.write_all(text.as_bytes())
-    }
-
-    fn end(&mut self, out: &mut impl Write) -> std::io::Result<()> {
-        let text = if self.rows == 0 { self.nothing } else { self.close };
-        writeln!(out, "{text}")?;
-        out.flush()
     }
 }
 
