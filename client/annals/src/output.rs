@@ -19,7 +19,7 @@ pub mod steps;
 pub mod table;
 
 use std::fmt::Display;
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, IsTerminal, Write};
 
 use annals_client::Row;
 use annals_client::answer::Shape;
@@ -80,6 +80,30 @@ pub fn printer(format: Format, header: &v1::ResultHeader) -> Box<dyn Printer> {
         Format::Csv => Box::new(csv::CsvPrinter::new(out, header)),
         Format::Table => Box::new(table::TablePrinter::new(out, header)),
     }
+}
+
+/// The default format is a table on a terminal and EDN elsewhere.
+pub fn format_or_default(format: Option<Format>) -> Format {
+    format.unwrap_or(if std::io::stdout().is_terminal() { Format::Table } else { Format::Edn })
+}
+
+/// Prints rows with named columns as the result of a query with `:keys`.
+pub fn print_rows(
+    format: Format,
+    columns: &[&str],
+    rows: impl IntoIterator<Item = Row>,
+) -> std::io::Result<()> {
+    let header = keyed_header(v1::ResultShape::Bag, columns);
+    let (mut printer, shape) = (printer(format, &header), Shape::of(&header));
+    rows.into_iter().try_for_each(|row| printer.row(&shape, row))?;
+    printer.end()
+}
+
+/// The header of a result whose rows are maps with `columns` as their keywords.
+pub fn keyed_header(shape: v1::ResultShape, columns: &[&str]) -> v1::ResultHeader {
+    let names = columns.iter().map(ToString::to_string).collect();
+    let return_keys = Some(v1::ReturnKeys { kind: v1::ReturnKeyKind::Keyword.into(), names });
+    v1::ResultHeader { shape: shape.into(), return_keys, ..v1::ResultHeader::default() }
 }
 
 /// The names of a result's columns.

@@ -11,12 +11,12 @@ use annals_client::activity::ServerCall;
 use annals_client::{Client, Code, Error, Kind};
 use annals_wire::v1;
 
-use self::listing::{Cell, Column, Listing, format_or_default};
+use self::listing::{Cell, Column, Listing};
 use crate::args::{Format, LogLevelArguments, TopArguments};
 use crate::commands::Outcome;
 use crate::output::escape::escaped;
 use crate::output::layout::{stdout_width, wrapped};
-use crate::output::{line, note, print};
+use crate::output::{format_or_default, line, note, print};
 
 const QUERY_COLUMNS: [Column; 13] = [
     Column::new("id", "id"),

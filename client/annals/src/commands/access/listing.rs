@@ -1,14 +1,11 @@
 //! Prints keys, grants and revoked certificates in the formats of `annals query`.
 
-use std::io::IsTerminal;
-
-use annals_client::answer::Shape;
 use annals_client::{Edn, Row};
 use annals_edn::read_one;
 use annals_wire::v1;
 
 use crate::args::Format;
-use crate::output;
+use crate::output::{format_or_default, print_rows};
 
 /// One row for each grant of each key.
 pub fn keys(rules: &v1::AccessRules, format: Option<Format>) -> std::io::Result<()> {
@@ -52,16 +49,7 @@ pub fn certificates(rules: &v1::AccessRules, format: Option<Format>) -> std::io:
 }
 
 fn print(columns: &[&str], rows: Vec<Row>, format: Option<Format>) -> std::io::Result<()> {
-    let names = columns.iter().map(ToString::to_string).collect();
-    let header = v1::ResultHeader {
-        shape: v1::ResultShape::Bag.into(),
-        return_keys: Some(v1::ReturnKeys { kind: v1::ReturnKeyKind::Keyword.into(), names }),
-        ..v1::ResultHeader::default()
-    };
-    let default = if std::io::stdout().is_terminal() { Format::Table } else { Format::Edn };
-    let (mut printer, shape) = (output::printer(format.unwrap_or(default), &header), Shape::of(&header));
-    rows.into_iter().try_for_each(|row| printer.row(&shape, row))?;
-    printer.end()
+    print_rows(format_or_default(format), columns, rows)
 }
 
 /// The name of a role on the command line, or `None` for no role.

@@ -1,17 +1,13 @@
 //! Prints rows in any output format. A table has one line per row: on a narrow terminal, it omits the least important
 //! columns and truncates the last one.
 
-use std::io::IsTerminal;
-
 use annals_client::Edn;
-use annals_client::answer::Shape;
-use annals_wire::v1;
 use indicatif::HumanBytes;
 
 use crate::args::Format;
 use crate::output::escape::escaped;
 use crate::output::layout::{stdout_width, width_of};
-use crate::output::{note, print, printer};
+use crate::output::{note, print, print_rows};
 
 /// The number of rows of a table, unless `--limit` is given.
 const TABLE_ROWS: usize = 40;
@@ -44,10 +40,6 @@ pub(super) enum Cell {
     Bytes(u64),
 }
 
-pub(super) fn format_or_default(format: Option<Format>) -> Format {
-    format.unwrap_or(if std::io::stdout().is_terminal() { Format::Table } else { Format::Edn })
-}
-
 impl Listing {
     pub(super) fn print(mut self, format: Format, limit: Option<usize>) -> std::io::Result<()> {
         let limit = limit.unwrap_or(if format == Format::Table { TABLE_ROWS } else { usize::MAX });
@@ -60,26 +52,13 @@ impl Listing {
                 note(format_args!("too narrow for: {}", omitted.join(", ")));
             }
         } else {
-            self.print_data(format)?;
+            let keys: Vec<&str> = self.columns.iter().map(|column| column.key).collect();
+            print_rows(format, &keys, self.rows.iter().map(|row| row.iter().map(Cell::data).collect()))?;
         }
         if more > 0 {
             note(format_args!("{more} more; use --limit to see them"));
         }
         Ok(())
-    }
-
-    fn print_data(&self, format: Format) -> std::io::Result<()> {
-        let names = self.columns.iter().map(|column| column.key.to_owned()).collect();
-        let header = v1::ResultHeader {
-            shape: v1::ResultShape::Bag.into(),
-            return_keys: Some(v1::ReturnKeys { kind: v1::ReturnKeyKind::Keyword.into(), names }),
-            ..v1::ResultHeader::default()
-        };
-        let (mut printer, shape) = (printer(format, &header), Shape::of(&header));
-        for row in &self.rows {
-            printer.row(&shape, row.iter().map(Cell::data).collect())?;
-        }
-        printer.end()
     }
 
     /// The table for a terminal of `width` columns, and the titles of the columns that it omits.

@@ -1,6 +1,6 @@
 //! Prints results with the printers of `annals query`, in bounded memory.
 
-use std::io::{IsTerminal, Result};
+use std::io::Result;
 
 use annals_client::answer::Shape;
 use annals_client::{Edn, Error, Report, Row};
@@ -8,7 +8,7 @@ use annals_wire::v1;
 
 use crate::args::Format;
 use crate::output::changes::ChangePrinter;
-use crate::output::{Printer, line, printer};
+use crate::output::{Printer, format_or_default, keyed_header, line, printer};
 
 /// A table holds its rows until it is printed, so a longer result is printed as several tables.
 const TABLE_ROWS: usize = 1_000;
@@ -33,10 +33,8 @@ pub struct Rows {
 }
 
 impl Display {
-    /// The default format is a table on a terminal and EDN elsewhere.
     pub fn new(format: Option<Format>) -> Display {
-        let default = if std::io::stdout().is_terminal() { Format::Table } else { Format::Edn };
-        Display { format: format.unwrap_or(default) }
+        Display { format: format_or_default(format) }
     }
 
     /// Starts printing the changes of a result.
@@ -85,10 +83,7 @@ impl Display {
         columns: &[&str],
         rows: impl IntoIterator<Item = Row>,
     ) -> Result<()> {
-        let names = columns.iter().map(ToString::to_string).collect();
-        let return_keys = Some(v1::ReturnKeys { kind: v1::ReturnKeyKind::Keyword.into(), names });
-        let mut output =
-            self.rows(v1::ResultHeader { shape: shape.into(), return_keys, ..Default::default() });
+        let mut output = self.rows(keyed_header(shape, columns));
         rows.into_iter().try_for_each(|row| output.push(row))?;
         output.finish()
     }
