@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use annals_edn::{Code, Edn, Error, Keyword, Kind, Node};
+use annals_edn::{Code, Edn, Error, Kind};
 use annals_transport::{Connections, Transactions};
 use annals_wire::error::REQUEST_ID;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
@@ -75,25 +75,19 @@ impl Report {
     /// The report as one EDN map: `{:t 5 :tx 123 :tempids {"alice" 456} :datoms [[e a v tx true] …]}`.
     #[must_use]
     pub fn to_edn(&self) -> Edn {
-        let key = |name: &str| Edn::new(Node::Keyword(Keyword::new(name)));
-        let long = |n: u64| Edn::new(Node::Long(n as i64));
-        let tempids = self
-            .tempids
-            .iter()
-            .map(|(name, e)| (Edn::new(Node::Str(name.as_str().into())), long(*e)))
-            .collect();
-        Edn::new(Node::Map(vec![
-            (key("t"), long(self.t)),
-            (key("tx"), long(self.tx)),
-            (key("tempids"), Edn::new(Node::Map(tempids))),
-            (key("datoms"), Edn::new(Node::Vector(self.datoms.clone()))),
-        ]))
+        let tempids = self.tempids.iter().map(|(name, e)| (Edn::string(name.as_str()), Edn::long(*e as i64)));
+        Edn::map(vec![
+            (Edn::keyword("t"), Edn::long(self.t as i64)),
+            (Edn::keyword("tx"), Edn::long(self.tx as i64)),
+            (Edn::keyword("tempids"), Edn::map(tempids.collect())),
+            (Edn::keyword("datoms"), Edn::vector(self.datoms.clone())),
+        ])
     }
 
     /// Converts a report from its wire format.
     pub(crate) fn of(report: v1::TransactionReport, replayed: bool) -> Result<Report> {
         let datoms = match &report.datoms {
-            Some(rows) => rows_of(rows)?.into_iter().map(|row| Edn::new(Node::Vector(row))).collect(),
+            Some(rows) => rows_of(rows)?.into_iter().map(Edn::vector).collect(),
             None => Vec::new(),
         };
         let datom_count = report.datom_count;

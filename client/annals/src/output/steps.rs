@@ -3,55 +3,42 @@
 use std::fmt::Write;
 
 use annals_client::Edn;
-use annals_edn::Node;
 
 /// One line per step, with nested steps indented. `plan` is the EDN form of an explanation.
 pub fn lines(plan: &Edn) -> String {
     let mut text = String::new();
-    if let Some(run) = entry(plan, "run") {
-        let count = |name| entry(run, name).map_or_else(|| "0".to_string(), Edn::to_string);
+    if let Some(run) = plan.get("run") {
+        let count = |name| run.get(name).map_or_else(|| "0".to_string(), Edn::to_string);
         let _ = writeln!(text, "{} rows read, {} made", count("datoms"), count("produced"));
     }
     for part in ["operators", "result"] {
-        all(&mut text, entry(plan, part), 0);
+        all(&mut text, plan.get(part), 0);
     }
     text
 }
 
 fn all(text: &mut String, operators: Option<&Edn>, depth: usize) {
-    let Some(Node::Vector(operators)) = operators.map(|form| &form.node) else { return };
-    for operator in operators {
+    for operator in operators.and_then(Edn::as_vector).unwrap_or_default() {
         line(text, operator, depth);
-        let Some(Node::Vector(inner)) = entry(operator, "inner").map(|form| &form.node) else { continue };
-        inner.iter().for_each(|inner| all(text, entry(inner, "operators"), depth + 1));
+        for inner in operator.get("inner").and_then(Edn::as_vector).unwrap_or_default() {
+            all(text, inner.get("operators"), depth + 1);
+        }
     }
 }
 
 fn line(text: &mut String, operator: &Edn, depth: usize) {
-    let step = entry(operator, "step").map_or_else(|| "=>".to_string(), |step| format!("#{step}"));
-    let (what, clause) = (plain(operator, "text"), plain(operator, "clause"));
+    let step = operator.get("step").map_or_else(|| "=>".to_string(), |step| format!("#{step}"));
+    let [what, clause] =
+        ["text", "clause"].map(|name| operator.get(name).and_then(Edn::as_str).unwrap_or_default());
     let _ = write!(text, "{}{step} {what}", "  ".repeat(depth));
-    if let Some(actual) = entry(operator, "actual") {
-        let count = |name| entry(actual, name).map_or_else(|| "?".to_string(), Edn::to_string);
+    if let Some(actual) = operator.get("actual") {
+        let count = |name| actual.get(name).map_or_else(|| "?".to_string(), Edn::to_string);
         let _ = write!(text, ": {} -> {} rows", count("in"), count("out"));
     }
     if !clause.is_empty() && !what.contains(clause) {
         let _ = write!(text, ", from {clause}");
     }
     text.push('\n');
-}
-
-fn plain<'a>(map: &'a Edn, name: &str) -> &'a str {
-    match entry(map, name).map(|form| &form.node) {
-        Some(Node::Str(text)) => text,
-        _ => "",
-    }
-}
-
-fn entry<'a>(map: &'a Edn, name: &str) -> Option<&'a Edn> {
-    let Node::Map(entries) = &map.node else { return None };
-    let is_it = |(key, _): &&(Edn, Edn)| matches!(&key.node, Node::Keyword(key) if key.as_str() == name);
-    entries.iter().find(is_it).map(|(_, value)| value)
 }
 
 #[cfg(test)]
