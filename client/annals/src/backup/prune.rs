@@ -1,12 +1,13 @@
 //! The retention policy of a backup, and removal of the restore points that it does not keep.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use annals_client::Error;
 use annals_db::segment::Hash;
 use annals_store::{Collected, Kept, Location, Store};
 
 use super::{blocking, location};
+use crate::point::now_ms;
 
 /// What a prune retains.
 #[derive(Default)]
@@ -46,7 +47,7 @@ pub(super) fn prune(
 pub(super) fn retention(store: &Store, keep: usize, grace: Duration) -> Result<Retention, Error> {
     let (all, mut retention) = (store.list()?, Retention::default());
     expect_readable(&all)?;
-    let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_millis() as i64);
+    let now = now_ms();
     for same_name in all.chunk_by(|x, y| x.name == y.name) {
         let (mut newer, mut replaced_at, mut successor_created) = (0, i64::MAX, i64::MAX);
         for (age, database) in same_name.iter().rev().enumerate() {

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Edn, Read, Subject, TxId};
-use annals_edn::{Code, Error, instant};
+use annals_edn::{Code, Error};
 use annals_wire::v1;
 use annals_wire::v1::time_point::Point;
 
@@ -249,11 +249,7 @@ impl Session {
 fn point_text(point: v1::TimePoint) -> String {
     match point.point {
         Some(Point::TOrTx(t)) => t.to_string(),
-        Some(Point::InstantMs(millis)) => {
-            let mut text = String::new();
-            instant::write(&mut text, millis).expect("writing to a string cannot fail");
-            text.replace("-00:00", "Z").replace(".000Z", "Z")
-        }
+        Some(Point::InstantMs(millis)) => annals_formats::instant_text(millis).replace(".000Z", "Z"),
         None => String::new(),
     }
 }

@@ -147,16 +147,11 @@ fn array(leaf: Leaf, cell: Cell) -> Option<Vec<u8>> {
     match (leaf, cell) {
         (Leaf::Text, Cell::Text(text) | Cell::Decimal(text)) => Some(text.into_bytes()),
         (Leaf::Text, Cell::Long(value)) => Some(value.to_string().into_bytes()),
-        (Leaf::Text, Cell::Uuid(bits)) => Some(hyphenated(bits).into_bytes()),
+        (Leaf::Text, Cell::Uuid(bits)) => Some(annals_formats::uuid_text(bits).into_bytes()),
         (Leaf::Bytes, Cell::Bytes(text)) => STANDARD.decode(text).ok(),
         (Leaf::Json, cell) => Some(cell.into_json().into_bytes()),
         _ => None,
     }
-}
-
-fn hyphenated(uuid: u128) -> String {
-    let digits = format!("{uuid:032x}");
-    [0..8, 8..12, 12..16, 16..20, 20..32].map(|group| &digits[group]).join("-")
 }
 
 /// A decimal multiplied by 10 to the power of `scale`.
