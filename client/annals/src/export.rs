@@ -12,6 +12,7 @@ pub mod entities;
 pub mod format;
 pub mod idents;
 pub mod omissions;
+pub mod reader;
 pub mod references;
 pub mod schema;
 pub mod snapshot;

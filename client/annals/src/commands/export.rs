@@ -15,6 +15,7 @@ use crate::export::draft::Draft;
 use crate::export::entities::{Entities, Entity};
 use crate::export::idents::{Idents, Resolved, Scope};
 use crate::export::omissions::{Omission, Omissions};
+use crate::export::reader::Reader;
 use crate::export::references::{References, is_system, is_users};
 use crate::export::snapshot::Snapshot;
 use crate::export::write::Writer;
@@ -30,10 +31,9 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An export in progress.
 struct Export<'a> {
-    client: &'a Client,
     arguments: &'a ExportArguments,
     /// Reads at `t`, regardless of concurrent commits.
-    read: Read,
+    reader: Reader<'a>,
     t: u64,
     /// The user-defined attributes that are exported.
     attributes: Vec<(Attribute, Edn)>,
@@ -44,10 +44,11 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     let format = format::choose(arguments)?.importable();
     let t = client.sync(&arguments.database, None, CATCH_UP_TIMEOUT).await?;
     let read = Read { with: With::new().at(t), ..Read::default() };
-    let idents = Idents::read(client, &arguments.database, Scope::All, &read).await?;
-    let all = schema::declared(client, &arguments.database, &idents, &read).await?;
+    let reader = Reader { client, database: &arguments.database, read };
+    let idents = Idents::read(&reader, Scope::All).await?;
+    let all = schema::declared(&reader, &idents).await?;
     let attributes = all.iter().filter(|(attribute, _)| is_wanted(arguments, attribute)).cloned().collect();
-    let mut export = Export { client, arguments, read, t, attributes, count: 0 };
+    let mut export = Export { arguments, reader, t, attributes, count: 0 };
     let (out, draft) = open(arguments, format.is_none())?;
     let is_output = arguments.file == Path::new("-");
     let bar = (!is_output).then(|| Progress::start(None, "{spinner} {pos} entities{pace}", String::new()));
@@ -103,12 +104,8 @@ impl Export<'_> {
         out: impl Write,
         bar: Option<&Progress>,
     ) -> Result<Vec<String>, Failure> {
-        let (client, arguments, attributes, read) =
-            (self.client, self.arguments, &self.attributes, &self.read);
-        let database = &arguments.database;
-        let references =
-            References::read(client, database, all, |attribute| is_wanted(arguments, attribute), read)
-                .await?;
+        let (reader, arguments, attributes) = (&self.reader, self.arguments, &self.attributes);
+        let references = References::read(reader, all, |attribute| is_wanted(arguments, attribute)).await?;
         let mut omissions = Omissions::default();
         let aliases = self.aliases(idents, format, &mut omissions);
         let out = BufWriter::with_capacity(1 << 16, out);
@@ -117,8 +114,7 @@ impl Export<'_> {
         aliases.into_iter().try_for_each(|alias| writer.entity(Entity::alias(alias)))?;
         for with_ident in [true, false] {
             let mut entities =
-                Entities::read(client, database, attributes, &references, with_ident, &mut omissions, read)
-                    .await?;
+                Entities::read(reader, attributes, &references, with_ident, &mut omissions).await?;
             // Functions come first, because an attribute of another entity with an ident may have a predicate.
             let mut deferred = Vec::new();
             while let Some(entity) = entities.next().await? {
@@ -173,18 +169,10 @@ impl Export<'_> {
         out: impl Write + Send,
         bar: Option<&Progress>,
     ) -> Result<Vec<String>, Failure> {
-        let snapshot = Snapshot {
-            database: &self.arguments.database,
-            attributes: &self.attributes,
-            is_partial: !self.arguments.only.is_empty(),
-            read: &self.read,
-            t: self.t,
-        };
-        let count = &mut self.count;
-        Ok(snapshot
-            .table(self.client, || advance(count, bar))
-            .await?
-            .write(out, self.arguments.uuids_as_strings)?)
+        let is_partial = !self.arguments.only.is_empty();
+        let snapshot = Snapshot { attributes: &self.attributes, is_partial, t: self.t };
+        let table = snapshot.table(&self.reader, || advance(&mut self.count, bar)).await?;
+        Ok(table.write(out, self.arguments.uuids_as_strings)?)
     }
 }
 

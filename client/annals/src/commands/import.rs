@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use annals_client::{Client, DEFAULT_TIMEOUT, Edn, Read};
+use annals_client::{Client, DEFAULT_TIMEOUT, Edn};
 use annals_edn::{Code, Error, Kind};
 use annals_files::{Choices, Format, Plan, Schema, precision};
 use indicatif::ProgressBar;
@@ -86,7 +86,7 @@ async fn examine(
 ) -> Result<(), Error> {
     let (database, reading) = (&arguments.database, arguments.reading());
     client.sync(database, None, DEFAULT_TIMEOUT).await?;
-    let known = schema::known(client, database, &Read::default()).await?;
+    let known = schema::known(client, database).await?;
     if file.source.format != Format::Edn {
         let (choices, mut schema) = (runs::choices(client, arguments, file).await?, known.clone());
         schema.declare(undeclared);
@@ -261,7 +261,7 @@ async fn send(
     bar: &ProgressBar,
 ) -> Result<HashMap<String, u64>, Error> {
     // Which lines may be sent together depends on the unique attributes.
-    let known = schema::known(client, &arguments.database, &Read::default()).await?;
+    let known = schema::known(client, &arguments.database).await?;
     let unique = known.idents(|attribute| attribute.unique.is_some());
     // Entities that consist only of references to each other must be created in one transaction.
     let size = if matches!(stage, Stage::Bare(_)) { usize::MAX } else { arguments.batch as usize };

@@ -2,16 +2,14 @@
 
 use std::collections::HashMap;
 
-use annals_client::{Client, Edn, Read};
-use annals_edn::{Error, Keyword};
+use annals_edn::{Edn, Error, Keyword};
 use annals_files::plan::ALIAS;
 use annals_files::{Attribute, Type};
 
 use super::idents::Resolved;
 use super::omissions::{Omission, Omissions};
-use super::references::{
-    Facts, References, is_built_in, is_ref_slot, is_system, is_transaction, is_users, name_of,
-};
+use super::reader::{Facts, Reader};
+use super::references::{References, is_built_in, is_ref_slot, is_system, is_transaction, is_users, name_of};
 use super::schema::is_property;
 
 /// One entity: its local name, if it needs one, and its values by attribute.
@@ -53,15 +51,13 @@ impl<'a> Entities<'a> {
     /// # Errors
     /// A datoms request fails.
     pub async fn read(
-        client: &Client,
-        database: &str,
+        reader: &Reader<'_>,
         attributes: &'a [(Attribute, Edn)],
         references: &'a References,
         with_ident: bool,
         omissions: &'a mut Omissions,
-        read: &Read,
     ) -> Result<Entities<'a>, Error> {
-        let rows = Facts::all(client, database, read).await?;
+        let rows = reader.scan(None).await?;
         let attributes =
             attributes.iter().map(|(attribute, _)| (attribute.ident.clone(), attribute)).collect();
         Ok(Entities { rows, attributes, references, with_ident, next: None, omissions })

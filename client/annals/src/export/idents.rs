@@ -5,9 +5,11 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use annals_client::{Client, Edn, Kind, Read, Row};
+use annals_client::{Edn, Kind, Read};
 use annals_edn::{Error, Keyword, Node};
 use annals_wire::v1;
+
+use super::reader::Reader;
 
 /// The attribute that lists the members of a composite.
 pub const MEMBERS: &str = "db/tupleAttrs";
@@ -44,13 +46,6 @@ pub struct Idents {
     pub members: HashMap<i64, Edn>,
 }
 
-/// Runs queries against one database value.
-struct Reader<'a> {
-    client: &'a Client,
-    database: &'a str,
-    read: &'a Read,
-}
-
 /// For each name, the transactions that assigned it, with the entities that received it.
 type Assignments = HashMap<Keyword, Vec<(i64, i64)>>;
 
@@ -59,8 +54,7 @@ impl Idents {
     ///
     /// # Errors
     /// A query fails.
-    pub async fn read(client: &Client, database: &str, scope: Scope, read: &Read) -> Result<Idents, Error> {
-        let reader = Reader { client, database, read };
+    pub async fn read(reader: &Reader<'_>, scope: Scope) -> Result<Idents, Error> {
         let (mut assignments, current) = reader.assignments(scope).await?;
         let (composites, mut mentioned) = (reader.facts(MEMBERS, "", false).await?, BTreeSet::new());
         composites.iter().for_each(|(_, members, _)| collect_names(members, &mut mentioned));
@@ -77,8 +71,7 @@ impl Idents {
         mentioned.extend(assignments.keys().cloned());
         let in_use: HashSet<&Keyword> = current.values().collect();
         let former: Vec<Keyword> = mentioned.into_iter().filter(|name| !in_use.contains(name)).collect();
-        let mut idents =
-            Idents { aliases: resolve(client, database, &former, read).await?, ..Idents::default() };
+        let mut idents = Idents { aliases: resolve(reader, &former).await?, ..Idents::default() };
         for (composite, members, tx) in &composites {
             let mut updated = Vec::new();
             for name in names_in(members) {
@@ -152,7 +145,7 @@ impl Reader<'_> {
         let query = format!("[:find ?e ?v ?tx :where {clause} [?e :{attribute} ?v ?tx true]]");
         let mut read = self.read.clone();
         read.view.history = history;
-        let rows = rows(self.client, self.database, &query, &[], &read).await?;
+        let rows = Reader { read, ..*self }.rows(&query, &[]).await?;
         Ok(rows
             .iter()
             .filter_map(|row| Some((row[0].as_long()?, row[1].clone(), row[2].as_long()?)))
@@ -164,44 +157,19 @@ impl Reader<'_> {
 ///
 /// # Errors
 /// A query fails.
-pub async fn resolve(
-    client: &Client,
-    database: &str,
-    names: &[Keyword],
-    read: &Read,
-) -> Result<Vec<Resolved>, Error> {
+pub async fn resolve(reader: &Reader<'_>, names: &[Keyword]) -> Result<Vec<Resolved>, Error> {
     let query =
         "[:find ?name ?e ?current :in $ [?name ...] :where [(entid $ ?name) ?e] [?e :db/ident ?current]]";
     let mut found = Vec::new();
     for names in names.chunks(CHUNK) {
         let names = Edn::vector(names.iter().map(|name| Edn::keyword(name.as_str())).collect());
-        found.extend(rows(client, database, query, &[names.to_string()], read).await?.iter().filter_map(
-            |row| {
-                let (name, current) = (row[0].as_keyword()?.clone(), row[2].as_keyword()?.clone());
-                Some(Resolved { name, entity: row[1].as_long()?, current })
-            },
-        ));
+        found.extend(reader.rows(query, &[names.to_string()]).await?.iter().filter_map(|row| {
+            let (name, current) = (row[0].as_keyword()?.clone(), row[2].as_keyword()?.clone());
+            Some(Resolved { name, entity: row[1].as_long()?, current })
+        }));
     }
     found.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(found)
-}
-
-/// All rows of a query.
-///
-/// # Errors
-/// The query fails.
-pub async fn rows(
-    client: &Client,
-    database: &str,
-    query: &str,
-    args: &[String],
-    read: &Read,
-) -> Result<Vec<Row>, Error> {
-    let (mut results, mut rows) = (client.query(database, query, args, read).await?, Vec::new());
-    while let Some(row) = results.next().await? {
-        rows.push(row);
-    }
-    Ok(rows)
 }
 
 /// The entity that `name` resolved to after the transaction `tx`, if that is known.

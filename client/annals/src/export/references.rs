@@ -2,11 +2,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use annals_client::{Client, Edn, Read, Results};
-use annals_edn::{Error, Keyword, Node};
+use annals_edn::{Edn, Error, Keyword};
 use annals_files::plan::NAME_TAG;
 use annals_files::{Attribute, Type};
-use annals_wire::v1::{DatomsMode, IndexKind};
+
+use super::reader::Reader;
 
 /// An identifier of an entity that is valid in any database.
 enum Name {
@@ -79,11 +79,9 @@ impl References {
     /// # Errors
     /// A datoms request fails.
     pub async fn read(
-        client: &Client,
-        database: &str,
+        reader: &Reader<'_>,
         all: &[(Attribute, Edn)],
         written: impl Fn(&Attribute) -> bool,
-        read: &Read,
     ) -> Result<References, Error> {
         let mut found = References {
             is_partial: !all.iter().all(|(attribute, _)| written(attribute)),
@@ -91,7 +89,7 @@ impl References {
         };
         for attribute in all.iter().map(|(attribute, _)| attribute) {
             if refers(&attribute.value_type) && !attribute.composite && written(attribute) {
-                let mut facts = facts(client, database, &attribute.ident, read).await?;
+                let mut facts = reader.scan(Some(&attribute.ident)).await?;
                 while let Some((_, _, value)) = facts.next().await? {
                     let ids = ids_in(&attribute.value_type, &value);
                     if attribute.value_type != Type::Ref {
@@ -102,7 +100,7 @@ impl References {
             }
         }
         for (system, _) in SYSTEM {
-            let mut facts = facts(client, database, &Keyword::new(system), read).await?;
+            let mut facts = reader.scan(Some(&Keyword::new(system))).await?;
             let mut is_used = false;
             while let Some((entity, _, value)) = facts.next().await? {
                 is_used |= is_users(entity);
@@ -117,7 +115,7 @@ impl References {
                 && !matches!(attribute.value_type, Type::Ref | Type::Tuple(_))
         });
         for attribute in identities {
-            let mut facts = facts(client, database, &attribute.ident, read).await?;
+            let mut facts = reader.scan(Some(&attribute.ident)).await?;
             while let Some((entity, _, value)) = facts.next().await? {
                 if found.targets.contains(&entity) {
                     let name = Name::Identity(attribute.ident.clone(), value);
@@ -125,22 +123,20 @@ impl References {
                 }
             }
         }
-        let mut installed = facts(client, database, &Keyword::new("db.install/attribute"), read).await?;
+        let mut installed = reader.scan(Some(&Keyword::new("db.install/attribute"))).await?;
         while let Some((_, _, attribute)) = installed.next().await? {
             found.attributes.extend(attribute.as_long());
         }
         let written = all.iter().map(|(attribute, _)| attribute).filter(|attribute| written(attribute));
-        found.find_absent(client, database, written, read).await?;
+        found.find_absent(reader, written).await?;
         Ok(found)
     }
 
     /// Finds the targets that an import could not create or find.
     async fn find_absent(
         &mut self,
-        client: &Client,
-        database: &str,
+        reader: &Reader<'_>,
         written: impl Iterator<Item = &Attribute>,
-        read: &Read,
     ) -> Result<(), Error> {
         let is_schema = |id: &i64| is_built_in(*id) || self.attributes.contains(id);
         let unproven = |id: &i64| if is_users(*id) { self.needs_name(*id) } else { !is_schema(id) };
@@ -152,7 +148,7 @@ impl References {
             if absent.is_empty() {
                 break;
             }
-            let mut facts = facts(client, database, &ident, read).await?;
+            let mut facts = reader.scan(Some(&ident)).await?;
             while let Some((entity, ..)) = facts.next().await? {
                 if is_users(entity) {
                     absent.remove(&entity);
@@ -224,32 +220,4 @@ fn ids_in(value_type: &Type, value: &Edn) -> Vec<i64> {
         }
         _ => value.as_long().into_iter().collect(),
     }
-}
-
-/// The entity, attribute and value of each datom of an index.
-pub struct Facts(Results);
-
-impl Facts {
-    /// Starts reading all datoms, by entity.
-    pub async fn all(client: &Client, database: &str, read: &Read) -> Result<Facts, Error> {
-        client.datoms(database, IndexKind::Eavt, DatomsMode::Datoms, &[], read).await.map(Facts)
-    }
-
-    /// The next datom.
-    pub async fn next(&mut self) -> Result<Option<(i64, Keyword, Edn)>, Error> {
-        while let Some(row) = self.0.next().await? {
-            let mut row = row.into_iter().map(|cell| cell.node);
-            if let (Some(Node::Long(entity)), Some(Node::Keyword(attribute)), Some(value)) =
-                (row.next(), row.next(), row.next())
-            {
-                return Ok(Some((entity, attribute, Edn::new(value))));
-            }
-        }
-        Ok(None)
-    }
-}
-
-async fn facts(client: &Client, database: &str, ident: &Keyword, read: &Read) -> Result<Facts, Error> {
-    let components = [ident.to_string()];
-    client.datoms(database, IndexKind::Aevt, DatomsMode::Datoms, &components, read).await.map(Facts)
 }

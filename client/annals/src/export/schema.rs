@@ -1,10 +1,11 @@
 //! Reads the attributes of a database.
 
-use annals_client::{Client, Edn, Read};
+use annals_client::{Client, Edn};
 use annals_edn::{Error, Node};
 use annals_files::{Attribute, Schema};
 
-use super::idents::{Idents, MEMBERS, Scope, rows};
+use super::idents::{Idents, MEMBERS, Scope};
+use super::reader::Reader;
 
 const ATTRIBUTES: &str = "[:find [(pull ?a [* {:db/valueType [:db/ident]} {:db/cardinality [:db/ident]}
                                              {:db/unique [:db/ident]}]) ...]
@@ -17,9 +18,10 @@ const OURS: [&str; 2] = ["db", "annals"];
 ///
 /// # Errors
 /// The query fails.
-pub async fn known(client: &Client, database: &str, read: &Read) -> Result<Schema, Error> {
-    let idents = Idents::read(client, database, Scope::Attributes, read).await?;
-    let mut schema = Schema::of(&maps(client, database, &idents, read).await?);
+pub async fn known(client: &Client, database: &str) -> Result<Schema, Error> {
+    let reader = Reader::latest(client, database);
+    let idents = Idents::read(&reader, Scope::Attributes).await?;
+    let mut schema = Schema::of(&maps(&reader, &idents).await?);
     idents.aliases.into_iter().for_each(|alias| schema.add_former_ident(alias.name, alias.current));
     Ok(schema)
 }
@@ -29,13 +31,8 @@ pub async fn known(client: &Client, database: &str, read: &Read) -> Result<Schem
 ///
 /// # Errors
 /// The query fails.
-pub async fn declared(
-    client: &Client,
-    database: &str,
-    idents: &Idents,
-    read: &Read,
-) -> Result<Vec<(Attribute, Edn)>, Error> {
-    let maps = maps(client, database, idents, read).await?;
+pub async fn declared(reader: &Reader<'_>, idents: &Idents) -> Result<Vec<(Attribute, Edn)>, Error> {
+    let maps = maps(reader, idents).await?;
     let mut declared: Vec<_> = maps
         .into_iter()
         .filter_map(|map| Some((Attribute::of(&map)?, declaration(map))))
@@ -65,9 +62,8 @@ fn declaration(map: Edn) -> Edn {
 }
 
 /// The pulled attributes. Composites list their members by their current idents.
-async fn maps(client: &Client, database: &str, idents: &Idents, read: &Read) -> Result<Vec<Edn>, Error> {
-    let mut maps: Vec<Edn> =
-        rows(client, database, ATTRIBUTES, &[], read).await?.into_iter().flatten().collect();
+async fn maps(reader: &Reader<'_>, idents: &Idents) -> Result<Vec<Edn>, Error> {
+    let mut maps: Vec<Edn> = reader.rows(ATTRIBUTES, &[]).await?.into_iter().flatten().collect();
     for map in &mut maps {
         let id = map.get("db/id").and_then(Edn::as_long).unwrap_or_default();
         let Node::Map(entries) = &mut map.node else { continue };

@@ -3,11 +3,11 @@
 
 use std::collections::HashMap;
 
-use annals_client::{Client, Edn, Read};
-use annals_edn::Error;
+use annals_edn::{Edn, Error};
 use annals_files::Attribute;
 
-use super::references::{Facts, is_users};
+use super::reader::Reader;
+use super::references::is_users;
 use crate::output::parquet::{Column, Table};
 
 /// The columns that precede those of the user-defined attributes, with their value types.
@@ -15,12 +15,10 @@ const BUILT_IN: [(&str, &str); 3] = [("db/id", "ref"), ("db/ident", "keyword"), 
 
 /// The selection of an export.
 pub struct Snapshot<'a> {
-    pub database: &'a str,
     pub attributes: &'a [(Attribute, Edn)],
     /// Only some namespaces are exported.
     pub is_partial: bool,
-    /// A read at `t`.
-    pub read: &'a Read,
+    /// The basis that is read.
     pub t: u64,
 }
 
@@ -32,7 +30,7 @@ impl Snapshot<'_> {
     ///
     /// # Errors
     /// The datoms request fails, or the table cannot be spooled.
-    pub async fn table(&self, client: &Client, mut counted: impl FnMut()) -> Result<Table, Error> {
+    pub async fn table(&self, reader: &Reader<'_>, mut counted: impl FnMut()) -> Result<Table, Error> {
         let columns = self.columns();
         let indexes: HashMap<String, usize> =
             columns.iter().map(|column| column.name.clone()).zip(0..).collect();
@@ -48,7 +46,7 @@ impl Snapshot<'_> {
             });
             table.push([(0, Edn::long(id))].into_iter().chain(cells))
         };
-        let mut facts = Facts::all(client, self.database, self.read).await?;
+        let mut facts = reader.scan(None).await?;
         let (mut current, mut values) = (0, Values::new());
         while let Some((id, attribute, value)) = facts.next().await? {
             let Some(&at) = indexes.get(attribute.as_str()) else { continue };

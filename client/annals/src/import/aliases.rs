@@ -4,7 +4,7 @@
 //! again in the next. Both have derived ids, which let a later run complete an interrupted pair. An alias that already
 //! resolves is never taken from its entity.
 
-use annals_client::{Client, DEFAULT_TIMEOUT, Edn, Read};
+use annals_client::{Client, DEFAULT_TIMEOUT, Edn};
 use annals_edn::{Code, Error, Keyword};
 use annals_files::plan::ALIAS;
 use annals_files::schema::Spelling;
@@ -13,6 +13,7 @@ use annals_files::{Format, Type};
 use super::file::{ImportFile, id_of_parts};
 use super::plan::map_in;
 use crate::export::idents::resolve;
+use crate::export::reader::Reader;
 use crate::output::note;
 
 /// A former name of the entity `ident`.
@@ -57,7 +58,7 @@ pub fn read(file: &ImportFile) -> Result<Vec<Alias>, Error> {
 /// A request fails.
 pub async fn restore(client: &Client, database: &str, alias: &Alias) -> Result<(), Error> {
     let Alias { name, ident } = alias;
-    let found = resolve(client, database, &[name.clone(), ident.clone()], &Read::default()).await?;
+    let found = resolve(&Reader::latest(client, database), &[name.clone(), ident.clone()]).await?;
     let current =
         |wanted: &Keyword| found.iter().find(|found| found.name == *wanted).map(|found| &found.current);
     let [begun, ended] = ["begun", "ended"].map(|step| {

@@ -6,7 +6,7 @@
 //! One file name covers all sheets of a workbook and all record lists of a JSON document. Empty transactions under
 //! derived ids record which of these parts were imported into a namespace.
 
-use annals_client::{Client, DEFAULT_TIMEOUT, Read, TxId};
+use annals_client::{Client, DEFAULT_TIMEOUT, TxId};
 use annals_edn::{Code, Error, Keyword, is_name};
 use annals_files::plan::{Described, default_namespace};
 use annals_files::{Plan, Schema};
@@ -14,7 +14,7 @@ use annals_files::{Plan, Schema};
 use super::file::{ImportFile, id_of_parts, is_stream};
 use super::survey::{Effect, Survey};
 use crate::args::ImportArguments;
-use crate::export::idents::rows;
+use crate::export::reader::Reader;
 use crate::output::shell::word;
 
 /// Who has claimed a namespace, from the point of view of one part of a file.
@@ -163,7 +163,7 @@ async fn has_values(
     let stored = known.iter().filter(|attribute| !attribute.composite).map(|attribute| &attribute.ident);
     for ident in stored.filter(|ident| ident.namespace() == Some(&plan.namespace) && wanted(ident)) {
         let query = format!("[:find ?e :where [?e {ident}] :limit 1]");
-        if !rows(client, database, &query, &[], &Read::default()).await?.is_empty() {
+        if !Reader::latest(client, database).rows(&query, &[]).await?.is_empty() {
             return Ok(true);
         }
     }

@@ -134,7 +134,7 @@ async fn first_namespace(
 
 /// True if importing the file repeatedly creates no duplicates.
 async fn is_repeatable(client: &Client, database: &str, file: &ImportFile) -> Result<bool, Error> {
-    let known = schema::known(client, database, &Read::default()).await?;
+    let known = schema::known(client, database).await?;
     Ok(file.is_repeatable(&known.idents(|attribute| attribute.unique == Some(Unique::Identity))))
 }
 

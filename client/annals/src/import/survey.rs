@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::PathBuf;
 
-use annals_client::{Client, Edn, Kind, Read};
+use annals_client::{Client, Edn, Kind};
 use annals_edn::{Code, Error, Keyword, Node};
 use annals_files::plan::{ID, LINK_HINT};
 use annals_files::schema::Spelling;
@@ -14,7 +14,7 @@ use annals_files::{Attribute, Format, Reading, Schema, Type, Unique};
 
 use super::file::{ImportFile, is_stream};
 use super::stages::has_name;
-use crate::export::idents::rows;
+use crate::export::reader::Reader;
 use crate::export::references::is_ref_slot;
 use crate::output::shell::word;
 
@@ -302,7 +302,7 @@ async fn look_up(
     let mut chunks: Vec<_> = values.chunks(CHUNK).collect();
     while let Some(chunk) = chunks.pop() {
         let pairs: String = chunk.iter().map(|(number, value)| format!("[{number} {value}]")).collect();
-        match rows(client, database, &query, &[format!("[{pairs}]")], &Read::default()).await {
+        match Reader::latest(client, database).rows(&query, &[format!("[{pairs}]")]).await {
             Ok(rows) => found.extend(
                 rows.iter()
                     .filter_map(|row| Some((usize::try_from(row[0].as_long()?).ok()?, row[1].as_long()?))),
