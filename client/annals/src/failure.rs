@@ -89,3 +89,9 @@ impl From<std::io::Error> for Failure {
         Failure { closed, ..Error::new(Code::Storage, message).into() }
     }
 }
+
+/// Prefixes the message of `error` with where it occurred, and keeps its hint.
+pub fn prefixed(position: impl std::fmt::Display, error: &Error) -> Error {
+    let rewritten = Error::new(error.code(), format!("{position}: {}", error.message()));
+    error.hint_text().into_iter().fold(rewritten, Error::hint)
+}

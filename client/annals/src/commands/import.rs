@@ -15,9 +15,10 @@ use indicatif::ProgressBar;
 use crate::args::ImportArguments;
 use crate::commands::{INDEX_WAIT, Outcome, is_standalone};
 use crate::export::schema;
+use crate::failure::prefixed;
 use crate::import::columns::Unmatched;
 use crate::import::describe::{describe, effects, notes, question};
-use crate::import::file::{ImportFile, about};
+use crate::import::file::ImportFile;
 use crate::import::prepare::{self, Part};
 use crate::import::rejections::Rejections;
 use crate::import::rejects_file::command;
@@ -90,7 +91,8 @@ async fn examine(
     if file.source.format != Format::Edn {
         let (choices, mut schema) = (runs::choices(client, arguments, file).await?, known.clone());
         schema.declare(undeclared);
-        let plan = plan(arguments, file, &schema, &choices).map_err(|error| about(&file.path, &error))?;
+        let plan = plan(arguments, file, &schema, &choices)
+            .map_err(|error| prefixed(file.path.display(), &error))?;
         let description = describe(file, &plan);
         match arguments.dry_run {
             true => line(description)

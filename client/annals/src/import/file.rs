@@ -17,6 +17,7 @@ use super::rejects_file::original;
 use super::stages::{Stage, name_of};
 use super::survey::Effect;
 use crate::args::ImportArguments;
+use crate::failure::prefixed;
 
 /// The maximum file size. A file is held in memory while it is imported.
 pub const MAX_FILE_BYTES: u64 = 4 << 30;
@@ -50,8 +51,8 @@ impl ImportFile {
     pub fn read(path: &Path, reading: &Reading) -> Result<ImportFile, Error> {
         let bytes = bytes_of(path)?;
         let content = *blake3::hash(&bytes).as_bytes();
-        let source = Source::read(path, bytes, reading).map_err(|error| about(path, &error))?;
-        source.check_has_records().map_err(|error| about(path, &error))?;
+        let source = Source::read(path, bytes, reading).map_err(|error| prefixed(path.display(), &error))?;
+        source.check_has_records().map_err(|error| prefixed(path.display(), &error))?;
         Ok(ImportFile {
             path: path.to_path_buf(),
             source,
@@ -306,15 +307,6 @@ fn too_large(path: &Path) -> Error {
     )
     .hint("split it into several files and import them all")
     .with("limit", MAX_FILE_BYTES)
-}
-
-/// Prefixes the message of `error` with the path.
-pub fn about(path: &Path, error: &Error) -> Error {
-    let rewritten = Error::new(error.code(), format!("{}: {}", path.display(), error.message()));
-    match error.hint_text() {
-        Some(hint) => rewritten.hint(hint),
-        None => rewritten,
-    }
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::certificates::own_serial;
 use super::listing::role_name;
 use super::validate;
-use crate::failure::Failure;
+use crate::failure::{Failure, prefixed};
 use crate::output::{line, note};
 
 /// The version of the file format.
@@ -103,14 +103,14 @@ pub async fn export(client: &Client) -> Result<(), Failure> {
 
 pub async fn import(client: &Client, file: &Path) -> Result<(), Failure> {
     let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
-    let rules = read(file).map_err(|error| at(&name, &error))?;
+    let rules = read(file).map_err(|error| prefixed(&name, &error))?;
     if let Some(own) = own_serial(client).await?
         && rules.revoked_certificates.iter().any(|revoked| revoked.serial == own)
     {
         let message = format!("{name} revokes the certificate {own}, which this command is using");
         return Err(Error::new(Code::InvalidArgument, message).hint("use another admin credential").into());
     }
-    let changes = rules.changes().map_err(|error| at(&name, &error))?;
+    let changes = rules.changes().map_err(|error| prefixed(&name, &error))?;
     let (total, mut added) = (changes.len(), 0);
     let warnings = super::widening::warnings(&client.list_access().await?.grants, &changes);
     for batch in batches(changes) {
@@ -148,12 +148,6 @@ fn read(file: &Path) -> Result<Rules, Error> {
     Ok(rules)
 }
 
-/// Prefixes the message of `error` with its position.
-fn at(position: &str, error: &Error) -> Error {
-    let placed = Error::new(error.code(), format!("{position}: {}", error.message()));
-    error.hint_text().into_iter().fold(placed, Error::hint)
-}
-
 fn batches(changes: Vec<Change>) -> Vec<Vec<Change>> {
     let (mut batches, mut bytes) = (Vec::<Vec<Change>>::new(), 0);
     for change in changes {
@@ -175,7 +169,7 @@ impl Rules {
     fn changes(self) -> Result<Vec<Change>, Error> {
         let checked = |list: &str, index: usize, change: Result<Change, Error>| {
             let valid = change.and_then(|change| validate(&change).map(|()| change));
-            valid.map_err(|error| at(&format!("entry {} of {list}", index + 1), &error))
+            valid.map_err(|error| prefixed(format!("entry {} of {list}", index + 1), &error))
         };
         let mut changes = Vec::new();
         for (index, Revoked { serial, note, revoked_ms }) in self.revoked_certificates.into_iter().enumerate()
