@@ -6,7 +6,7 @@ mod grants;
 mod keys;
 mod listing;
 mod transfer;
-mod widening;
+pub mod widening;
 
 use std::process::ExitCode;
 

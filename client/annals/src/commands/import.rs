@@ -13,6 +13,7 @@ use annals_files::{Choices, Format, Plan, Schema, precision};
 use indicatif::ProgressBar;
 
 use crate::args::ImportArguments;
+use crate::commands::access::widening::covers;
 use crate::commands::{INDEX_WAIT, Outcome, is_standalone};
 use crate::export::schema;
 use crate::failure::prefixed;
@@ -151,11 +152,8 @@ fn plan(
 /// of a certificate, which is listed without a name, does not.
 async fn has_policy(client: &Client, database: &str) -> bool {
     let grants = client.who_am_i().await.map(|caller| caller.grants).unwrap_or_default();
-    let covers =
-        |name: &String| name.strip_suffix('*').map_or(name == database, |start| database.starts_with(start));
-    let grants =
-        grants.iter().filter(|grant| grant.databases.is_empty() || grant.databases.iter().any(covers));
-    let grants: Vec<_> = grants.filter(|grant| !grant.name.is_empty()).collect();
+    let grants: Vec<_> =
+        grants.iter().filter(|grant| covers(grant, database) && !grant.name.is_empty()).collect();
     !grants.is_empty() && grants.iter().all(|grant| grant.policy.is_some())
 }
 
