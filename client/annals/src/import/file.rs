@@ -289,13 +289,11 @@ fn bytes_of(path: &Path) -> Result<Vec<u8>, Error> {
     } else {
         let file = File::open(path).map_err(unreadable)?;
         let length = file.metadata().map_err(unreadable)?.len();
-        if length <= MAX_FILE_BYTES {
-            bytes.reserve_exact(usize::try_from(length).unwrap_or_default());
-            file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
-        }
         if length > MAX_FILE_BYTES {
             return Err(too_large(path));
         }
+        bytes.reserve_exact(usize::try_from(length).unwrap_or_default());
+        file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
     }
     if bytes.len() as u64 > MAX_FILE_BYTES { Err(too_large(path)) } else { Ok(bytes) }
 }

@@ -93,12 +93,9 @@ impl Children {
 
     /// Reports each process that exits, which the cluster is designed to survive. Returns when all have exited.
     pub async fn failed(&mut self) -> Error {
-        let mut ends = Vec::new();
-        for process in self.transactors.iter_mut().chain(&mut self.peers) {
-            ends.push((process.member.clone(), process.ended.clone()));
-        }
         let mut watches = tokio::task::JoinSet::new();
-        for (member, mut ended) in ends {
+        for process in self.transactors.iter().chain(&self.peers) {
+            let (member, mut ended) = (process.member.clone(), process.ended.clone());
             watches.spawn(async move {
                 let status = ended.wait_for(Option::is_some).await.ok().and_then(|status| status.clone());
                 (member, status.unwrap_or_default())

@@ -17,23 +17,13 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
 
 pub async fn check(examined: &ExaminedProcess, identity: &TlsIdentity, findings: &mut Vec<Finding>) {
     for address in &examined.others {
+        let hint = "check the address and the DNS configuration of this host";
+        let unresolved =
+            |why: &str| Finding::failure("address", format!("{address} does not resolve: {why}"), hint);
         match tokio::time::timeout(RESPONSE_TIMEOUT, tokio::net::lookup_host(address)).await {
             Ok(Ok(_)) => check_connection(examined, identity, address, findings).await,
-            failed => {
-                let why = failed.map_or_else(
-                    |_| "timed out".to_owned(),
-                    |found| match found {
-                        Err(error) => error.to_string(),
-                        Ok(_) => String::new(),
-                    },
-                );
-                let hint = "check the address and the DNS configuration of this host";
-                findings.push(Finding::failure(
-                    "address",
-                    format!("{address} does not resolve: {why}"),
-                    hint,
-                ));
-            }
+            Ok(Err(error)) => findings.push(unresolved(&error.to_string())),
+            Err(_) => findings.push(unresolved("timed out")),
         }
     }
 }
