@@ -67,8 +67,8 @@ pub struct Results {
 }
 
 impl Results {
-    pub(crate) async fn open(client: Client, database: &str, source: Source) -> Result<Results> {
-        let deadline = Instant::now() + timeout_of(source.options());
+    pub(crate) async fn open(client: Client, database: &str, mut source: Source) -> Result<Results> {
+        let deadline = Instant::now() + timeout_of(source.options_mut());
         let mut results = Results {
             client,
             database: database.to_string(),
@@ -212,16 +212,6 @@ macro_rules! events_of {
 }
 
 impl Source {
-    fn options(&self) -> &v1::StreamOptions {
-        let options = match self {
-            Source::Query(request) => &request.options,
-            Source::Datoms(request) => &request.options,
-            Source::Log(request) => &request.options,
-            Source::IndexPull(request) => &request.options,
-        };
-        options.as_ref().expect("requests are made with options")
-    }
-
     fn options_mut(&mut self) -> &mut v1::StreamOptions {
         let options = match self {
             Source::Query(request) => &mut request.options,
