@@ -275,9 +275,8 @@ mod tests {
 
     #[test]
     fn a_saved_profile_loads_with_paths_beside_it() {
-        let folder = std::env::temp_dir().join(format!("annals-profile-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        let file = folder.join("profile.toml");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("profile.toml");
         let profile = Profile {
             endpoints: vec!["127.0.0.1:1".into()],
             transactors: vec!["127.0.0.1:2".into()],
@@ -288,19 +287,19 @@ mod tests {
         profile.save(&file).unwrap();
         let loaded = Profile::load(&file).unwrap();
         assert_eq!(loaded.endpoints, profile.endpoints);
-        assert_eq!(loaded.ca, folder.join("ca.pem"));
+        assert_eq!(loaded.ca, directory.path().join("ca.pem"));
         std::fs::write(&file, "endpoints = [\"a:1\"]\nport = 1\n").unwrap();
         let error = Profile::load(&file).unwrap_err();
         assert_eq!(error.code(), Code::Config);
         assert!(error.message().contains("port"), "{error}");
-        std::fs::remove_dir_all(&folder).unwrap();
     }
 
     #[test]
     fn pem_text_is_saved_for_the_owner_only_and_is_never_shown() {
         use std::os::unix::fs::PermissionsExt;
 
-        let file = std::env::temp_dir().join(format!("annals-profile-pem-{}.toml", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("profile.toml");
         let key = "-----BEGIN PRIVATE KEY-----\nhunter2//\n-----END PRIVATE KEY-----\n";
         let (endpoints, transactors) = (vec!["a:1".into()], Vec::new());
         let profile = Profile { endpoints, transactors, ca: key.into(), cert: key.into(), key: key.into() };
@@ -311,14 +310,14 @@ mod tests {
         let printed =
             format!("{profile:?} {:?} {:?}", profile.tls().err(), without_cert.bearer().unwrap_err());
         assert!(!printed.contains("hunter2") && printed.contains("ca (PEM text)"), "{printed}");
-        std::fs::remove_file(&file).unwrap();
     }
 
     #[test]
     fn an_access_key_replaces_the_certificate_and_is_never_shown() {
         use std::os::unix::fs::PermissionsExt;
 
-        let file = std::env::temp_dir().join(format!("annals-profile-key-{}.toml", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("profile.toml");
         let load = |more: &str| {
             std::fs::write(&file, format!("endpoints = ['a:1']\nca = '/ca.pem'\n{more}\n")).unwrap();
             Profile::load(&file)
@@ -343,6 +342,5 @@ mod tests {
             assert!(error.message().contains(expected), "{error}");
             assert!(!format!("{error:?}").contains("hunter2"), "{error}");
         }
-        std::fs::remove_file(&file).unwrap();
     }
 }

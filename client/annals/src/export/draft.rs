@@ -78,11 +78,10 @@ mod tests {
 
     #[test]
     fn a_file_has_its_name_when_it_is_whole() {
-        let directory = std::env::temp_dir().join(format!("annals-draft-{}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
-        let path = directory.join("a.edn");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.edn");
         let names =
-            || fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect::<Vec<_>>();
+            || fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().path()).collect::<Vec<_>>();
         let write = |text: &str, force: bool| {
             let (mut file, draft) = Draft::create(&path, force)?;
             file.write_all(text.as_bytes()).unwrap();
@@ -96,6 +95,5 @@ mod tests {
         assert_eq!((names(), fs::read_to_string(&path).unwrap()), (vec![path.clone()], "whole".into()));
         write("new", true).unwrap().finish().unwrap();
         assert_eq!((names(), fs::read_to_string(&path).unwrap()), (vec![path.clone()], "new".into()));
-        fs::remove_dir_all(&directory).unwrap();
     }
 }

@@ -314,7 +314,8 @@ mod tests {
 
     #[test]
     fn nothing_is_added_to_an_entity_that_was_refused() {
-        let path = std::env::temp_dir().join(format!("annals-names-{}.edn", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.edn");
         let text =
             "{:db/id #annals/name \"a\" :x 1 :y #annals/name \"b\"}\n{:db/id #annals/name \"a\" :x 2}\n";
         std::fs::write(&path, text).unwrap();
@@ -329,14 +330,12 @@ mod tests {
         let known = Names::new(HashMap::from([("a".to_owned(), 7)]));
         assert_eq!(references(known), [Some((added, true)), Some((whole, false))]);
         assert_eq!(references(Names::default()), [None, None]);
-        std::fs::remove_file(&path).unwrap();
     }
 
     #[test]
     fn ids_follow_from_content_database_and_range() {
-        let directory = std::env::temp_dir().join(format!("annals-import-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
-        let path = directory.join("a.edn");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.edn");
         let read = |text: &str| {
             std::fs::write(&path, text).unwrap();
             ImportFile::read(&path, &Reading::default()).unwrap()
@@ -353,6 +352,5 @@ mod tests {
         assert_ne!(next.id("x", &whole, 0..2), file.id("x", &whole, 0..2));
         assert_eq!(next.mark_id("x", 0, "begun"), file.mark_id("x", 0, "begun"));
         assert_ne!(next.mark_id("x", 1, "begun"), file.mark_id("x", 0, "begun"));
-        std::fs::remove_dir_all(&directory).unwrap();
     }
 }

@@ -77,9 +77,8 @@ mod tests {
 
     #[test]
     fn parts_come_in_the_order_of_the_file() {
-        let directory = std::env::temp_dir().join(format!("annals-prepare-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
-        let path = directory.join("a.edn");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.edn");
         std::fs::write(&path, "{:a 1}\n{:a\n{:a 2}\n{:a 3}\n").unwrap();
         let mut parts = Vec::new();
         let file = ImportFile::read(&path, &Reading::default()).unwrap();
@@ -92,6 +91,5 @@ mod tests {
             true
         });
         assert_eq!(parts, [(1, 0), (0, 1), (2, 2)]);
-        std::fs::remove_dir_all(&directory).unwrap();
     }
 }

@@ -179,10 +179,10 @@ mod tests {
     use super::*;
     use crate::args::{Arguments, Command};
 
-    /// An import of `text` as the command line says.
-    fn imported(directory: &Path, text: &str, options: &[&str]) -> (ImportArguments, ImportFile) {
-        std::fs::create_dir_all(directory).unwrap();
-        let path = directory.join("my pets.csv");
+    /// An import of `text` as the command line says, and the directory of its file.
+    fn imported(text: &str, options: &[&str]) -> (ImportArguments, ImportFile, tempfile::TempDir) {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("my pets.csv");
         std::fs::write(&path, text).unwrap();
         let words = ["annals", "import", "zoo", path.to_str().unwrap()];
         let parsed = Arguments::parse_from(words.iter().chain(options));
@@ -191,7 +191,7 @@ mod tests {
         let mut file = ImportFile::read(&path, &reading).unwrap();
         let plan = Plan::make(&file.source, &file.name(), &Schema::default(), &arguments.choices()).unwrap();
         file.follow(plan, &reading);
-        (arguments, file)
+        (arguments, file, directory)
     }
 
     #[test]
@@ -210,37 +210,35 @@ mod tests {
 
     #[test]
     fn the_same_records_are_kept_once() {
-        let directory = std::env::temp_dir().join(format!("annals-kept-{}", std::process::id()));
-        let (_, file) = imported(&directory, "Rex;5\nTom;x\n", &["--columns", "name,age"]);
+        let (_, file, directory) = imported("Rex;5\nTom;x\n", &["--columns", "name,age"]);
         let (names, rejected) = (Names::default(), RejectedRecords::from([(1, false)]));
         let first = save(&file, &rejected, &names).unwrap();
-        assert_eq!(first, directory.join("my pets.rejected.csv"));
+        assert_eq!(first, directory.path().join("my pets.rejected.csv"));
         assert_eq!(std::fs::read_to_string(&first).unwrap(), "\u{feff}name;age\nTom;x\n");
         assert_eq!(save(&file, &rejected, &names).unwrap(), first);
         std::fs::write(&first, "name;age\nTom;6\n").unwrap();
         for _ in 0..2 {
-            assert_eq!(save(&file, &rejected, &names).unwrap(), directory.join("my pets.rejected-2.csv"));
+            assert_eq!(
+                save(&file, &rejected, &names).unwrap(),
+                directory.path().join("my pets.rejected-2.csv")
+            );
         }
-        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
     fn numbers_that_other_records_explained_are_kept_with_points() {
-        let directory = std::env::temp_dir().join(format!("annals-mixed-{}", std::process::id()));
-        let (arguments, file) = imported(&directory, "kg;version\n12,50;2.5\n1.234;2.5\n", &[]);
+        let (arguments, file, _directory) = imported("kg;version\n12,50;2.5\n1.234;2.5\n", &[]);
         let rejects_file = save(&file, &RejectedRecords::from([(1, false)]), &Names::default()).unwrap();
         assert_eq!(std::fs::read_to_string(&rejects_file).unwrap(), "\u{feff}kg;version\n1234;2.5\n");
         let command = command(&[], &arguments, &file, &rejects_file);
         assert!(command.ends_with(" --decimal point"), "{command}");
-        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
     fn the_command_says_what_still_applies() {
-        let directory = std::env::temp_dir().join(format!("annals-command-{}", std::process::id()));
         let options =
             ["--key", "name", "--null", "n/a", "--null", "-", "--encoding", "windows-1252", "--yes"];
-        let (arguments, file) = imported(&directory, "name;kg\nRex;1.234,5\nTom;n/a\n", &options);
+        let (arguments, file, _directory) = imported("name;kg\nRex;1.234,5\nTom;n/a\n", &options);
         let command = command(
             &[("--profile", "a b.toml".to_owned())],
             &arguments,
@@ -250,6 +248,5 @@ mod tests {
         let expected = " import zoo 'my pets.rejected.csv' --profile 'a b.toml' --key name --namespace my-pets \
                         --decimal comma --null n/a --null=-";
         assert!(command.ends_with(expected), "{command}");
-        std::fs::remove_dir_all(&directory).unwrap();
     }
 }

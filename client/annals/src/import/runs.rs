@@ -220,10 +220,9 @@ mod tests {
 
     #[test]
     fn only_the_same_command_finds_its_origin() {
-        let directory = std::env::temp_dir().join(format!("annals-origin-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let id = |name: &str, options: &[&str]| {
-            let path = directory.join(name);
+            let path = directory.path().join(name);
             std::fs::write(&path, "name\nAnn\n").unwrap();
             let words = ["annals", "import", "zoo", path.to_str().unwrap()];
             let parsed = Arguments::parse_from(words.iter().chain(options));
@@ -234,6 +233,5 @@ mod tests {
         assert_eq!(id("staff.csv", &["--yes", "--again", "--key", "name", "--batch", "7"]), first);
         assert_ne!(id("staff.csv", &["--namespace", "pet"]), first);
         assert_ne!(id("pets.csv", &[]), first);
-        std::fs::remove_dir_all(&directory).unwrap();
     }
 }
