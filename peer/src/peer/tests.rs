@@ -29,11 +29,9 @@ fn databases() -> Databases {
 }
 
 fn identity() -> TlsIdentity {
-    let folder = std::env::temp_dir().join(format!("annals-peer-identity-{}", std::process::id()));
-    let authority = Authority::create(&folder, "test").unwrap();
-    let identity = TlsIdentity::anonymous(authority.certificate()).unwrap();
-    std::fs::remove_dir_all(&folder).unwrap();
-    identity
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::create(folder.path(), "test").unwrap();
+    TlsIdentity::anonymous(authority.certificate()).unwrap()
 }
 
 #[tokio::test]

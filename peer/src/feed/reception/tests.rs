@@ -1,8 +1,7 @@
 //! Tests of the peer's side of the feed, with scripted transactor messages.
 
 use annals_wire::db::incarnation_to_wire;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_db::segment::{Base, Build, Hash};
 use annals_db::{Context, Db, Limits, Lineage, Options, transact};
@@ -16,24 +15,14 @@ use crate::databases::Roots;
 struct Shelf {
     store: Store,
     reachable: AtomicBool,
-    folder: PathBuf,
+    _folder: tempfile::TempDir,
 }
 
 impl Shelf {
     fn new() -> Arc<Shelf> {
-        static NUMBER: AtomicUsize = AtomicUsize::new(0);
-        let name = format!("annals-peer-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
-        let folder = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&folder).unwrap();
-        let store = Store::open(&format!("file://{}", folder.display())).unwrap();
-        Arc::new(Shelf { store, reachable: AtomicBool::new(true), folder })
-    }
-}
-
-impl Drop for Shelf {
-    fn drop(&mut self) {
-        // What stays lies in the temporary directory.
-        let _ = std::fs::remove_dir_all(&self.folder);
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}", folder.path().display())).unwrap();
+        Arc::new(Shelf { store, reachable: AtomicBool::new(true), _folder: folder })
     }
 }
 

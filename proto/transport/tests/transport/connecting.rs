@@ -24,7 +24,7 @@ const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Settings of a server that knows nothing of us but HTTP/2.
 fn acceptor(stand: &Stand) -> TlsAcceptor {
     let identity = Identity::node(CLUSTER, "proxy").unwrap();
-    let files = stand.authority.issue(&identity, &[], &stand.folder.0, "proxy").unwrap();
+    let files = stand.authority.issue(&identity, &[], stand.folder.path(), "proxy").unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])

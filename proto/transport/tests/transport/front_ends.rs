@@ -30,9 +30,10 @@ use http::{Method, Version};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
+use tempfile::TempDir;
 use tokio::sync::watch;
 
-use crate::stand::{Folder, Stand, TIMEOUT};
+use crate::stand::{Stand, TIMEOUT};
 
 const VERSIONS: [Version; 2] = [Version::HTTP_11, Version::HTTP_2];
 const PAIR: &str = "app:secret";
@@ -136,7 +137,7 @@ struct Site {
     web: SocketAddr,
     access: AccessControl,
     fake: Arc<Fake>,
-    audit: Folder,
+    audit: TempDir,
 }
 
 impl Site {
@@ -145,9 +146,10 @@ impl Site {
     }
 
     async fn with(limits: Limits, options: &HttpOptions, configure: impl FnOnce(Server) -> Server) -> Self {
-        let (access, fake, audit) = (AccessControl::default(), Arc::new(Fake::default()), Folder::new());
+        let (access, fake, audit) =
+            (AccessControl::default(), Arc::new(Fake::default()), tempfile::tempdir().unwrap());
         access.set_pairs(vec![("app".into(), "secret".into())], None);
-        let config = AuditConfig { level: AuditLevel::Writes, file: Some(audit.0.join("audit.log")) };
+        let config = AuditConfig { level: AuditLevel::Writes, file: Some(audit.path().join("audit.log")) };
         let mut web = None;
         let stand = Stand::configured(limits, 4096, |server| {
             let (server, address) = configure(server).with_web("127.0.0.1:0", None).unwrap();
@@ -198,7 +200,7 @@ impl Site {
 
     /// Waits for `count` audit records.
     async fn records(&self, count: usize) -> Vec<Value> {
-        let read = || std::fs::read_to_string(self.audit.0.join("audit.log")).unwrap_or_default();
+        let read = || std::fs::read_to_string(self.audit.path().join("audit.log")).unwrap_or_default();
         let text = until(read, |text| text.matches('\n').count() >= count).await;
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }

@@ -92,7 +92,7 @@ async fn each_role_may_make_its_calls_and_no_other() {
 async fn a_role_for_some_databases_is_none_for_the_cluster() {
     let stand = Stand::start().await;
     let clerk = Identity::client(CLUSTER, "clerk", &[Role::Admin]).unwrap().limited_to(&["shop".into()]);
-    let files = stand.authority.issue(&clerk.unwrap(), &[], &stand.folder.0, "clerk").unwrap();
+    let files = stand.authority.issue(&clerk.unwrap(), &[], stand.folder.path(), "clerk").unwrap();
     let clerk = stand.channel(&TlsIdentity::load(files).unwrap());
     for method in [
         "AdminService/AddMember",
@@ -113,9 +113,10 @@ async fn a_dns_name_gives_a_role() {
     let stand = Stand::start().await;
     // A node's certificate may have any host names, as those of authorities that write no URIs.
     let other = Identity::node("another", "1").unwrap();
-    let authority = annals_transport::Authority::create(&stand.folder.0.join("plain"), "another").unwrap();
+    let authority =
+        annals_transport::Authority::create(&stand.folder.path().join("plain"), "another").unwrap();
     let host = format!("shop.reader.{CLUSTER}.annals.internal");
-    let files = authority.issue(&other, &[host], &stand.folder.0, "plain").unwrap();
+    let files = authority.issue(&other, &[host], stand.folder.path(), "plain").unwrap();
     let both =
         [stand.ca(), authority.certificate()].map(|path| std::fs::read_to_string(path).unwrap()).concat();
     std::fs::write(stand.ca(), &both).unwrap();

@@ -13,6 +13,7 @@ use annals_transport::{
 use annals_wire::v1;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::v1::query_service_server::{QueryService, QueryServiceServer};
+use tempfile::TempDir;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status};
 
@@ -20,29 +21,9 @@ pub(crate) const CLUSTER: &str = "test";
 /// Longer than anything here takes, shorter than a hang.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A directory that goes away.
-pub(crate) struct Folder(pub(crate) PathBuf);
-
-impl Folder {
-    pub(crate) fn new() -> Self {
-        static NEXT: AtomicUsize = AtomicUsize::new(0);
-        let name =
-            format!("annals-transport-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 /// A running server, its authority, and what its service saw.
 pub(crate) struct Stand {
-    pub(crate) folder: Folder,
+    pub(crate) folder: TempDir,
     pub(crate) authority: Authority,
     pub(crate) handle: Handle,
     pub(crate) identity: TlsIdentity,
@@ -64,9 +45,10 @@ impl Stand {
         message_bytes: usize,
         configure: impl FnOnce(Server) -> Server,
     ) -> Self {
-        let folder = Folder::new();
-        let authority = Authority::open_or_create(&folder.0.join("ca"), CLUSTER).unwrap();
-        let files = authority.ensure(&Identity::node(CLUSTER, "1").unwrap(), &[], &folder.0, "node").unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let authority = Authority::open_or_create(&folder.path().join("ca"), CLUSTER).unwrap();
+        let files =
+            authority.ensure(&Identity::node(CLUSTER, "1").unwrap(), &[], folder.path(), "node").unwrap();
         let identity = TlsIdentity::load(files).unwrap();
         let server = configure(Server::bind("127.0.0.1:0", identity.clone(), limits).unwrap());
         let metrics = server.metrics();
@@ -105,7 +87,7 @@ impl Stand {
 
     pub(crate) fn client_files(&self, name: &str, roles: &[Role]) -> TlsFiles {
         let identity = Identity::client(CLUSTER, name, roles).unwrap();
-        self.authority.issue(&identity, &[], &self.folder.0, name).unwrap()
+        self.authority.issue(&identity, &[], self.folder.path(), name).unwrap()
     }
 
     pub(crate) fn reader(&self) -> Channel {

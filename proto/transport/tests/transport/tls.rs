@@ -4,7 +4,7 @@ use annals_edn::Code;
 use annals_transport::{Authority, ConnectOptions, Identity, Role, TlsFiles, TlsIdentity, connect};
 use annals_wire::from_status;
 
-use crate::stand::{CLUSTER, Folder, Stand, other_authority, pull};
+use crate::stand::{CLUSTER, Stand, other_authority, pull};
 
 #[tokio::test]
 async fn a_client_with_a_certificate_is_known_by_its_identity() {
@@ -24,11 +24,11 @@ fn text(value: annals_wire::v1::Value) -> String {
 #[tokio::test]
 async fn a_client_of_another_authority_is_turned_away() {
     let stand = Stand::start().await;
-    let other = other_authority(&stand.folder.0);
+    let other = other_authority(stand.folder.path());
     let identity = Identity::client(CLUSTER, "mallory", &[Role::Admin]).unwrap();
-    let files = other.issue(&identity, &[], &stand.folder.0, "mallory").unwrap();
+    let files = other.issue(&identity, &[], stand.folder.path(), "mallory").unwrap();
     // It trusts the server, so that only the server can object.
-    let mixed = stand.folder.0.join("both.pem");
+    let mixed = stand.folder.path().join("both.pem");
     let both = [files.ca.clone(), stand.ca()].map(|path| std::fs::read_to_string(path).unwrap()).concat();
     std::fs::write(&mixed, both).unwrap();
     let identity = TlsIdentity::load(TlsFiles { ca: mixed, ..files }).unwrap();
@@ -40,7 +40,7 @@ async fn a_client_of_another_authority_is_turned_away() {
 #[tokio::test]
 async fn a_server_of_another_authority_is_not_trusted() {
     let stand = Stand::start().await;
-    let other = other_authority(&stand.folder.0);
+    let other = other_authority(stand.folder.path());
     let identity = TlsIdentity::anonymous(other.certificate()).unwrap();
     let status = pull(stand.channel(&identity), "x").await.expect_err("no trust");
     let error = from_status(&status);
@@ -86,25 +86,25 @@ async fn certificates_change_under_a_running_server() {
     assert!(!stand.identity.reload().unwrap(), "nothing changed yet");
 
     // A new authority takes over: the server presents its certificate, and trusts both while clients move.
-    let other = other_authority(&stand.folder.0);
+    let other = other_authority(stand.folder.path());
     let node = Identity::node(CLUSTER, "1").unwrap();
-    other.issue(&node, &[], &stand.folder.0, "node").unwrap();
+    other.issue(&node, &[], stand.folder.path(), "node").unwrap();
     let both = [stand.ca(), other.certificate()].map(|path| std::fs::read_to_string(path).unwrap()).concat();
     std::fs::write(stand.ca(), both).unwrap();
     assert!(stand.identity.reload().unwrap());
 
     pull(before, "x").await.expect("the old connection lives on");
     let client = Identity::client(CLUSTER, "fresh", &[Role::Reader]).unwrap();
-    let files = other.issue(&client, &[], &stand.folder.0, "fresh").unwrap();
+    let files = other.issue(&client, &[], stand.folder.path(), "fresh").unwrap();
     pull(stand.channel(&TlsIdentity::load(files).unwrap()), "x").await.expect("the new authority's client");
 }
 
 #[tokio::test]
 async fn a_client_uses_renewed_files_for_its_next_connection() {
     let stand = Stand::start().await;
-    let other = other_authority(&stand.folder.0);
+    let other = other_authority(stand.folder.path());
     let client = Identity::client(CLUSTER, "app", &[Role::Reader]).unwrap();
-    let files = other.issue(&client, &[], &stand.folder.0, "app").unwrap();
+    let files = other.issue(&client, &[], stand.folder.path(), "app").unwrap();
     let channel = stand.channel(&TlsIdentity::load(files.clone()).unwrap());
     pull(channel.clone(), "x").await.expect_err("the server does not accept these files");
 
@@ -119,7 +119,7 @@ async fn a_client_uses_renewed_files_for_its_next_connection() {
 #[tokio::test]
 async fn a_broken_replacement_is_not_taken_into_use() {
     let stand = Stand::start().await;
-    std::fs::write(stand.folder.0.join("node.pem"), "not a certificate").unwrap();
+    std::fs::write(stand.folder.path().join("node.pem"), "not a certificate").unwrap();
     let error = stand.identity.reload().expect_err("broken");
     assert_eq!(error.code(), Code::Config);
     assert!(error.message().contains("node.pem"), "{error:?}");
@@ -149,13 +149,13 @@ async fn pem_text_works_as_platforms_store_it() {
 
 #[test]
 fn a_damaged_or_misplaced_key_is_not_shown() {
-    let folder = Folder::new();
-    let authority = Authority::open_or_create(&folder.0, CLUSTER).unwrap();
-    let files = authority.issue(&Identity::node(CLUSTER, "1").unwrap(), &[], &folder.0, "one").unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::open_or_create(folder.path(), CLUSTER).unwrap();
+    let files = authority.issue(&Identity::node(CLUSTER, "1").unwrap(), &[], folder.path(), "one").unwrap();
     let key = std::fs::read_to_string(&files.key).unwrap();
     let lines: Vec<&str> = key.lines().collect();
     // The parser reports such a file with the bytes of its only line.
-    let one_line = folder.0.join("line.pem");
+    let one_line = folder.path().join("line.pem");
     std::fs::write(&one_line, lines.join(" ")).unwrap();
     let mut cases = vec![TlsFiles { cert: key.clone().into(), ..files.clone() }];
     for value in
@@ -177,42 +177,42 @@ fn a_damaged_or_misplaced_key_is_not_shown() {
 
 #[test]
 fn a_key_that_does_not_fit_is_refused() {
-    let folder = Folder::new();
-    let authority = Authority::open_or_create(&folder.0, CLUSTER).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::open_or_create(folder.path(), CLUSTER).unwrap();
     let node = Identity::node(CLUSTER, "1").unwrap();
-    let one = authority.issue(&node, &[], &folder.0, "one").unwrap();
-    let two = authority.issue(&node, &[], &folder.0, "two").unwrap();
+    let one = authority.issue(&node, &[], folder.path(), "one").unwrap();
+    let two = authority.issue(&node, &[], folder.path(), "two").unwrap();
     let mixed = TlsFiles { key: two.key, ..one };
     assert_eq!(TlsIdentity::load(mixed).err().map(|error| error.code()), Some(Code::Config));
 }
 
 #[test]
 fn an_authority_is_kept_and_certificates_are_renewed_only_when_needed() {
-    let folder = Folder::new();
-    let authority = Authority::open_or_create(&folder.0, CLUSTER).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::open_or_create(folder.path(), CLUSTER).unwrap();
     let node = Identity::node(CLUSTER, "1").unwrap();
-    let files = authority.ensure(&node, &["db.example.com".into()], &folder.0, "node").unwrap();
+    let files = authority.ensure(&node, &["db.example.com".into()], folder.path(), "node").unwrap();
     let first = std::fs::read(&files.cert).unwrap();
 
-    let again = Authority::open_or_create(&folder.0, CLUSTER).unwrap();
-    again.ensure(&node, &["db.example.com".into()], &folder.0, "node").unwrap();
+    let again = Authority::open_or_create(folder.path(), CLUSTER).unwrap();
+    again.ensure(&node, &["db.example.com".into()], folder.path(), "node").unwrap();
     assert_eq!(std::fs::read(&files.cert).unwrap(), first, "a good certificate is kept");
-    again.ensure(&node, &["other.example.com".into()], &folder.0, "node").unwrap();
+    again.ensure(&node, &["other.example.com".into()], folder.path(), "node").unwrap();
     assert_ne!(std::fs::read(&files.cert).unwrap(), first, "a new host needs a new one");
 
-    let error = Authority::open_or_create(&folder.0, "another").err().expect("another cluster");
+    let error = Authority::open_or_create(folder.path(), "another").err().expect("another cluster");
     assert_eq!(error.code(), Code::Config);
-    assert!(Authority::create(&folder.0, CLUSTER).is_err(), "an authority is never replaced");
+    assert!(Authority::create(folder.path(), CLUSTER).is_err(), "an authority is never replaced");
 }
 
 #[cfg(unix)]
 #[test]
 fn keys_are_for_their_owner_only() {
     use std::os::unix::fs::PermissionsExt;
-    let folder = Folder::new();
-    let authority = Authority::open_or_create(&folder.0, CLUSTER).unwrap();
-    let files = authority.ensure(&Identity::node(CLUSTER, "1").unwrap(), &[], &folder.0, "node").unwrap();
-    for key in [folder.0.join("ca.key"), files.key] {
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::open_or_create(folder.path(), CLUSTER).unwrap();
+    let files = authority.ensure(&Identity::node(CLUSTER, "1").unwrap(), &[], folder.path(), "node").unwrap();
+    for key in [folder.path().join("ca.key"), files.key] {
         assert_eq!(std::fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600, "{key:?}");
     }
 }
