@@ -10,13 +10,11 @@ use http::Response;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use crate::stand::{CLUSTER, Stand, pull};
+use crate::stand::{CLUSTER, Stand, pull, server_config};
 
 /// What a client's HTTP/2 begins with.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -25,16 +23,7 @@ const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 fn acceptor(stand: &Stand) -> TlsAcceptor {
     let identity = Identity::node(CLUSTER, "proxy").unwrap();
     let files = stand.authority.issue(&identity, &[], stand.folder.path(), "proxy").unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut config = rustls::ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(
-            CertificateDer::pem_file_iter(&files.cert).unwrap().map(Result::unwrap).collect(),
-            PrivateKeyDer::from_pem_file(&files.key).unwrap(),
-        )
-        .unwrap();
+    let mut config = server_config(&files);
     config.alpn_protocols = vec![b"h2".to_vec()];
     TlsAcceptor::from(Arc::new(config))
 }

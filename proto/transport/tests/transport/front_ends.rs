@@ -27,8 +27,6 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use http::{Method, Version};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::watch;
@@ -164,22 +162,8 @@ impl Site {
 
     /// A client of the main port, with a certificate for `role` or without one.
     fn client(&self, version: Version, role: Option<Role>) -> Client {
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(self.stand.ca()).unwrap()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = rustls::ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .unwrap()
-            .with_root_certificates(roots);
-        let mut config = match role.map(|role| self.stand.client_files(role.as_str(), &[role])) {
-            None => config.with_no_client_auth(),
-            Some(files) => {
-                let chain = vec![CertificateDer::from_pem_file(&files.cert).unwrap()];
-                config
-                    .with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&files.key).unwrap())
-                    .unwrap()
-            }
-        };
+        let files = role.map(|role| self.stand.client_files(role.as_str(), &[role]));
+        let mut config = self.stand.client_config(files);
         config.alpn_protocols = Vec::from_iter((version == Version::HTTP_2).then(|| b"h2".to_vec()));
         let builder =
             reqwest::Client::builder().no_proxy().timeout(TIMEOUT).tls_backend_preconfigured(config);

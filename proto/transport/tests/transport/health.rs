@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use annals_transport::{Limits, Routes, Server, State};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic_health::pb::HealthCheckRequest;
@@ -15,14 +14,7 @@ use crate::stand::{Stand, TIMEOUT};
 
 /// Status line and body of a GET without a client certificate.
 pub(crate) async fn get(stand: &Stand, path: &str) -> (String, String) {
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(stand.ca()).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let config = stand.client_config(None);
     let stream = TcpStream::connect(stand.handle.local_addr()).await.unwrap();
     let name = ServerName::try_from("localhost").unwrap();
     let mut tls = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap();

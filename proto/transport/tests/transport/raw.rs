@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use annals_transport::Role;
 use annals_wire::Message;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -31,17 +30,7 @@ pub(crate) struct Raw {
 
 /// The TLS settings of the reader `name`.
 pub(crate) fn connector(stand: &Stand, name: &str) -> TlsConnector {
-    let files = stand.client_files(name, &[Role::Reader]);
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(stand.ca()).unwrap()).unwrap();
-    let chain = vec![CertificateDer::from_pem_file(&files.cert).unwrap()];
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut config = rustls::ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&files.key).unwrap())
-        .unwrap();
+    let mut config = stand.client_config(Some(stand.client_files(name, &[Role::Reader])));
     config.alpn_protocols = vec![b"h2".to_vec()];
     TlsConnector::from(Arc::new(config))
 }

@@ -13,6 +13,8 @@ use annals_transport::{
 use annals_wire::v1;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::v1::query_service_server::{QueryService, QueryServiceServer};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tempfile::TempDir;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status};
@@ -90,6 +92,20 @@ impl Stand {
         self.authority.issue(&identity, &[], self.folder.path(), name).unwrap()
     }
 
+    /// The TLS settings of a client that does not use this crate, with the certificate in `files` or without one.
+    pub(crate) fn client_config(&self, files: Option<TlsFiles>) -> rustls::ClientConfig {
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(self.ca()).unwrap()).unwrap();
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = rustls::ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .unwrap()
+            .with_root_certificates(roots);
+        let Some(files) = files else { return builder.with_no_client_auth() };
+        let chain = vec![CertificateDer::from_pem_file(&files.cert).unwrap()];
+        builder.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&files.key).unwrap()).unwrap()
+    }
+
     pub(crate) fn reader(&self) -> Channel {
         self.channel(&TlsIdentity::load(self.client_files("reader", &[Role::Reader])).unwrap())
     }
@@ -101,6 +117,15 @@ impl Stand {
     pub(crate) fn channel(&self, identity: &TlsIdentity) -> Channel {
         connect(&self.endpoint(), identity, &ConnectOptions::client()).unwrap()
     }
+}
+
+/// The TLS settings of a server that does not use this crate.
+pub(crate) fn server_config(files: &TlsFiles) -> rustls::ServerConfig {
+    let chain = CertificateDer::pem_file_iter(&files.cert).unwrap().map(Result::unwrap).collect();
+    let key = PrivateKeyDer::from_pem_file(&files.key).unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    builder.unwrap().with_no_client_auth().with_single_cert(chain, key).unwrap()
 }
 
 /// An authority of the same name that nobody trusts.

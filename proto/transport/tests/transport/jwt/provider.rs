@@ -9,12 +9,12 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
 use ring::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair, RsaPublicKeyComponents};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
+
+use crate::stand::server_config;
 
 pub(crate) fn base64(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
@@ -108,13 +108,7 @@ impl Provider {
     pub(crate) async fn secure(authority: &Authority, directory: &Path) -> Self {
         let files =
             authority.issue(&Identity::node("test", "1").unwrap(), &[], directory, "provider").unwrap();
-        let chain = CertificateDer::pem_file_iter(&files.cert).unwrap().map(Result::unwrap).collect();
-        let crypto = Arc::new(rustls::crypto::ring::default_provider());
-        let builder =
-            rustls::ServerConfig::builder_with_provider(crypto).with_safe_default_protocol_versions();
-        let key = PrivateKeyDer::from_pem_file(&files.key).unwrap();
-        let config = builder.unwrap().with_no_client_auth().with_single_cert(chain, key).unwrap();
-        Self::start(Some(Arc::new(config).into())).await
+        Self::start(Some(Arc::new(server_config(&files)).into())).await
     }
 
     pub(crate) fn publish(&self, path: &str, document: &Value) {
