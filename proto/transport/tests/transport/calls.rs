@@ -11,18 +11,14 @@ use annals_wire::v1::query_service_client::QueryServiceClient;
 use http::uri::PathAndQuery;
 use tonic::Request;
 
-use crate::stand::{Stand, TIMEOUT, pull};
+use crate::stand::{Stand, TIMEOUT, flood, pull, read_until_error, start_query, with_timeout};
 
 #[tokio::test]
 async fn a_stream_ends_at_its_deadline_and_its_producer_with_it() {
     let stand = Stand::start().await;
-    let mut request = Request::new(v1::QueryRequest::default());
-    request.set_timeout(Duration::from_millis(300));
+    let request = with_timeout(v1::QueryRequest::default(), Duration::from_millis(300));
     let begun = Instant::now();
-    let mut stream =
-        QueryServiceClient::new(stand.reader()).query(request).await.expect("a stream").into_inner();
-    let (messages, end) = loop_until_end(&mut stream).await;
-    let error = from_status(&end.expect_err("cut off"));
+    let (messages, error) = read_until_error(start_query(stand.reader(), request).await).await;
     assert_eq!(error.code(), Code::DeadlineExceeded, "{error:?}");
     assert!(messages > 0, "the stream ran before its end");
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
@@ -38,32 +34,12 @@ async fn dropped(stand: &Stand) {
     }
 }
 
-async fn loop_until_end(
-    stream: &mut tonic::Streaming<v1::QueryResponse>,
-) -> (usize, Result<(), tonic::Status>) {
-    let mut messages = 0;
-    loop {
-        match tokio::time::timeout(TIMEOUT, stream.message()).await.expect("an end in time") {
-            Ok(Some(_)) => messages += 1,
-            Ok(None) => return (messages, Ok(())),
-            Err(status) => return (messages, Err(status)),
-        }
-    }
-}
-
-fn flood() -> v1::QueryRequest {
-    v1::QueryRequest { query: "flood".into(), ..Default::default() }
-}
-
 #[tokio::test]
 async fn a_producer_that_never_waits_ends_at_its_deadline_too() {
     let stand = Stand::start().await;
-    let mut request = Request::new(flood());
-    request.set_timeout(Duration::from_millis(300));
-    let mut stream =
-        QueryServiceClient::new(stand.reader()).query(request).await.expect("a stream").into_inner();
-    let (messages, end) = loop_until_end(&mut stream).await;
-    assert_eq!(from_status(&end.expect_err("cut off")).code(), Code::DeadlineExceeded);
+    let request = with_timeout(flood(), Duration::from_millis(300));
+    let (messages, error) = read_until_error(start_query(stand.reader(), request).await).await;
+    assert_eq!(error.code(), Code::DeadlineExceeded);
     assert!(messages > 2, "it was a stream");
     dropped(&stand).await;
 }
@@ -72,22 +48,18 @@ async fn a_producer_that_never_waits_ends_at_its_deadline_too() {
 async fn a_stream_that_nobody_reads_loses_its_producer() {
     let limits = Limits { stream_stall_timeout: Duration::from_millis(300), ..Limits::clients() };
     let stand = Stand::with_limits(limits).await;
-    let mut stream =
-        QueryServiceClient::new(stand.reader()).query(flood()).await.expect("a stream").into_inner();
+    let mut stream = start_query(stand.reader(), flood()).await;
     stream.message().await.expect("a first message");
     dropped(&stand).await;
     // Whoever reads on finds what was sent, then the reason.
-    let (_, end) = loop_until_end(&mut stream).await;
-    assert_eq!(from_status(&end.expect_err("cut off")).code(), Code::StreamStalled);
+    let (_, error) = read_until_error(stream).await;
+    assert_eq!(error.code(), Code::StreamStalled);
 }
 
 #[tokio::test]
 async fn a_stream_that_nobody_reads_ends_at_its_deadline() {
     let stand = Stand::start().await;
-    let mut request = Request::new(flood());
-    request.set_timeout(Duration::from_millis(500));
-    let mut stream =
-        QueryServiceClient::new(stand.reader()).query(request).await.expect("a stream").into_inner();
+    let mut stream = start_query(stand.reader(), with_timeout(flood(), Duration::from_millis(500))).await;
     stream.message().await.expect("a first message");
     dropped(&stand).await;
 }

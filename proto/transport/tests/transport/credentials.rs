@@ -20,7 +20,7 @@ use annals_wire::{from_status, v1};
 use tonic::{Request, Streaming};
 
 use crate::roles::call;
-use crate::stand::{Stand, TIMEOUT};
+use crate::stand::{Stand, TIMEOUT, read_until_error, start_query};
 use crate::writer::Writer;
 
 /// Accepts any token after the first refresh. The token is the subject.
@@ -93,19 +93,11 @@ async fn pull(channel: &Channel, bearer: &str, pattern: &str) -> Result<String, 
 
 async fn query(channel: &Channel, bearer: &str, query: &str) -> Streaming<v1::QueryResponse> {
     let message = v1::QueryRequest { query: query.to_owned(), ..Default::default() };
-    QueryServiceClient::new(channel.clone()).query(request(bearer, message)).await.unwrap().into_inner()
+    start_query(channel.clone(), request(bearer, message)).await
 }
 
-async fn end(mut stream: Streaming<v1::QueryResponse>) -> Error {
-    let read = async {
-        loop {
-            if let Err(status) = stream.message().await {
-                return from_status(&status);
-            }
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, read).await.unwrap()
+async fn end(stream: Streaming<v1::QueryResponse>) -> Error {
+    read_until_error(stream).await.1
 }
 
 #[tokio::test]

@@ -6,18 +6,15 @@ use annals_edn::Code;
 use annals_transport::Limits;
 use annals_wire::from_status;
 use annals_wire::v1;
-use annals_wire::v1::query_service_client::QueryServiceClient;
 
 use crate::health::get;
-use crate::stand::{Stand, TIMEOUT, pull};
+use crate::stand::{Stand, TIMEOUT, pull, read_until_error, start_query, with_timeout};
 
 #[tokio::test]
 async fn a_drain_lets_calls_finish_and_refuses_new_ones() {
     let stand = Stand::start().await;
-    let mut request = tonic::Request::new(v1::QueryRequest::default());
-    request.set_timeout(Duration::from_millis(400));
-    let mut stream =
-        QueryServiceClient::new(stand.reader()).query(request).await.expect("a stream").into_inner();
+    let request = with_timeout(v1::QueryRequest::default(), Duration::from_millis(400));
+    let mut stream = start_query(stand.reader(), request).await;
     stream.message().await.expect("a message");
     let handle = stand.handle.clone();
     let drain = tokio::spawn(async move { handle.drain(TIMEOUT).await });
@@ -26,30 +23,20 @@ async fn a_drain_lets_calls_finish_and_refuses_new_ones() {
     let error = from_status(&pull(stand.reader(), "x").await.expect_err("a refusal"));
     assert_eq!(error.code(), Code::Draining);
     assert_eq!(get(&stand, "/readyz").await.0, "HTTP/1.1 503 Service Unavailable");
-    let mut end = Ok(Some(v1::QueryResponse::default()));
-    while matches!(end, Ok(Some(_))) {
-        end = tokio::time::timeout(TIMEOUT, stream.message()).await.expect("in time");
-    }
+    let (_, error) = read_until_error(stream).await;
     // It ran on to its own deadline rather than being cut off.
-    assert_eq!(from_status(&end.expect_err("its deadline")).code(), Code::DeadlineExceeded);
+    assert_eq!(error.code(), Code::DeadlineExceeded);
     assert!(drain.await.unwrap(), "no call was cut off");
 }
 
 #[tokio::test]
 async fn a_drain_has_a_hard_limit() {
     let stand = Stand::start().await;
-    let mut stream = QueryServiceClient::new(stand.reader())
-        .query(v1::QueryRequest::default())
-        .await
-        .unwrap()
-        .into_inner();
+    let mut stream = start_query(stand.reader(), v1::QueryRequest::default()).await;
     stream.message().await.expect("a message");
     assert!(!stand.handle.drain(Duration::from_millis(100)).await, "a call was running");
-    let mut end = Ok(Some(v1::QueryResponse::default()));
-    while matches!(end, Ok(Some(_))) {
-        end = tokio::time::timeout(TIMEOUT, stream.message()).await.expect("in time");
-    }
-    assert_eq!(from_status(&end.expect_err("cut off")).code(), Code::Unreachable);
+    let (_, error) = read_until_error(stream).await;
+    assert_eq!(error.code(), Code::Unreachable);
 }
 
 #[tokio::test]
@@ -61,14 +48,10 @@ async fn an_old_connection_is_asked_to_leave_and_calls_go_on_over_a_new_one() {
     };
     let stand = Stand::with_limits(limits).await;
     let channel = stand.reader();
-    let mut request = tonic::Request::new(v1::QueryRequest::default());
-    request.set_timeout(Duration::from_millis(800));
-    let mut stream = QueryServiceClient::new(channel.clone()).query(request).await.unwrap().into_inner();
-    let mut end = Ok(Some(v1::QueryResponse::default()));
-    while matches!(end, Ok(Some(_))) {
-        end = tokio::time::timeout(TIMEOUT, stream.message()).await.expect("in time");
-    }
-    assert_eq!(from_status(&end.expect_err("its deadline")).code(), Code::DeadlineExceeded, "age cut it off");
+    let request = with_timeout(v1::QueryRequest::default(), Duration::from_millis(800));
+    let stream = start_query(channel.clone(), request).await;
+    let (_, error) = read_until_error(stream).await;
+    assert_eq!(error.code(), Code::DeadlineExceeded, "age cut it off");
     let again = async || loop {
         match pull(channel.clone(), "x").await {
             // The channel notices the farewell with its next call; that call was never sent.

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 
 use crate::health::get;
 use crate::raw::{Raw, closed, connector};
-use crate::stand::{Stand, TIMEOUT, pull};
+use crate::stand::{Stand, TIMEOUT, flood, pull, with_timeout};
 
 const SHORT: Duration = Duration::from_millis(200);
 /// A timeout that does not expire during a test.
@@ -36,10 +36,6 @@ async fn serves_others(stand: &Stand) {
 
 fn pattern(pattern: &str) -> v1::PullRequest {
     v1::PullRequest { pattern: pattern.to_owned(), ..Default::default() }
-}
-
-fn flood() -> v1::QueryRequest {
-    v1::QueryRequest { query: "flood".into(), ..Default::default() }
 }
 
 #[tokio::test]
@@ -153,8 +149,7 @@ async fn a_stalled_stream_does_not_end_the_other_calls_of_its_connection() {
     let stand = Stand::with_limits(Limits { stream_stall_timeout: SHORT, ..Limits::clients() }).await;
     let mut client = QueryServiceClient::new(stand.reader());
     let _unread = client.query(flood()).await.expect("a stream");
-    let mut slow = tonic::Request::new(pattern("wait"));
-    slow.set_timeout(SHORT * 5);
+    let slow = with_timeout(pattern("wait"), SHORT * 5);
     let status = client.pull(slow).await.expect_err("it never completes");
     assert_eq!(from_status(&status).code(), Code::DeadlineExceeded);
     cut_off(&stand, "stream_stalled", 1).await;

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use annals_edn::Error;
 use annals_transport::{
     Authority, Channel, ConnectOptions, Deadline, Handle, Identity, Limits, Metrics, Principal, Role, Routes,
     Server, State, TlsFiles, TlsIdentity, connect,
 };
-use annals_wire::v1;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::v1::query_service_server::{QueryService, QueryServiceServer};
+use annals_wire::{from_status, v1};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tempfile::TempDir;
 use tokio_stream::Stream;
-use tonic::{Request, Response, Status};
+use tonic::{IntoRequest, Request, Response, Status, Streaming};
 
 pub(crate) const CLUSTER: &str = "test";
 /// Longer than anything here takes, shorter than a hang.
@@ -139,6 +140,40 @@ pub(crate) async fn pull(channel: Channel, pattern: &str) -> Result<v1::PullResp
         .await
         .expect("an answer in time")
         .map(Response::into_inner)
+}
+
+/// A query whose result is produced as fast as it is read.
+pub(crate) fn flood() -> v1::QueryRequest {
+    v1::QueryRequest { query: "flood".into(), ..Default::default() }
+}
+
+pub(crate) fn with_timeout<T>(message: T, timeout: Duration) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(timeout);
+    request
+}
+
+pub(crate) async fn start_query(
+    channel: Channel,
+    request: impl IntoRequest<v1::QueryRequest>,
+) -> Streaming<v1::QueryResponse> {
+    QueryServiceClient::new(channel).query(request).await.expect("a stream").into_inner()
+}
+
+/// Reads a stream that must fail. Returns the number of its messages, and the error.
+pub(crate) async fn read_until_error(mut stream: Streaming<v1::QueryResponse>) -> (usize, Error) {
+    let read = async {
+        let mut messages = 0;
+        loop {
+            match stream.message().await {
+                Ok(Some(_)) => messages += 1,
+                Ok(None) => panic!("the stream ended without an error"),
+                Err(status) => return (messages, from_status(&status)),
+            }
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, read).await.expect("an end in time")
 }
 
 /// Answers pulls with what it saw; queries with an endless stream, slow or as fast as it can.
