@@ -2,7 +2,6 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_transport::audit::{Audit, AuditConfig, AuditLevel, note_changes, note_effects};
@@ -21,6 +20,8 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status, Streaming};
+
+use crate::stand::until;
 
 const CLERK: &str = "annals://test/client/clerk?roles=writer&databases=shop";
 const ROOT: &str = "annals://test/client/root?roles=admin";
@@ -138,19 +139,11 @@ impl Audited {
             .list_access(v1::ListAccessRequest {})
             .await
             .unwrap();
-        let deadline = Instant::now() + Duration::from_secs(20);
-        loop {
-            let text = std::fs::read_to_string(&self.file).unwrap_or_default();
-            if text.ends_with('\n') && text.lines().last().is_some_and(|line| line.contains("ListAccess")) {
-                return text
-                    .lines()
-                    .map(|line| serde_json::from_str(line).unwrap())
-                    .take(text.lines().count() - 1)
-                    .collect();
-            }
-            assert!(Instant::now() < deadline, "{text}");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        let read = || std::fs::read_to_string(&self.file).unwrap_or_default();
+        let is_marker = |line: &str| line.contains("ListAccess");
+        let text =
+            until(read, |text| text.ends_with('\n') && text.lines().last().is_some_and(is_marker)).await;
+        text.lines().map(|line| serde_json::from_str(line).unwrap()).take(text.lines().count() - 1).collect()
     }
 }
 

@@ -11,7 +11,7 @@ use annals_wire::v1::query_service_client::QueryServiceClient;
 use http::uri::PathAndQuery;
 use tonic::Request;
 
-use crate::stand::{Stand, TIMEOUT, flood, pull, read_until_error, start_query, with_timeout};
+use crate::stand::{Stand, TIMEOUT, flood, pull, read_until_error, start_query, until, with_timeout};
 
 #[tokio::test]
 async fn a_stream_ends_at_its_deadline_and_its_producer_with_it() {
@@ -27,11 +27,7 @@ async fn a_stream_ends_at_its_deadline_and_its_producer_with_it() {
 
 /// Waits until the server has let go of one call's work.
 async fn dropped(stand: &Stand) {
-    let deadline = Instant::now() + TIMEOUT;
-    while stand.dropped_work.load(Ordering::SeqCst) == 0 {
-        assert!(Instant::now() < deadline, "the work was not dropped");
-        tokio::task::yield_now().await;
-    }
+    until(|| stand.dropped_work.load(Ordering::SeqCst), |dropped| *dropped > 0).await;
 }
 
 #[tokio::test]

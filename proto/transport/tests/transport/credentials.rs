@@ -20,7 +20,7 @@ use annals_wire::{from_status, v1};
 use tonic::{Request, Streaming};
 
 use crate::roles::call;
-use crate::stand::{Stand, TIMEOUT, read_until_error, start_query};
+use crate::stand::{Stand, TIMEOUT, read_until_error, start_query, until};
 use crate::writer::Writer;
 
 /// Accepts any token after the first refresh. The token is the subject.
@@ -215,7 +215,7 @@ async fn a_revocation_leaves_a_running_write_unknown_and_applies_on_the_next_hop
         let message = v1::TransactRequest { tx_data: "wait".to_owned(), ..Default::default() };
         async move { from_status(&client.transact(message).await.unwrap_err()) }
     };
-    let (running, deadline) = (tokio::spawn(transact()), Instant::now() + TIMEOUT);
+    let running = tokio::spawn(transact());
     let shared = Transactions::over(channel.clone());
     let message =
         |text: &str| Request::new(v1::TransactRequest { tx_data: text.to_owned(), ..Default::default() });
@@ -224,10 +224,7 @@ async fn a_revocation_leaves_a_running_write_unknown_and_applies_on_the_next_hop
         tokio::spawn(async move { from_status(&shared.transact(message("wait")).await.unwrap_err()) });
     // Responses on the same connection show that the spawned task has sent its transaction.
     Transactions::over(channel.clone()).transact(message("2")).await.unwrap();
-    while writer.alone.load(SeqCst) == 0 {
-        assert!(Instant::now() < deadline, "the call did not arrive");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until(|| writer.alone.load(SeqCst), |arrived| *arrived > 0).await;
     let encoded = writer.caller.lock().unwrap().as_ref().unwrap().encode("shop");
     let forward = async |caller: &str| {
         let mut request = Request::new(v1::PullRequest::default());

@@ -9,7 +9,7 @@ mod websockets;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_transport::audit::{Audit, AuditConfig, AuditLevel};
@@ -31,7 +31,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
-use crate::stand::{Stand, TIMEOUT};
+use crate::stand::{Stand, TIMEOUT, until};
 
 const VERSIONS: [Version; 2] = [Version::HTTP_11, Version::HTTP_2];
 const PAIR: &str = "app:secret";
@@ -187,18 +187,6 @@ impl Site {
         let read = || std::fs::read_to_string(self.audit.path().join("audit.log")).unwrap_or_default();
         let text = until(read, |text| text.matches('\n').count() >= count).await;
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-    }
-}
-
-async fn until(read: impl Fn() -> String, is_done: impl Fn(&str) -> bool) -> String {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let text = read();
-        if is_done(&text) {
-            return text;
-        }
-        assert!(Instant::now() < deadline, "{text}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

@@ -1,5 +1,6 @@
 //! A test server with a small query service, and client certificates for it.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -117,6 +118,19 @@ impl Stand {
 
     pub(crate) fn channel(&self, identity: &TlsIdentity) -> Channel {
         connect(&self.endpoint(), identity, &ConnectOptions::client()).unwrap()
+    }
+}
+
+/// Calls `read` until its value satisfies `is_done`, and returns that value.
+pub(crate) async fn until<T: Display>(read: impl Fn() -> T, is_done: impl Fn(&T) -> bool) -> T {
+    let deadline = std::time::Instant::now() + TIMEOUT;
+    loop {
+        let value = read();
+        if is_done(&value) {
+            return value;
+        }
+        assert!(std::time::Instant::now() < deadline, "timed out at {value}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

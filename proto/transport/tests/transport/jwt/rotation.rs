@@ -1,7 +1,6 @@
 //! Loading keys from a provider: discovery, TLS, rotation and failures.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use annals_edn::Code;
 use annals_transport::Authority;
@@ -11,6 +10,7 @@ use serde_json::json;
 
 use super::provider::{Provider, Signer};
 use super::{config, outcome, payload};
+use crate::stand::until;
 
 const UNKNOWN_KEY: &str = "the JWT is signed with an unknown key";
 const DISCOVERY: &str = "/realm/.well-known/openid-configuration";
@@ -30,22 +30,13 @@ async fn loads(verifier: &JwtVerifier) -> bool {
     verifier.generation() > 0
 }
 
-async fn until(condition: impl Fn() -> bool) {
-    let wait = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), wait).await.unwrap();
-}
-
 #[tokio::test]
 async fn an_unknown_key_causes_one_load_for_all_requests() {
     let (provider, old, new) = (Provider::plain().await, Signer::new("EdDSA"), Signer::new("EdDSA"));
     provider.publish("/keys", &json!({"keys": [old.jwk("old")]}));
     let verifier = verifier_of(&provider, config());
     tokio::spawn(verifier.clone().keep_fresh());
-    until(|| verifier.generation() == 1).await;
+    until(|| verifier.generation(), |generation| *generation == 1).await;
     assert_eq!(outcome(&verifier, &token(&old, "old")), "ann");
 
     provider.publish("/keys", &json!({"keys": [new.jwk("new")]}));
@@ -68,16 +59,16 @@ async fn keys_outlast_an_outage_but_not_their_withdrawal() {
 
     provider.publish("/keys", &json!({"keys": [key.jwk("k")]}));
     tokio::spawn(verifier.clone().keep_fresh());
-    until(|| verifier.generation() == 1).await;
+    until(|| verifier.generation(), |generation| *generation == 1).await;
     provider.respond("/keys", "200 OK", "<html>maintenance</html>");
     let before = provider.requests();
-    until(|| provider.requests() > before).await;
+    until(|| provider.requests(), |requests| *requests > before).await;
     // This waits for the load in progress.
     verifier.refresh().await;
     assert_eq!((outcome(&verifier, &token).as_str(), verifier.generation()), ("ann", 1));
 
     provider.publish("/keys", &json!({"keys": []}));
-    until(|| verifier.generation() == 2).await;
+    until(|| verifier.generation(), |generation| *generation == 2).await;
     assert_eq!(outcome(&verifier, &token), UNKNOWN_KEY);
 }
 
