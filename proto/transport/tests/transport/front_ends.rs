@@ -140,7 +140,11 @@ struct Site {
 
 impl Site {
     async fn start() -> Self {
-        Self::with(Limits::clients(), &HttpOptions::default(), |server| server).await
+        Self::with_limits(Limits::clients()).await
+    }
+
+    async fn with_limits(limits: Limits) -> Self {
+        Self::with(limits, &HttpOptions::default(), |server| server).await
     }
 
     async fn with(limits: Limits, options: &HttpOptions, configure: impl FnOnce(Server) -> Server) -> Self {

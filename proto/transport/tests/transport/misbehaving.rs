@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use annals_edn::Code;
-use annals_transport::{Limits, Role, TlsIdentity};
+use annals_transport::{Limits, Role};
 use annals_wire::error::retry_delay;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::{from_status, v1};
@@ -24,7 +24,7 @@ fn sample(reason: &str) -> String {
     format!("annals_clients_cut_off_total{{reason=\"{reason}\"}}")
 }
 
-async fn cut_off(stand: &Stand, reason: &str, count: usize) {
+pub(crate) async fn cut_off(stand: &Stand, reason: &str, count: usize) {
     stand.metric_when(&sample(reason), |counted| counted == count).await;
 }
 
@@ -229,7 +229,7 @@ async fn large_requests_get_a_share_of_the_buffers_and_then_a_retry_delay() {
     }
     cut_off(&stand, "buffer_limit", 2).await;
     let large = "x".repeat(300_000);
-    let mallory = stand.channel(&TlsIdentity::load(stand.client_files("mallory", &[Role::Reader])).unwrap());
+    let mallory = stand.client("mallory", &[Role::Reader]);
     let error = from_status(&pull(mallory.clone(), &large).await.expect_err("over the share"));
     assert_eq!((error.code(), retry_delay(&error)), (Code::Overloaded, Some(SHORT)), "{error:?}");
     pull(mallory, "x").await.expect("a small request is served");

@@ -59,14 +59,11 @@ pub(crate) async fn call(channel: &Channel, method: &str) -> Result<(), Error> {
 #[tokio::test]
 async fn each_role_may_make_its_calls_and_no_other() {
     let stand = Stand::start().await;
-    let client = |name: &str, roles: &[Role]| {
-        stand.channel(&TlsIdentity::load(stand.client_files(name, roles)).unwrap())
-    };
     let callers = [
-        ("none", client("none", &[])),
-        ("reader", client("reader", &[Role::Reader])),
-        ("writer", client("writer", &[Role::Writer])),
-        ("admin", client("admin", &[Role::Admin])),
+        ("none", stand.client("none", &[])),
+        ("reader", stand.client("reader", &[Role::Reader])),
+        ("writer", stand.client("writer", &[Role::Writer])),
+        ("admin", stand.client("admin", &[Role::Admin])),
         ("node", stand.channel(&stand.identity)),
     ];
     let rank = |role: &str| callers.iter().position(|(name, _)| *name == role).expect("a role");
@@ -178,8 +175,7 @@ async fn reflection_lists_just_what_is_there_to_those_who_may_ask() {
 #[tokio::test]
 async fn calls_between_nodes_are_not_for_clients() {
     let stand = Stand::start().await;
-    let files = stand.client_files("boss", &[Role::Admin]);
-    let boss = stand.channel(&TlsIdentity::load(files).unwrap());
+    let boss = stand.client("boss", &[Role::Admin]);
     let refused = RaftServiceClient::new(boss.clone()).vote(v1::VoteRequest::default()).await;
     assert_eq!(from_status(&refused.expect_err("a refusal")).code(), Code::RoleMissing);
     let refused = SegmentServiceClient::new(boss).hold(v1::HoldRequest::default()).await;
@@ -193,8 +189,7 @@ async fn calls_between_nodes_are_not_for_clients() {
 #[tokio::test]
 async fn a_certificate_without_roles_is_not_enough() {
     let stand = Stand::start().await;
-    let files = stand.client_files("nobody", &[]);
-    let nobody = stand.channel(&TlsIdentity::load(files).unwrap());
+    let nobody = stand.client("nobody", &[]);
     let error = from_status(&pull(nobody, "x").await.expect_err("a refusal"));
     assert_eq!(error.code(), Code::RoleMissing);
     let [has, _request_id, role] = error.details() else { panic!("{error:?}") };

@@ -108,8 +108,13 @@ impl Stand {
         builder.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&files.key).unwrap()).unwrap()
     }
 
+    /// A channel with a new certificate for the client `name`.
+    pub(crate) fn client(&self, name: &str, roles: &[Role]) -> Channel {
+        self.channel(&TlsIdentity::load(self.client_files(name, roles)).unwrap())
+    }
+
     pub(crate) fn reader(&self) -> Channel {
-        self.channel(&TlsIdentity::load(self.client_files("reader", &[Role::Reader])).unwrap())
+        self.client("reader", &[Role::Reader])
     }
 
     pub(crate) fn anonymous(&self) -> Channel {

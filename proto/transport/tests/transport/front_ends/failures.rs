@@ -4,15 +4,11 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_transport::Limits;
-use annals_transport::front_end::{HttpOptions, status_of, with_status};
+use annals_transport::front_end::{status_of, with_status};
 use http::{Method, StatusCode, Version};
 
 use super::{CHUNK_BYTES, PAIR, Site, VERSIONS, outcome, received};
 use crate::stand::TIMEOUT;
-
-async fn limited(limits: Limits) -> Site {
-    Site::with(limits, &HttpOptions::default(), |server| server).await
-}
 
 #[test]
 fn no_error_has_a_successful_status() {
@@ -91,7 +87,8 @@ async fn a_response_to_head_has_no_body() {
 
 #[tokio::test]
 async fn the_maximum_timeout_ends_all_but_unbounded_routes() {
-    let site = limited(Limits { call_timeout_max: Duration::from_millis(200), ..Limits::clients() }).await;
+    let site =
+        Site::with_limits(Limits { call_timeout_max: Duration::from_millis(200), ..Limits::clients() }).await;
     for version in VERSIONS {
         let client = site.client(version, None);
         let events = client.send("/t/events/ticks").await;
@@ -138,7 +135,8 @@ async fn a_client_that_disconnects_cancels_its_request() {
 #[tokio::test]
 async fn a_client_that_stops_reading_loses_an_unbounded_stream() {
     let site =
-        limited(Limits { stream_stall_timeout: Duration::from_millis(200), ..Limits::clients() }).await;
+        Site::with_limits(Limits { stream_stall_timeout: Duration::from_millis(200), ..Limits::clients() })
+            .await;
     for version in VERSIONS {
         let client = site.client(version, None);
         let flood = client.send("/t/events/flood").await;

@@ -131,7 +131,7 @@ async fn a_body_is_charged_by_its_length_once_its_sender_is_known() {
 #[tokio::test]
 async fn a_stalled_body_times_out() {
     let limits = Limits { stream_stall_timeout: Duration::from_millis(200), ..Limits::clients() };
-    let site = Site::with(limits, &HttpOptions::default(), |server| server).await;
+    let site = Site::with_limits(limits).await;
     let mut connection = Connection::open(&site).await;
     connection.post(AUTHORIZED, Some(2)).await;
     assert_eq!(connection.response().await, "408 close");

@@ -14,6 +14,7 @@ use http::Version;
 
 use super::websocket_client::{BINARY, PING, Socket};
 use super::{EVENTS, Fake, PAIR, Site, Work, outcome};
+use crate::misbehaving::cut_off;
 use crate::stand::TIMEOUT;
 
 const PATH: &str = "/t/open/socket";
@@ -58,10 +59,6 @@ impl WebSocketService for Echo {
     }
 }
 
-async fn site(limits: Limits) -> Site {
-    Site::with(limits, &HttpOptions::default(), |server| server).await
-}
-
 async fn authenticated(site: &Site, headers: &str) -> Socket {
     let mut socket = Socket::open(site.web, PATH, headers).await;
     socket.send(BINARY, PAIR.as_bytes()).await;
@@ -71,11 +68,6 @@ async fn authenticated(site: &Site, headers: &str) -> Socket {
 
 async fn error_of(socket: Socket) -> String {
     String::from_utf8(socket.last_message().await).unwrap()
-}
-
-async fn cut_off(site: &Site, reason: &str) {
-    let sample = format!("annals_clients_cut_off_total{{reason=\"{reason}\"}}");
-    site.stand.metric_when(&sample, |count| count == 1).await;
 }
 
 #[tokio::test]
@@ -139,7 +131,8 @@ async fn a_client_gets_little_before_it_authenticates() {
     }
     assert_eq!(error_of(pinging).await, "OVERLOADED");
 
-    let site = self::site(Limits { header_read_timeout: Duration::from_secs(1), ..Limits::clients() }).await;
+    let site =
+        Site::with_limits(Limits { header_read_timeout: Duration::from_secs(1), ..Limits::clients() }).await;
     assert_eq!(error_of(Socket::open(site.web, PATH, "").await).await, "DEADLINE_EXCEEDED");
 }
 
@@ -191,10 +184,10 @@ async fn a_client_can_write_much_before_it_reads() {
 
 #[tokio::test]
 async fn a_client_that_does_not_read_is_disconnected() {
-    let site = site(Limits { stream_stall_timeout: SHORT, ..Limits::clients() }).await;
+    let site = Site::with_limits(Limits { stream_stall_timeout: SHORT, ..Limits::clients() }).await;
     let mut socket = authenticated(&site, "").await;
     socket.send(BINARY, b"flood").await;
-    cut_off(&site, "not_reading").await;
+    cut_off(&site.stand, "not_reading", 1).await;
     site.running(0).await;
     site.stand.metric_when("annals_connection_buffer_bytes", |bytes| bytes == 0).await;
 }
@@ -213,29 +206,29 @@ async fn revocation_stops_the_service_of_a_client_that_does_not_read() {
 #[tokio::test]
 async fn a_client_that_answers_no_ping_is_disconnected() {
     let limits = Limits { keepalive_interval: SHORT, stream_stall_timeout: 4 * SHORT, ..Limits::clients() };
-    let site = site(limits).await;
+    let site = Site::with_limits(limits).await;
     let mut socket = authenticated(&site, "").await;
     for _ in 0..7 {
         assert_eq!(socket.frame().await, Some((PING, Vec::new())));
         socket.send(PONG, b"").await;
     }
-    cut_off(&site, "ping_timeout").await;
+    cut_off(&site.stand, "ping_timeout", 1).await;
     site.running(0).await;
 }
 
 #[tokio::test]
 async fn sockets_count_towards_the_connection_limit() {
-    let site = site(Limits { connections: 2, ..Limits::clients() }).await;
+    let site = Site::with_limits(Limits { connections: 2, ..Limits::clients() }).await;
     let (mut oldest, _second) = (authenticated(&site, "").await, authenticated(&site, "").await);
     assert_eq!(site.stand.metric("annals_connections"), 2);
     let _third = authenticated(&site, "").await;
-    cut_off(&site, "connection_limit").await;
+    cut_off(&site.stand, "connection_limit", 1).await;
     assert_eq!(oldest.frame().await, None);
 }
 
 #[tokio::test]
 async fn age_and_a_drain_end_a_socket_with_a_retryable_error() {
-    let old = site(Limits { connection_age: Some(5 * SHORT), ..Limits::clients() }).await;
+    let old = Site::with_limits(Limits { connection_age: Some(5 * SHORT), ..Limits::clients() }).await;
     assert_eq!(error_of(authenticated(&old, "").await).await, "DRAINING");
 
     let site = Site::start().await;
