@@ -21,13 +21,11 @@ use futures_util::stream::BoxStream;
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::stand::until;
+use crate::stand::{Reply, until};
 
 const CLERK: &str = "annals://test/client/clerk?roles=writer&databases=shop";
 const ROOT: &str = "annals://test/client/root?roles=admin";
 const NODE: &str = "annals://test/node/2";
-
-type Reply<T> = Result<Response<T>, Status>;
 
 struct Stub;
 

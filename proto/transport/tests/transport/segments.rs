@@ -10,11 +10,9 @@ use annals_wire::v1::segment_service_server::{SegmentService, SegmentServiceServ
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::stand::Stand;
+use crate::stand::{Reply, Stand};
 
 const SEGMENT: &[u8] = b"the bytes of a segment";
-
-type Answer<T> = Result<Response<T>, Status>;
 
 /// Answers every question with the same bytes.
 #[derive(Clone, Default)]
@@ -82,7 +80,7 @@ impl SegmentService for Member {
     type FetchStream = tokio_stream::Once<Result<v1::FetchResponse, Status>>;
     type BuildIndexStream = tokio_stream::Empty<Result<v1::BuildIndexResponse, Status>>;
 
-    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Answer<Self::FetchStream> {
+    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Reply<Self::FetchStream> {
         self.asked.lock().unwrap().push(std::thread::current().name().unwrap().to_owned());
         let hash = request.into_inner().hashes.pop().unwrap_or_default();
         let segment = v1::FetchResponse { hash, missing: false, data: self.has.into() };
@@ -93,23 +91,23 @@ impl SegmentService for Member {
         Ok(response)
     }
 
-    async fn keep(&self, _: Request<Streaming<v1::KeepRequest>>) -> Answer<v1::KeepResponse> {
+    async fn keep(&self, _: Request<Streaming<v1::KeepRequest>>) -> Reply<v1::KeepResponse> {
         Err(Status::unimplemented("keep"))
     }
 
-    async fn hold(&self, _: Request<v1::HoldRequest>) -> Answer<v1::HoldResponse> {
+    async fn hold(&self, _: Request<v1::HoldRequest>) -> Reply<v1::HoldResponse> {
         Err(Status::unimplemented("hold"))
     }
 
-    async fn build_index(&self, _: Request<v1::BuildIndexRequest>) -> Answer<Self::BuildIndexStream> {
+    async fn build_index(&self, _: Request<v1::BuildIndexRequest>) -> Reply<Self::BuildIndexStream> {
         Err(Status::unimplemented("build_index"))
     }
 
-    async fn read_tail(&self, _: Request<v1::ReadTailRequest>) -> Answer<v1::ReadTailResponse> {
+    async fn read_tail(&self, _: Request<v1::ReadTailRequest>) -> Reply<v1::ReadTailResponse> {
         Err(Status::unimplemented("read_tail"))
     }
 
-    async fn renew_leases(&self, _: Request<v1::RenewLeasesRequest>) -> Answer<v1::RenewLeasesResponse> {
+    async fn renew_leases(&self, _: Request<v1::RenewLeasesRequest>) -> Reply<v1::RenewLeasesResponse> {
         Err(Status::unimplemented("renew_leases"))
     }
 }

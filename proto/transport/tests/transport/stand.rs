@@ -25,6 +25,9 @@ pub(crate) const CLUSTER: &str = "test";
 /// Longer than anything here takes, shorter than a hang.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The result of a method of a test service.
+pub(crate) type Reply<T> = Result<Response<T>, Status>;
+
 /// A running server, its authority, and what its service saw.
 pub(crate) struct Stand {
     pub(crate) folder: TempDir,
@@ -210,7 +213,7 @@ impl QueryService for Echo {
     type LogStream = Results<v1::LogResponse>;
     type IndexPullStream = Results<v1::IndexPullResponse>;
 
-    async fn query(&self, request: Request<v1::QueryRequest>) -> Result<Response<Self::QueryStream>, Status> {
+    async fn query(&self, request: Request<v1::QueryRequest>) -> Reply<Self::QueryStream> {
         let work = Work(self.dropped_work.clone());
         if request.into_inner().query == "flood" {
             let chunk = v1::Chunk { resume_token: vec![0; 64 << 10].into(), ..Default::default() };
@@ -221,14 +224,19 @@ impl QueryService for Echo {
             });
             return Ok(Response::new(Box::pin(tokio_stream::iter(messages))));
         }
-        Ok(Response::new(Box::pin(Endless { _work: work, ticks: ticks() })))
+        let mut ticks = tokio::time::interval(Duration::from_millis(20));
+        let messages = futures_util::stream::poll_fn(move |cx| {
+            let _work = &work;
+            ticks.poll_tick(cx).map(|_| Some(Ok(v1::QueryResponse::default())))
+        });
+        Ok(Response::new(Box::pin(messages)))
     }
 
-    async fn next(&self, _: Request<v1::NextRequest>) -> Result<Response<v1::NextResponse>, Status> {
+    async fn next(&self, _: Request<v1::NextRequest>) -> Reply<v1::NextResponse> {
         panic!("a defect")
     }
 
-    async fn pull(&self, request: Request<v1::PullRequest>) -> Result<Response<v1::PullResponse>, Status> {
+    async fn pull(&self, request: Request<v1::PullRequest>) -> Reply<v1::PullResponse> {
         let principal = request.extensions().get::<Arc<Principal>>().map(|principal| principal.name.clone());
         let has_deadline = request.extensions().get::<Deadline>().is_some();
         let texts = [principal.unwrap_or_default(), has_deadline.to_string(), request.into_inner().pattern];
@@ -241,77 +249,44 @@ impl QueryService for Echo {
         Ok(Response::new(v1::PullResponse { values, ..Default::default() }))
     }
 
-    async fn with(&self, _: Request<v1::WithRequest>) -> Result<Response<v1::WithResponse>, Status> {
+    async fn with(&self, _: Request<v1::WithRequest>) -> Reply<v1::WithResponse> {
         Ok(Response::new(v1::WithResponse::default()))
     }
 
-    async fn read_chunk(
-        &self,
-        _: Request<v1::ReadChunkRequest>,
-    ) -> Result<Response<v1::ReadChunkResponse>, Status> {
+    async fn read_chunk(&self, _: Request<v1::ReadChunkRequest>) -> Reply<v1::ReadChunkResponse> {
         Ok(Response::new(v1::ReadChunkResponse::default()))
     }
 
-    async fn read(&self, _: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
+    async fn read(&self, _: Request<v1::ReadRequest>) -> Reply<Self::ReadStream> {
         Ok(Response::new(Box::pin(tokio_stream::empty())))
     }
 
-    async fn speculate(
-        &self,
-        _: Request<v1::SpeculateRequest>,
-    ) -> Result<Response<v1::SpeculateResponse>, Status> {
+    async fn speculate(&self, _: Request<v1::SpeculateRequest>) -> Reply<v1::SpeculateResponse> {
         Ok(Response::new(v1::SpeculateResponse::default()))
     }
 
-    async fn datoms(&self, _: Request<v1::DatomsRequest>) -> Result<Response<Self::DatomsStream>, Status> {
+    async fn datoms(&self, _: Request<v1::DatomsRequest>) -> Reply<Self::DatomsStream> {
         Ok(Response::new(Box::pin(tokio_stream::empty())))
     }
 
-    async fn log(&self, _: Request<v1::LogRequest>) -> Result<Response<Self::LogStream>, Status> {
+    async fn log(&self, _: Request<v1::LogRequest>) -> Reply<Self::LogStream> {
         Ok(Response::new(Box::pin(tokio_stream::empty())))
     }
 
-    async fn index_pull(
-        &self,
-        _: Request<v1::IndexPullRequest>,
-    ) -> Result<Response<Self::IndexPullStream>, Status> {
+    async fn index_pull(&self, _: Request<v1::IndexPullRequest>) -> Reply<Self::IndexPullStream> {
         Ok(Response::new(Box::pin(tokio_stream::empty())))
     }
 
-    async fn explain(&self, _: Request<v1::ExplainRequest>) -> Result<Response<v1::ExplainResponse>, Status> {
+    async fn explain(&self, _: Request<v1::ExplainRequest>) -> Reply<v1::ExplainResponse> {
         Ok(Response::new(v1::ExplainResponse::default()))
     }
 
-    async fn entity(&self, _: Request<v1::EntityRequest>) -> Result<Response<v1::EntityResponse>, Status> {
+    async fn entity(&self, _: Request<v1::EntityRequest>) -> Reply<v1::EntityResponse> {
         Ok(Response::new(v1::EntityResponse::default()))
     }
 
-    async fn db_stats(
-        &self,
-        _: Request<v1::DbStatsRequest>,
-    ) -> Result<Response<v1::DbStatsResponse>, Status> {
+    async fn db_stats(&self, _: Request<v1::DbStatsRequest>) -> Reply<v1::DbStatsResponse> {
         Ok(Response::new(v1::DbStatsResponse::default()))
-    }
-}
-
-/// A chunk now and then for ever.
-struct Endless {
-    _work: Work,
-    ticks: tokio::time::Interval,
-}
-
-fn ticks() -> tokio::time::Interval {
-    tokio::time::interval(Duration::from_millis(20))
-}
-
-impl Stream for Endless {
-    type Item = Result<v1::QueryResponse, Status>;
-
-    fn poll_next(
-        mut self: Pin<&mut Self>,
-        cx: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<Option<Self::Item>> {
-        self.ticks.poll_tick(cx).map(|_| Some(Ok(v1::QueryResponse::default())))
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::stand::Stand;
+use crate::stand::{Reply, Stand};
 
 /// The service. Takes nothing of a stream before it is told to go, then answers everything.
 #[derive(Clone, Default)]
@@ -72,26 +72,20 @@ impl TransactService for Writer {
     type TransactStreamStream = ReceiverStream<Result<v1::TransactStreamResponse, Status>>;
     type TransactManyStream = Outcomes;
 
-    async fn transact(
-        &self,
-        request: Request<v1::TransactRequest>,
-    ) -> Result<Response<v1::TransactResponse>, Status> {
+    async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
         *self.caller.lock().unwrap() = Caller::of(&request).ok();
         self.alone.fetch_add(1, Ordering::SeqCst);
         self.clone().decide(request.into_inner()).await.map(Response::new)
     }
 
-    async fn tx_status(
-        &self,
-        _: Request<v1::TxStatusRequest>,
-    ) -> Result<Response<v1::TxStatusResponse>, Status> {
+    async fn tx_status(&self, _: Request<v1::TxStatusRequest>) -> Reply<v1::TxStatusResponse> {
         Ok(Response::new(v1::TxStatusResponse::default()))
     }
 
     async fn transact_many(
         &self,
         request: Request<Streaming<v1::TransactManyRequest>>,
-    ) -> Result<Response<Self::TransactManyStream>, Status> {
+    ) -> Reply<Self::TransactManyStream> {
         if self.is_old {
             return Err(Status::unimplemented(""));
         }
@@ -104,7 +98,7 @@ impl TransactService for Writer {
     async fn transact_stream(
         &self,
         request: Request<Streaming<v1::TransactStreamRequest>>,
-    ) -> Result<Response<Self::TransactStreamStream>, Status> {
+    ) -> Reply<Self::TransactStreamStream> {
         let (answers, stream) = mpsc::channel(16);
         let (mut inlet, go) = (BufferedRequests::open(request.into_inner(), &self.backlog), self.go.clone());
         tokio::spawn(async move {
