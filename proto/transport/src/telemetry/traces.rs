@@ -20,7 +20,7 @@ use crate::context::{RequestContext, SPAN_TARGET, TraceParent};
 pub use config::TracingConfig;
 pub(super) use otlp::layer;
 pub use otlp::{LastSpans, start};
-pub(crate) use server_span::{Credential, http_span, rpc_span};
+pub(crate) use server_span::{Credential, describe_status, http_span, rpc_span};
 pub use server_span::{ForwardedStream, ServerSpan, SharedCall};
 
 /// The context of a request that arrives with `parent`. If the request is sampled, `span` creates its span, or returns

@@ -14,27 +14,10 @@ use crate::auth::routes::Route;
 use crate::front_end::FrontEnds;
 use crate::telemetry::metrics::definitions::{CALL_SECONDS, CALLS, ERRORS};
 use crate::telemetry::metrics::{Counter, Durations, Report};
+use crate::telemetry::traces::describe_status;
 
-/// The statuses of gRPC by number.
-const STATUSES: [&str; 17] = [
-    "OK",
-    "CANCELLED",
-    "UNKNOWN",
-    "INVALID_ARGUMENT",
-    "DEADLINE_EXCEEDED",
-    "NOT_FOUND",
-    "ALREADY_EXISTS",
-    "PERMISSION_DENIED",
-    "RESOURCE_EXHAUSTED",
-    "FAILED_PRECONDITION",
-    "ABORTED",
-    "OUT_OF_RANGE",
-    "UNIMPLEMENTED",
-    "INTERNAL",
-    "UNAVAILABLE",
-    "DATA_LOSS",
-    "UNAUTHENTICATED",
-];
+/// The number of gRPC statuses.
+const STATUSES: usize = tonic::Code::Unauthenticated as usize + 1;
 
 /// The call metrics of a process.
 pub(crate) struct CallMetrics {
@@ -47,7 +30,7 @@ pub(crate) struct CallMetrics {
 #[derive(Default)]
 struct Method {
     name: String,
-    statuses: [Counter; STATUSES.len()],
+    statuses: [Counter; STATUSES],
     seconds: Durations,
 }
 
@@ -68,8 +51,10 @@ impl CallMetrics {
 
     pub(crate) fn record(&self, report: &mut Report) {
         for Method { name, statuses, seconds } in &self.methods {
-            let counts = STATUSES.iter().zip(statuses).filter(|(_, count)| count.get() > 0);
-            counts.for_each(|(status, count)| report.record(&CALLS, &[name, status], count.get()));
+            for (number, count) in (0..).zip(statuses).filter(|(_, count)| count.get() > 0) {
+                let (status, _) = describe_status(tonic::Code::from_i32(number));
+                report.record(&CALLS, &[name, status], count.get());
+            }
             if !seconds.is_empty() {
                 report.record_durations(&CALL_SECONDS, &[name], seconds);
             }

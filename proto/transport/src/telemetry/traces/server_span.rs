@@ -137,7 +137,7 @@ impl ServerSpan {
         if span.is_none() {
             return;
         }
-        let (name, is_server_error) = describe(error.map_or(Code::Ok, Status::code));
+        let (name, is_server_error) = describe_status(error.map_or(Code::Ok, Status::code));
         span.record("rpc.status_code", name);
         span.record("error.type", error.map(|status| from_status(status).code().as_str()));
         span.record("otel.status_code", is_server_error.then_some("error"));
@@ -318,7 +318,7 @@ pub(crate) fn rpc_span(route: &Route) -> Option<Span> {
 }
 
 /// The name of a status, and whether the conventions count it as an error of the server rather than of the client.
-fn describe(code: Code) -> (&'static str, bool) {
+pub(crate) fn describe_status(code: Code) -> (&'static str, bool) {
     match code {
         Code::Ok => ("OK", false),
         Code::Cancelled => ("CANCELLED", false),
