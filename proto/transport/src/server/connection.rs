@@ -63,30 +63,20 @@ macro_rules! until_end {
     ($connection:expr, $shared:expr, $usage:expr, $is_http1:expr) => {{
         let mut connection = std::pin::pin!($connection);
         let drain = drain_begins($shared.readiness.draining());
+        let has_grace = tokio::select! {
+            result = connection.as_mut() => return result,
+            () = $shared.stop.cancelled() => return Ok(()),
+            () = reconnect_due($shared.limits.connection_age, &$usage) => true,
+            () = drain => false,
+        };
+        if $is_http1 && let Some(result) = until_request(connection.as_mut(), &$usage).await {
+            return result;
+        }
+        connection.as_mut().graceful_shutdown();
         tokio::select! {
             result = connection.as_mut() => result,
             () = $shared.stop.cancelled() => Ok(()),
-            () = reconnect_due($shared.limits.connection_age, &$usage) => {
-                if $is_http1 && let Some(result) = until_request(connection.as_mut(), &$usage).await {
-                    return result;
-                }
-                connection.as_mut().graceful_shutdown();
-                tokio::select! {
-                    result = connection.as_mut() => result,
-                    () = $shared.stop.cancelled() => Ok(()),
-                    () = tokio::time::sleep($shared.limits.connection_age_grace) => Ok(()),
-                }
-            }
-            () = drain => {
-                if $is_http1 && let Some(result) = until_request(connection.as_mut(), &$usage).await {
-                    return result;
-                }
-                connection.as_mut().graceful_shutdown();
-                tokio::select! {
-                    result = connection.as_mut() => result,
-                    () = $shared.stop.cancelled() => Ok(()),
-                }
-            }
+            () = tokio::time::sleep($shared.limits.connection_age_grace), if has_grace => Ok(()),
         }
     }};
 }
