@@ -1,10 +1,8 @@
 //! A second port that serves only health checks and metrics over plain HTTP, for probes that do not support TLS.
 
-use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
 
 use annals_edn::Error;
-use axum::Router;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -47,7 +45,7 @@ impl Plain {
             http.keep_alive(false).max_buf_size(HTTP_BUFFER_BYTES);
             let router = router.clone();
             async move {
-                let service = service_fn(move |request| answer(router.clone(), request));
+                let service = service_fn(move |request: Request<Incoming>| router.clone().call(request));
                 tokio::select! {
                     // A probe that disconnects early is not worth logging.
                     served = http.serve_connection(TokioIo::new(stream), service) => {
@@ -64,11 +62,4 @@ impl Plain {
         shared.tasks.spawn("health port", accept::run(listener, registry, shared.stop.clone(), each));
         Ok(())
     }
-}
-
-async fn answer(
-    mut router: Router,
-    request: Request<Incoming>,
-) -> Result<axum::response::Response, Infallible> {
-    router.call(request).await
 }
