@@ -22,6 +22,7 @@ mod writer;
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_edn::{Code, Error};
 use annals_peer::Peer;
 use annals_peer::query::QueryLimits;
 use annals_transport::CancellationToken;
@@ -68,4 +69,9 @@ annals_peer::db::thread_safe! {
 /// The timeout of a request, or `default` if `timeout_ms` is 0.
 fn timeout_or(timeout_ms: u32, default: Duration) -> Duration {
     if timeout_ms == 0 { default } else { Duration::from_millis(timeout_ms.into()) }
+}
+
+/// The error for a request that names an earlier incarnation of the database `name`.
+pub(crate) fn recreated(name: &str) -> Error {
+    Error::new(Code::DbNotFound, format!("database '{name}' has been deleted and recreated"))
 }

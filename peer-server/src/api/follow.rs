@@ -23,8 +23,8 @@ use futures_util::stream::{BoxStream, Peekable};
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::time::{sleep, timeout};
 
-use super::Api;
 use super::read::stream::{Event, Events};
+use super::{Api, recreated};
 use crate::Result;
 
 /// The maximum interval between the responses of [`Api::follow`].
@@ -242,8 +242,7 @@ impl Follower {
         if self.database.incarnation == incarnation {
             return Ok(());
         }
-        let message = format!("database '{}' has been deleted and recreated", self.database.name);
-        Err(Error::new(Code::DbNotFound, message).hint("read the new database, and follow it from that t"))
+        Err(recreated(&self.database.name).hint("read the new database, and follow it from that t"))
     }
 }
 

@@ -38,7 +38,7 @@ pub use self::prepared::Prepared;
 use self::request::{Resolver, point_of};
 use self::stream::{Delivery, Events, RowLimit};
 pub use self::unary::Description;
-use super::Api;
+use super::{Api, recreated};
 use crate::Result;
 use crate::scheduler::Job;
 
@@ -102,10 +102,7 @@ impl Api {
             };
             let present = self.peer.database(&name)?.db();
             if present.incarnation() != db.incarnation() {
-                return Err(Error::new(
-                    Code::DbNotFound,
-                    format!("database '{name}' has been deleted and recreated"),
-                ));
+                return Err(recreated(&name));
             }
             let (actor, position) = (policy::actor_of(caller.principal()), (start, T(synced.load(Acquire))));
             let reader = FeedReader::new(&self.plans.policies, present, read, actor, position)?;

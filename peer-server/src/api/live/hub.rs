@@ -18,8 +18,8 @@ use tokio::sync::watch;
 
 use super::definition::Definition;
 use crate::Result;
-use crate::api::Api;
 use crate::api::read::request::BASIS_TIMEOUT;
+use crate::api::{Api, recreated};
 
 /// How often an idle hub checks that its database still exists, and releases the value of an older index root.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -175,10 +175,7 @@ async fn still_served(api: &Api, database: &Arc<Database>) -> Result<Db> {
     api.peer.refresh(&database.name, BASIS_TIMEOUT).await?;
     let (current, name) = (api.peer.database(&database.name)?, &database.name);
     if current.incarnation != database.incarnation {
-        return Err(Error::new(
-            Code::DbNotFound,
-            format!("database '{name}' has been deleted and recreated"),
-        ));
+        return Err(recreated(name));
     }
     match Arc::ptr_eq(&current, database) {
         true => Ok(database.db()),

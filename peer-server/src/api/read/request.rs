@@ -18,12 +18,12 @@ use annals_wire::v1::time_point::Point as WirePoint;
 use annals_wire::v1::transaction_data::Data;
 
 use crate::Result;
-use crate::api::Api;
 use crate::api::read::cursor::seal::PolicyBasis;
 use crate::api::read::policy::{Restriction, actor_of};
 use crate::api::read::prepared::{Dependencies, Dependency};
 use crate::api::read::speculate::{Speculation, Speculator};
 use crate::api::read::stream::{CHUNK_BYTES, CHUNK_BYTES_MAX};
+use crate::api::{Api, recreated};
 use crate::scheduler::{Job, Work};
 
 /// The default and the maximum timeout of a read.
@@ -277,10 +277,7 @@ impl<'a> Resolver<'a> {
         let _span = child_span!("wait for basis", db.namespace = wanted.name);
         let database = self.named(wanted).await?;
         if is_another(&wanted.incarnation, &database) {
-            return Err(Error::new(
-                Code::DbNotFound,
-                format!("database '{}' has been deleted and recreated", wanted.name),
-            ));
+            return Err(recreated(&wanted.name));
         }
         let db = match self.fixed.as_mut() {
             None => self.fresh(&database, wanted).await?,

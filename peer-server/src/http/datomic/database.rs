@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::{fields, token};
 use crate::Result;
-use crate::api::Api;
+use crate::api::{Api, recreated};
 
 /// How long a read waits for the transactors before it uses this server's state.
 pub(super) const SYNC_TIMEOUT_MS: u32 = 2000;
@@ -105,8 +105,7 @@ pub(super) async fn latest(
         Err(error) => return Err(error),
     };
     if !known.incarnation.is_empty() && known.incarnation != incarnation {
-        let message = format!("database '{name}' has been deleted and recreated");
-        return Err(Error::new(Code::DbNotFound, message).hint("connect again"));
+        return Err(recreated(name).hint("connect again"));
     }
     Ok(at_least(name, &incarnation, t.max(basis_of(known))))
 }
