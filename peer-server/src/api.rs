@@ -26,6 +26,8 @@ use annals_edn::{Code, Error};
 use annals_peer::Peer;
 use annals_peer::query::QueryLimits;
 use annals_transport::CancellationToken;
+use annals_wire::v1;
+use annals_wire::v1::read_level::Level;
 
 use self::live::Live;
 use self::read::cursor::parked::Parked;
@@ -74,4 +76,10 @@ fn timeout_or(timeout_ms: u32, default: Duration) -> Duration {
 /// The error for a request that names an earlier incarnation of the database `name`.
 pub(crate) fn recreated(name: &str) -> Error {
     Error::new(Code::DbNotFound, format!("database '{name}' has been deleted and recreated"))
+}
+
+/// The database `name` at a read level, without a view.
+pub(crate) fn at_level(name: &str, level: Level) -> v1::DatabaseValue {
+    let read_level = Some(v1::ReadLevel { level: Some(level) });
+    v1::DatabaseValue { name: name.to_owned(), read_level, ..v1::DatabaseValue::default() }
 }

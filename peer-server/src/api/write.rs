@@ -14,7 +14,7 @@ use futures_util::Stream;
 
 use super::read::cursor::datoms::ident;
 use super::read::request::{Resolver, deadline};
-use super::{Api, timeout_or};
+use super::{Api, at_level, timeout_or};
 use crate::Result;
 use crate::forward::{Commits, MESSAGE_BYTES};
 
@@ -58,9 +58,8 @@ impl Api {
         let request = v1::TransactRequest { answer_bytes: REPORT_BYTES, ..request };
         let mut response = self.transact(caller, request).await?;
         let Some(report) = &mut response.report else { return Ok(response) };
-        let read_level = Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(report.t)) });
-        let incarnation = report.incarnation.clone();
-        let database = v1::DatabaseValue { name, incarnation, read_level, ..Default::default() };
+        let committed = at_level(&name, v1::read_level::Level::AtLeastT(report.t));
+        let database = v1::DatabaseValue { incarnation: report.incarnation.clone(), ..committed };
         let mut resolver = Resolver::for_caller(self, caller, deadline(0), None);
         // A committed transaction must not appear to have failed only because this server lags.
         let db = resolver.database(Some(&database)).await;

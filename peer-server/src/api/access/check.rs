@@ -17,11 +17,11 @@ use annals_wire::v1;
 
 use crate::Result;
 use crate::activity::truncated;
-use crate::api::Api;
 use crate::api::read::cursor::datoms::ident;
 use crate::api::read::policy::{Restriction, actor_of};
 use crate::api::read::request::{Resolver, deadline};
 use crate::api::read::speculate::{Speculator, clock};
+use crate::api::{Api, at_level};
 use crate::scheduler::Job;
 
 /// The maximum number of facts in a response.
@@ -50,9 +50,7 @@ impl Api {
     ) -> Result<v1::CheckAccessResponse> {
         let deadline = deadline(0);
         let mut resolver = Resolver::for_caller(self, caller, deadline, None);
-        let read_level =
-            Some(v1::ReadLevel { level: Some(v1::read_level::Level::Linearizable(Default::default())) });
-        let latest = v1::DatabaseValue { name: request.database.clone(), read_level, ..Default::default() };
+        let latest = at_level(&request.database, v1::read_level::Level::Linearizable(Default::default()));
         let db = resolver.database(Some(&latest)).await?;
         let claims = Some(parse_claims(&request.claims)?).filter(|claims| !claims.is_empty());
         let principal = self.peer.access().assume(&request.principal, claims)?;

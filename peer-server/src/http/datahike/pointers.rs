@@ -16,6 +16,7 @@ use bytes::Bytes;
 use super::arguments::{expected, integer, name_of};
 use super::writer::map_of;
 use crate::Result;
+use crate::api::at_level;
 
 /// The tag of a datom.
 pub const DATOM_TAG: &str = "datahike/Datom";
@@ -199,11 +200,6 @@ fn name_in(store_id: &Edn) -> Result<String> {
 
 fn mask(t: u64) -> u128 {
     u128::from(t).wrapping_mul(COMMIT_FACTOR)
-}
-
-fn at_level(name: &str, level: Level) -> v1::DatabaseValue {
-    let read_level = Some(v1::ReadLevel { level: Some(level) });
-    v1::DatabaseValue { name: name.to_owned(), read_level, ..v1::DatabaseValue::default() }
 }
 
 /// Reads an instant, or a transaction id in the numbering of either system. As in Datahike, a transaction after `basis`

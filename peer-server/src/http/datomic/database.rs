@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::{fields, token};
 use crate::Result;
-use crate::api::{Api, recreated};
+use crate::api::{Api, at_level, recreated};
 
 /// How long a read waits for the transactors before it uses this server's state.
 pub(super) const SYNC_TIMEOUT_MS: u32 = 2000;
@@ -31,12 +31,9 @@ pub(super) fn of_connection(map: &Edn) -> Result<v1::DatabaseValue> {
     let (name, incarnation) = id.ok_or_else(|| {
         Error::new(Code::DbNotFound, "the :database-id was not issued by Annals").hint("connect again")
     })?;
-    Ok(v1::DatabaseValue {
-        name: name.to_owned(),
-        incarnation: Bytes::copy_from_slice(incarnation.as_bytes()),
-        read_level: level(Level::ExactlyT(fields::integer(map, "t", 0)?.unwrap_or(0).cast_unsigned())),
-        ..v1::DatabaseValue::default()
-    })
+    let t = fields::integer(map, "t", 0)?.unwrap_or(0).cast_unsigned();
+    let incarnation = Bytes::copy_from_slice(incarnation.as_bytes());
+    Ok(v1::DatabaseValue { incarnation, ..at_level(name, Level::ExactlyT(t)) })
 }
 
 /// The database value that a map describes.
@@ -78,8 +75,7 @@ pub(super) fn t_of(database: &v1::DatabaseValue) -> u64 {
 
 /// The same database at `t` or later, without a view.
 pub(super) fn at_least(name: &str, incarnation: &Bytes, t: u64) -> v1::DatabaseValue {
-    let (name, incarnation) = (name.to_owned(), incarnation.clone());
-    v1::DatabaseValue { name, incarnation, read_level: level(Level::AtLeastT(t)), ..Default::default() }
+    v1::DatabaseValue { incarnation: incarnation.clone(), ..at_level(name, Level::AtLeastT(t)) }
 }
 
 pub(super) fn at(t: u64) -> v1::TimePoint {
