@@ -13,7 +13,7 @@ pub mod plans;
 pub(super) mod policy;
 mod prepared;
 pub mod request;
-pub(super) mod speculate;
+pub(crate) mod speculate;
 pub mod stream;
 mod unary;
 pub mod workers;

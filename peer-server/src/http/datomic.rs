@@ -42,6 +42,7 @@ use super::buffering::whole;
 use super::{Shared, media};
 use crate::Result;
 use crate::api::Api;
+use crate::api::read::speculate::clock;
 
 /// The content types. The client compares them exactly, so a response must not add a parameter.
 const MESSAGE_PACK: &str = "application/transit+msgpack";
@@ -70,7 +71,7 @@ impl FrontEnd for Datomic {
     }
 
     fn credential(&self, head: &Head) -> Result<Option<Credential>> {
-        signature::credential(head, fields::now_ms())
+        signature::credential(head, clock())
     }
 
     fn serve(self: Arc<Self>, mut exchange: Exchange) -> BoxFuture<'static, Result<Response>> {

@@ -513,7 +513,8 @@ fn database_value(map: &Edn) -> Result<v1::DatabaseValue> {
     Ok(value)
 }
 
-fn wire_point(form: &Edn) -> Option<v1::TimePoint> {
+/// A t, a transaction id or an instant as a point in time.
+pub(crate) fn wire_point(form: &Edn) -> Option<v1::TimePoint> {
     let point = match form.node {
         Node::Long(number) => WirePoint::TOrTx(number),
         Node::Instant(ms) => WirePoint::InstantMs(ms),

@@ -1,12 +1,10 @@
 //! The entries of a request map. An entry whose value is nil counts as absent.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
-use annals_edn::{Code, Edn, Error, Node};
+use annals_edn::{Code, Edn, Error};
 use annals_wire::v1;
-use annals_wire::v1::time_point::Point;
 
 use crate::Result;
+use crate::api::read::request::wire_point;
 
 pub(super) fn optional<'a>(map: &'a Edn, key: &str) -> Option<&'a Edn> {
     map.get(key).filter(|value| !value.is_nil())
@@ -41,22 +39,11 @@ pub(super) fn elements<'a>(map: &'a Edn, key: &str) -> Result<&'a [Edn]> {
 }
 
 pub(super) fn time_point(map: &Edn, key: &str) -> Result<Option<v1::TimePoint>> {
-    let point = match optional(map, key).map(|value| &value.node) {
-        None => return Ok(None),
-        Some(Node::Long(number)) => Point::TOrTx(*number),
-        Some(Node::Instant(ms)) => Point::InstantMs(*ms),
-        Some(_) => return Err(expected(key, "a t, a transaction id or an instant")),
-    };
-    Ok(Some(v1::TimePoint { point: Some(point) }))
+    let invalid = || expected(key, "a t, a transaction id or an instant");
+    optional(map, key).map(|value| wire_point(value).ok_or_else(invalid)).transpose()
 }
 
 /// `:timeout`, or 0 for the default.
 pub(super) fn timeout_ms(map: &Edn) -> Result<u32> {
     Ok(integer(map, "timeout", 0)?.map_or(0, |ms| u32::try_from(ms).unwrap_or(u32::MAX)))
-}
-
-/// The current time, in milliseconds since 1970.
-pub(super) fn now_ms() -> i64 {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX)
 }

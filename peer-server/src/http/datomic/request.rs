@@ -16,6 +16,7 @@ use super::token::{self, Position};
 use super::{database, fields, query};
 use crate::Result;
 use crate::api::read::AnyRead;
+use crate::api::read::speculate::clock;
 
 /// The default of `:limit` and of `:chunk`.
 const DEFAULT_ROWS: i64 = 1000;
@@ -227,7 +228,7 @@ fn with(body: &Body) -> Result<Request> {
     let (mut database, forms) = (database::value(&body.map)?, body.tx_data()?);
     // Every later request evaluates the transactions again, and must get the same instants.
     if database.with.is_empty() {
-        database.with_instant_ms = Some(fields::now_ms());
+        database.with_instant_ms = Some(clock());
     }
     database.with.push(Edn::vector(forms.to_vec()).to_string());
     let timeout_ms = fields::timeout_ms(&body.map)?;
