@@ -23,7 +23,7 @@ use crate::api::read::policy::{Restriction, actor_of};
 use crate::api::read::prepared::{Dependencies, Dependency};
 use crate::api::read::speculate::{Speculation, Speculator};
 use crate::api::read::stream::{CHUNK_BYTES, CHUNK_BYTES_MAX};
-use crate::api::{Api, recreated};
+use crate::api::{Api, recreated, timeout_or};
 use crate::scheduler::{Job, Work};
 
 /// The default and the maximum timeout of a read.
@@ -109,10 +109,7 @@ pub fn deadline(timeout_ms: u32) -> Instant {
 }
 
 fn timeout(timeout_ms: u32) -> Duration {
-    match timeout_ms {
-        0 => DEFAULT_TIMEOUT,
-        ms => Duration::from_millis(ms.into()).min(LONGEST_TIMEOUT),
-    }
+    timeout_or(timeout_ms, DEFAULT_TIMEOUT).min(LONGEST_TIMEOUT)
 }
 
 /// Resolves the database values of a request. Every read of a database passes through it, so it enforces the caller's
