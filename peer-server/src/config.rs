@@ -13,6 +13,7 @@ use annals_edn::{Code, Error};
 use annals_peer::query::{QueryLimits, Resources, SpillSpace};
 use annals_peer::spill::SpillFolder;
 use annals_peer::store::{CacheConfig, Caches, MemoryConfig};
+use annals_transactions::catalog::check_name;
 use annals_transport::telemetry::secrets::shown;
 use annals_transport::{AuditConfig, JwtConfig, Settings, TlsFiles, TracingConfig};
 use serde::Deserialize;
@@ -302,8 +303,7 @@ impl Config {
 }
 
 fn check_database(name: &str) -> Result<()> {
-    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_legal) {
+    if check_name(name).is_ok() {
         return Ok(());
     }
     Err(Error::new(Code::Config, format!("invalid database name {name:?}"))

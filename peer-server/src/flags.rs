@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 
 use annals_edn::{Code, Error};
+use annals_transactions::catalog::check_name;
 use annals_transport::Settings;
 use annals_transport::process::settings::Kind;
 use clap::{ArgAction, Args};
@@ -170,8 +171,7 @@ impl Database<'_> {
             return Err(Error::new(Code::DbName, "-d starts with a URI instead of a database name")
                 .hint("write -d NAME or -d NAME,datomic:mem://NAME"));
         }
-        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-        if !(1..=128).contains(&name.len()) || !name.bytes().all(is_legal) {
+        if check_name(name).is_err() {
             return Err(Error::new(Code::DbName, format!("invalid database name {name:?}"))
                 .hint("use up to 128 letters, digits and hyphens"));
         }
