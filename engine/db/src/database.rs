@@ -18,7 +18,7 @@ mod restriction;
 mod statistics;
 mod tally;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod timeline;
 
 use std::sync::Arc;

@@ -35,6 +35,8 @@ mod scan;
 pub mod schema;
 pub mod segment;
 mod sources;
+#[cfg(test)]
+mod tests;
 mod thread_safe;
 pub mod transaction;
 pub mod tx;

@@ -8,13 +8,14 @@ mod symbols;
 
 use std::sync::Arc;
 
-use annals_edn::{Keyword, read_one};
+use annals_edn::Keyword;
 use proptest::prelude::*;
 
 use super::writer::NodeLimits;
 use super::*;
 use crate::segment::{Entry, MemoryPort, Segment, Tree};
-use crate::{Context, Datom, EntityId, Incarnation, NoFunctions, Options, Partition, TxBody, transact};
+use crate::tests::{PortSink, commit, commit_at};
+use crate::{Datom, EntityId, Incarnation, Options, Partition, TxBody};
 
 const INCARNATION: Incarnation = Incarnation(9);
 const SMALL: NodeLimits = NodeLimits { rows: 8, weight: 256, children: 4 };
@@ -23,30 +24,8 @@ const SCHEMA: &str = "[{:db/ident :n/name :db/valueType :db.type/string :db/card
                        {:db/ident :n/size :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
                        {:db/ident :n/link :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}]";
 
-/// Counts what a job writes.
-struct Counting<'a> {
-    port: &'a MemoryPort,
-    written: usize,
-}
-
-impl SegmentSink for Counting<'_> {
-    fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<()> {
-        self.written += 1;
-        self.port.put(hash, stored);
-        Ok(())
-    }
-}
-
 fn start() -> Db {
-    let context = Context {
-        now: 5,
-        limits: crate::Limits::default(),
-        functions: &NoFunctions,
-        client_id: Some(1),
-        request_hash: 0,
-    };
-    let db = Db::empty(INCARNATION, Options::default());
-    db.apply(&transact(&db, &read_one(SCHEMA).unwrap(), &context).unwrap()).unwrap()
+    commit_at(&Db::empty(INCARNATION, Options::default()), SCHEMA, 5, Some(1))
 }
 
 /// A value after one more transaction of these facts: entity, attribute, value, asserted.
@@ -70,12 +49,11 @@ fn with(db: &Db, facts: Vec<(u64, &str, Value, bool)>) -> Db {
 /// Builds within `limits` and adopts; answers the value and the number of segments written.
 fn indexed(db: &Db, limits: NodeLimits, port: &Arc<MemoryPort>) -> (Db, usize) {
     let build = Build { incarnation: INCARNATION, raft_index: db.basis().0 };
-    let mut sink = Counting { port, written: 0 };
+    let mut sink = PortSink::new(port);
     let root = build_within(limits, LevelPolicy::FORMAT, db, build, Lineage::default(), &mut sink).unwrap();
-    let written = sink.written;
     let base = Base::open(root, port.clone()).unwrap();
     check(&base, limits);
-    (db.adopt(base).unwrap(), written)
+    (db.adopt(base).unwrap(), sink.segments)
 }
 
 fn trees(base: &Base) -> impl Iterator<Item = &Tree> {

@@ -294,23 +294,16 @@ fn changes(layer: &Layer, run: &SortedRun, Rows { start, end }: Rows<usize>) -> 
 mod tests {
     use super::super::{Incarnation, Options};
     use super::*;
-    use crate::{Context, Limits, NoFunctions, transact};
-
-    fn apply(db: &Db, text: &str) -> Db {
-        let limits = Limits::default();
-        let context = Context { now: 1, limits, functions: &NoFunctions, client_id: None, request_hash: 0 };
-        let form = annals_edn::read_one(text).expect("it reads");
-        db.apply(&transact(db, &form, &context).expect("it is accepted")).expect("it follows")
-    }
+    use crate::tests::{attribute, commit};
 
     #[test]
     fn values_that_come_in_turn_are_all_met() {
         let db = Db::empty(Incarnation(1), Options::default());
         let db =
-            apply(&db, "[{:db/ident :n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]");
+            commit(&db, "[{:db/ident :n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]");
         let maps: Vec<String> = (0..5120).map(|i| format!("{{:n {}}}", i % 8)).collect();
-        let db = apply(&db, &format!("[{}]", maps.join(" ")));
-        let a = db.schema().attribute_of(&annals_edn::Keyword::new("n")).expect("it is there").id;
+        let db = commit(&db, &format!("[{}]", maps.join(" ")));
+        let a = attribute(&db, "n");
         let mut values = db.some_values(a, 128);
         assert_eq!(values.len(), 128);
         values.sort_by(Value::cmp_index);
@@ -322,13 +315,13 @@ mod tests {
     fn few_and_many_values_are_told_apart() {
         for (rows, values) in [(1u64, 1u64), (50, 3), (5000, 5), (5000, 120), (5000, 2500), (5000, 5000)] {
             let db = Db::empty(Incarnation(1), Options::default());
-            let db = apply(
+            let db = commit(
                 &db,
                 "[{:db/ident :n :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/index true}]",
             );
             let maps: Vec<String> = (0..rows).map(|i| format!("{{:n {}}}", i % values)).collect();
-            let db = apply(&db, &format!("[{}]", maps.join(" ")));
-            let a = db.schema().attribute_of(&annals_edn::Keyword::new("n")).expect("it is there").id;
+            let db = commit(&db, &format!("[{}]", maps.join(" ")));
+            let a = attribute(&db, "n");
             let found = db.distinct_values(a).expect("it is indexed");
             assert!(found >= values / 2 && found <= values * 2, "{found} for {values} of {rows}");
             assert_eq!(db.distinct_entities(a), rows);

@@ -6,7 +6,7 @@ mod folds;
 mod maintenance;
 mod model;
 mod naive_build;
-pub(crate) mod random;
+mod random;
 mod rebuild;
 mod recording;
 mod smoke;

@@ -22,7 +22,9 @@ use crate::database::{Db, Incarnation, Options};
 use crate::datoms::datom::Datom;
 use crate::datoms::form::form;
 use crate::datoms::id::{EntityId, T};
+use crate::datoms::range::Range;
 use crate::datoms::value::Value;
+use crate::tests::rows;
 use crate::transaction::TxBody;
 
 /// Attributes of people, one of each kind that the tests need.
@@ -159,19 +161,7 @@ impl World {
 
     /// The present, as shown datoms, without the bootstrap.
     pub(super) fn facts(&self, name: &str) -> Vec<String> {
-        let e = self.names[name];
-        let range = crate::Range::entity(e);
-        let mut batch = crate::Batch::new(None);
-        let mut facts = Vec::new();
-        let mut scan = self.db.scan(&range, crate::Columns::ALL);
-        while scan.next(&mut batch).expect("novelty is there") {
-            for row in 0..batch.rows {
-                let a = crate::AttrId(batch.a[row]);
-                let v = batch.v.get(row).to_value();
-                facts.push(self.show(&Datom { e, a, v, t: T(0), added: true }));
-            }
-        }
-        facts
+        rows(&self.db, &Range::entity(self.names[name])).iter().map(|datom| self.show(datom)).collect()
     }
 }
 

@@ -4,11 +4,8 @@ use super::*;
 use crate::segment::envelope;
 
 fn excise(db: &Db, targets: &[String]) -> Db {
-    let limits = crate::Limits::default();
-    let context = Context { now: 5, limits, functions: &NoFunctions, client_id: None, request_hash: 0 };
     let forms: Vec<String> = targets.iter().map(|target| format!("{{:db/excise {target}}}")).collect();
-    let form = read_one(&format!("[{}]", forms.join(" "))).unwrap();
-    db.apply(&transact(db, &form, &context).unwrap()).unwrap()
+    commit(db, &format!("[{}]", forms.join(" ")))
 }
 
 /// Segments below the root whose decoded bytes have `word` in them.

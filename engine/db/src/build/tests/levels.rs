@@ -2,20 +2,6 @@
 
 use super::*;
 
-/// Counts the bytes that jobs write.
-struct Measuring<'a> {
-    port: &'a MemoryPort,
-    bytes: usize,
-}
-
-impl SegmentSink for Measuring<'_> {
-    fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<()> {
-        self.bytes += stored.len();
-        self.port.put(hash, stored);
-        Ok(())
-    }
-}
-
 const LEAVES: NodeLimits = NodeLimits { rows: 64, weight: 4096, children: 16 };
 const LEVELS: LevelPolicy = LevelPolicy { free: 0, amplification: 4 };
 const ONE_LEVEL: LevelPolicy = LevelPolicy { free: u64::MAX, amplification: 1 };
@@ -23,7 +9,7 @@ const ONE_LEVEL: LevelPolicy = LevelPolicy { free: u64::MAX, amplification: 1 };
 /// The value upon its new root, and how many bytes the job wrote.
 fn indexed(db: &Db, policy: LevelPolicy, port: &Arc<MemoryPort>) -> (Db, usize) {
     let build = Build { incarnation: INCARNATION, raft_index: db.basis().0 };
-    let mut sink = Measuring { port, bytes: 0 };
+    let mut sink = PortSink::new(port);
     let root = build_within(LEAVES, policy, db, build, Lineage::default(), &mut sink).unwrap();
     let base = Base::open(root, port.clone()).unwrap();
     check(&base, LEAVES);
@@ -62,14 +48,7 @@ fn scattered_changes_are_gathered_before_they_go_into_the_base() {
     assert!(some * 3 < all, "{some} bytes with levels, {all} without");
     assert!((2..=4).contains(&levels), "{levels} levels");
     for index in Index::ALL {
-        let rows = |db: &Db| {
-            let (mut rows, mut batch, past) = (Vec::new(), Batch::new(None), db.history());
-            let mut scan = past.scan(&Range::all(index), Columns::ALL);
-            while scan.next(&mut batch).unwrap() {
-                rows.extend((0..batch.rows).map(|i| (batch.e[i], batch.v.get(i).to_value(), batch.t[i])));
-            }
-            rows
-        };
+        let rows = |db: &Db| crate::tests::rows(&db.history(), &Range::all(index));
         assert_eq!(rows(&gathered), rows(&at_once));
     }
 }

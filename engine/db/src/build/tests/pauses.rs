@@ -29,7 +29,7 @@ fn a_job_pauses_while_it_sorts_and_writes_the_same_root() {
     let job = Build { incarnation: INCARNATION, raft_index: 1 };
     let root = |sink: &mut dyn SegmentSink| build(&db, job, Lineage::default(), sink).unwrap();
     let mut paced = Paced(Vec::new());
-    assert_eq!(root(&mut paced), root(&mut Counting { port: &MemoryPort::default(), written: 0 }));
+    assert_eq!(root(&mut paced), root(&mut PortSink::new(&MemoryPort::default())));
     // More than the passes over the facts alone would make.
     assert!(paced.0[0] > FACTS / 25, "{} pauses before the first segment", paced.0[0]);
 }

@@ -14,10 +14,7 @@ const MORE_SCHEMA: &str = "[{:db/ident :n/amount :db/valueType :db.type/bigdec :
                              :db/tupleTypes [:db.type/long :db.type/bigdec] :db/index true}]";
 
 fn declared() -> Db {
-    let limits = crate::Limits::default();
-    let context = Context { now: 6, limits, functions: &NoFunctions, client_id: Some(2), request_hash: 0 };
-    let db = start();
-    db.apply(&transact(&db, &read_one(MORE_SCHEMA).unwrap(), &context).unwrap()).unwrap()
+    commit_at(&start(), MORE_SCHEMA, 6, Some(2))
 }
 
 fn attribute(db: &Db, name: &str) -> AttrId {

@@ -68,15 +68,7 @@ fn symbol(n: u64) -> Value {
 
 #[test]
 fn symbols_that_lie_by_code_point_are_put_in_order() {
-    let context = Context {
-        now: 5,
-        limits: crate::Limits::default(),
-        functions: &NoFunctions,
-        client_id: None,
-        request_hash: 0,
-    };
-    let db = Db::empty(INCARNATION, Options::default());
-    let mut db = db.apply(&transact(&db, &read_one(SCHEMA).unwrap(), &context).unwrap()).unwrap();
+    let mut db = commit(&Db::empty(INCARNATION, Options::default()), SCHEMA);
     let pair = |n: u64| Value::Tuple([Some(symbol(n)), Some(Value::Long(n as i64 % 3))].as_slice().into());
     for round in 0..4_u64 {
         let of = |e: u64| {

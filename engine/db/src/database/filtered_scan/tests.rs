@@ -3,19 +3,18 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use annals_edn::Keyword;
 use bigdecimal::BigDecimal;
 
 use crate::build::build_within;
 use crate::build::levels::LevelPolicy;
 use crate::build::writer::NodeLimits;
 use crate::database::Restriction;
-use crate::database::tests::random::PortSink;
 use crate::schema::bootstrap::attr;
 use crate::segment::{Base, Build, CountingPort, MemoryPort, Reads};
+use crate::tests::{PortSink, attribute, commit_at, scanned};
 use crate::{
-    AttrId, Batch, Columns, Context, Datom, Db, Direction, EntityId, Incarnation, Index, Limits, Lineage,
-    NoFunctions, Options, Range, Result, Scan, T, Value, ValueType, transact,
+    Batch, Columns, Datom, Db, Direction, EntityId, Incarnation, Index, Lineage, Options, Range, Result, T,
+    Value, ValueType,
 };
 
 const ENTITIES: u64 = 3000;
@@ -25,7 +24,7 @@ const DIRECTIONS: [Direction; 2] = [Direction::Forward, Direction::Backward];
 /// Asserts that a scan of `range` from either end returns `expected`, the rows in index order.
 pub(in crate::database) fn check_from_both_ends(db: &Db, range: &Range, expected: &[Datom], context: &str) {
     for direction in DIRECTIONS {
-        let mut found = rows(db.scan_from(range, Columns::ALL, direction, expected.len() % 7));
+        let mut found = scanned(db.scan_from(range, Columns::ALL, direction, expected.len() % 7));
         if direction == Direction::Backward {
             found.reverse();
         }
@@ -58,7 +57,7 @@ fn scans_from_both_ends_return_the_rows_of_a_plain_scan_in_every_view() {
     ];
     for (name, db) in &views {
         for range in &ranges {
-            let expected = rows(db.scan(range, Columns::ALL));
+            let expected = scanned(db.scan(range, Columns::ALL));
             check_from_both_ends(db, range, &expected, name);
         }
     }
@@ -104,8 +103,8 @@ fn a_range_of_decimals_is_split_into_parts_with_the_same_rows() {
     let range = Range::attr_by_value(attribute(&db, "price"));
     let parts = db.split(&range, 300);
     assert!(parts.len() >= 5, "{} parts", parts.len());
-    let found: Vec<Datom> = parts.iter().flat_map(|part| rows(db.scan(part, Columns::ALL))).collect();
-    assert!(found == rows(db.scan(&range, Columns::ALL)));
+    let found: Vec<Datom> = parts.iter().flat_map(|part| scanned(db.scan(part, Columns::ALL))).collect();
+    assert!(found == scanned(db.scan(&range, Columns::ALL)));
 }
 
 #[test]
@@ -120,7 +119,7 @@ fn close_counts_distinguish_frequent_and_rare_values() {
         Range::attr_values(number, Bound::Excluded(Value::Long(0)), Bound::Included(Value::Long(700))),
         Range::entity(EntityId(77)),
     ] {
-        let exact = rows(db.scan(&range, Columns::ALL)).len() as u64;
+        let exact = scanned(db.scan(&range, Columns::ALL)).len() as u64;
         let counted = db.count_closely(&range).unwrap();
         assert!(counted.abs_diff(exact) <= exact / 10, "{counted} for {exact}: {range:?}");
         let restricted = db.restricted(Arc::new(EvenEntities));
@@ -154,7 +153,7 @@ impl Skewed {
             let limits = NodeLimits { rows: LEAF_ROWS, ..NodeLimits::FORMAT };
             let policy = LevelPolicy { free: 0, amplification: 1 };
             let build = Build { incarnation: db.incarnation(), raft_index: db.basis().0 };
-            let root = build_within(limits, policy, db, build, Lineage::default(), &mut PortSink(&port));
+            let root = build_within(limits, policy, db, build, Lineage::default(), &mut PortSink::new(&port));
             let counting = CountingPort { port: port.clone(), reads: reads.clone() };
             Db::open(Base::open(root.unwrap(), Arc::new(counting)).unwrap())
         };
@@ -185,28 +184,11 @@ fn assign(db: &Db, step: u64, value: impl Fn(u64) -> u64) -> Db {
 fn commit(db: &Db, text: &str) -> Db {
     let t = db.basis().0 + 1;
     let client_id = (!t.is_multiple_of(3)).then_some(u128::from(1000 - t));
-    let (now, limits) = (1000 + t as i64, Limits::default());
-    let context = Context { now, limits, functions: &NoFunctions, client_id, request_hash: 0 };
-    db.apply(&transact(db, &annals_edn::read_one(text).unwrap(), &context).unwrap()).unwrap()
-}
-
-fn attribute(db: &Db, name: &str) -> AttrId {
-    db.schema().attribute_of(&Keyword::new(name)).unwrap().id
+    commit_at(db, text, 1000 + t as i64, client_id)
 }
 
 fn decimal(n: i64) -> Value {
     Value::BigDec(Arc::new(BigDecimal::from(n)))
-}
-
-fn rows(mut scan: Scan<'_>) -> Vec<Datom> {
-    let (mut batch, mut rows) = (Batch::new(None), Vec::new());
-    while scan.next(&mut batch).unwrap() {
-        rows.extend((0..batch.rows).map(|i| {
-            let (e, a, v) = (EntityId(batch.e[i]), AttrId(batch.a[i]), batch.v.get(i).to_value());
-            Datom { e, a, v, t: T(batch.t[i]), added: batch.added[i] }
-        }));
-    }
-    rows
 }
 
 struct EvenEntities;

@@ -8,6 +8,7 @@ use super::model::{Model, viewed};
 use super::random::{Random, attrs, entity, range, value};
 use crate::database::filtered_scan::tests::check_from_both_ends;
 use crate::schema::bootstrap::attr;
+use crate::tests::{datoms_of, rows};
 use crate::{
     AttrId, Batch, Column, Columns, Datom, Db, Dense, EntityId, Index, Key, Point, Range, T, Value,
     ValueType, View,
@@ -259,22 +260,6 @@ fn log(db: &Db, model: &Model, context: &str) {
     }
     assert_eq!(db.transaction_by_client_id(3).unwrap(), None);
     assert_eq!(db.point(Point::Instant(0)).unwrap(), T(0));
-}
-
-pub(super) fn rows(db: &Db, range: &Range) -> Vec<Datom> {
-    let (mut batch, mut rows) = (Batch::new(None), Vec::new());
-    let mut scan = db.scan(range, Columns::ALL);
-    while scan.next(&mut batch).unwrap() {
-        rows.extend(datoms_of(&batch));
-    }
-    rows
-}
-
-fn datoms_of(batch: &Batch) -> impl Iterator<Item = Datom> + '_ {
-    (0..batch.rows).map(|i| {
-        let (e, a, v) = (EntityId(batch.e[i]), AttrId(batch.a[i]), batch.v.get(i).to_value());
-        Datom { e, a, v, t: T(batch.t[i]), added: batch.added[i] }
-    })
 }
 
 fn assert_rows(found: &[Datom], expected: &[Datom], context: &str) {

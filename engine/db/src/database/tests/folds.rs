@@ -1,7 +1,8 @@
 //! Tests that folds are created after enough reads, replace the sources, and are ignored once they are stale.
 
-use super::smoke::{FRIEND, NAME, body, declared, rows, text};
+use super::smoke::{FRIEND, NAME, body, declared, text};
 use crate::novelty::Tuning;
+use crate::tests::rows;
 use crate::{Column, Datom, Db, EntityId, Index, Range, T, Value};
 
 /// Entities with a friend and a name that changes now and then, spread over several runs.

@@ -5,12 +5,13 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use super::random::{PortSink, Random};
-use super::smoke::{FRIEND, body, declared, rows};
+use super::random::Random;
+use super::smoke::{FRIEND, body, declared};
 use crate::attribute_columns::LayerWindow;
 use crate::novelty::Tuning;
 use crate::scan::run_cursor::RunCursor;
 use crate::segment::{Base, Build, MemoryPort};
+use crate::tests::{PortSink, rows};
 use crate::{Column, Db, Dense, EntityId, Index, Lineage, Range, Value, ValueRef};
 
 const TUNING: Tuning = Tuning { tail: 64, ratio: 4 };
@@ -51,7 +52,8 @@ impl Friends {
 
     fn index(&mut self, port: &Arc<MemoryPort>) {
         let build = Build { incarnation: self.db.incarnation(), raft_index: self.db.basis().0 };
-        let root = crate::build::build(&self.db, build, Lineage::default(), &mut PortSink(port)).unwrap();
+        let root =
+            crate::build::build(&self.db, build, Lineage::default(), &mut PortSink::new(port)).unwrap();
         self.db = self.db.adopt(Base::open(root, port.clone()).unwrap()).unwrap();
     }
 

@@ -7,13 +7,14 @@ use bigdecimal::BigDecimal;
 
 use super::model::Model;
 use super::{check, excisions, naive_build};
+use crate::build::build_within;
 use crate::build::levels::LevelPolicy;
 use crate::build::writer::NodeLimits;
-use crate::build::{SegmentSink, build_within};
-use crate::datoms::split_mix::{STEP, split_mix};
+use crate::datoms::split_mix::{self, STEP};
 use crate::novelty::Tuning;
 use crate::schema::bootstrap::{self, attr};
-use crate::segment::{Base, Build, Hash, MemoryPort};
+use crate::segment::{Base, Build, MemoryPort};
+use crate::tests::PortSink;
 use crate::{
     AttrId, Code, Datom, Db, EntityId, Incarnation, Index, Key, Lineage, Options, Partition, Range, T,
     TxBody, Value, ValueType, View,
@@ -27,14 +28,8 @@ impl Random {
         Random(seed.wrapping_mul(STEP) ^ 0x5bd1)
     }
 
-    fn next(&mut self) -> u64 {
-        let next = split_mix(self.0);
-        self.0 = self.0.wrapping_add(STEP);
-        next
-    }
-
     pub(super) fn below(&mut self, n: u64) -> u64 {
-        self.next() % n
+        split_mix::next(&mut self.0) % n
     }
 
     pub(super) fn one_in(&mut self, n: u64) -> bool {
@@ -43,16 +38,6 @@ impl Random {
 
     pub(super) fn pick<'a, X>(&mut self, from: &'a [X]) -> &'a X {
         &from[self.below(from.len() as u64) as usize]
-    }
-}
-
-/// Puts an index job's segments where they are read from.
-pub(crate) struct PortSink<'a>(pub(crate) &'a MemoryPort);
-
-impl SegmentSink for PortSink<'_> {
-    fn put(&mut self, hash: Hash, stored: &[u8]) -> crate::Result<()> {
-        self.0.put(hash, stored);
-        Ok(())
     }
 }
 
@@ -211,7 +196,7 @@ impl Walk {
         // All in one level, or soon in several.
         let free = if self.random.one_in(3) { u64::MAX } else { 0 };
         let policy = LevelPolicy { free, amplification: 1 + self.random.below(6) };
-        let mut sink = PortSink(&self.port);
+        let mut sink = PortSink::new(&self.port);
         let root = build_within(limits, policy, db, build, Lineage::default(), &mut sink).unwrap();
         let base = Base::open(root, self.port.clone()).unwrap();
         crate::build::tests::check(&base, NodeLimits::FORMAT);

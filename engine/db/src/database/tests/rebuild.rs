@@ -3,23 +3,19 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use annals_edn::read_one;
-
-use super::random::{PortSink, Walk, attrs};
+use super::random::{Walk, attrs};
 use super::seeds;
 use crate::build::contents::{Contents, Difference};
 use crate::build::rebuild::{Rebuild, Rebuilt};
 use crate::build::replay::Replay;
 use crate::build::{build, open};
 use crate::segment::{Build, MemoryPort, Root, Segment, SegmentPort};
-use crate::{
-    AttrId, Batch, Columns, Context, Db, EntityId, Incarnation, Index, Limits, Lineage, NoFunctions, Options,
-    Range, T, TxBody, Value, transact,
-};
+use crate::tests::{PortSink, attribute, commit_at, rows};
+use crate::{AttrId, Db, EntityId, Incarnation, Index, Lineage, Options, Range, T, TxBody, Value};
 
 fn indexed(db: &Db, port: &Arc<MemoryPort>) -> Db {
     let job = Build { incarnation: db.incarnation(), raft_index: 1 << 50 };
-    open(build(db, job, Lineage([7; 16]), &mut PortSink(port)).unwrap(), port.clone()).unwrap()
+    open(build(db, job, Lineage([7; 16]), &mut PortSink::new(port)).unwrap(), port.clone()).unwrap()
 }
 
 /// Rebuilds the indexes of `db` in a port that has no other leaves than those of the log.
@@ -33,13 +29,11 @@ fn rebuilt(db: &Db, port: &MemoryPort, novelty_bytes: usize) -> Rebuilt {
     }
     let build = Build { incarnation: db.incarnation(), raft_index: 1 << 60 };
     let port: Arc<dyn SegmentPort> = logs.clone();
-    Rebuild { build, novelty_bytes }.run(db.base().unwrap().hash, &port, &mut PortSink(&logs)).unwrap()
+    Rebuild { build, novelty_bytes }.run(db.base().unwrap().hash, &port, &mut PortSink::new(&logs)).unwrap()
 }
 
 fn after(db: &Db, forms: &str) -> Db {
-    let (limits, client_id) = (Limits::default(), Some(db.basis().0.into()));
-    let context = Context { now: 5, limits, functions: &NoFunctions, client_id, request_hash: 0 };
-    db.apply(&transact(db, &read_one(forms).unwrap(), &context).unwrap()).unwrap()
+    commit_at(db, forms, 5, Some(db.basis().0.into()))
 }
 
 fn counters(keep_history: bool, values: &[i64]) -> Db {
@@ -58,14 +52,7 @@ fn walked(seed: u64) -> Walk {
 }
 
 fn facts(db: &Db, attributes: impl Iterator<Item = AttrId>) -> HashSet<(EntityId, AttrId, Value)> {
-    let (mut facts, mut batch) = (HashSet::new(), Batch::new(None));
-    for a in attributes {
-        let mut scan = db.scan(&Range::attr(a), Columns::ALL);
-        while scan.next(&mut batch).unwrap() {
-            facts.extend((0..batch.rows).map(|row| (EntityId(batch.e[row]), a, batch.v.get(row).to_value())));
-        }
-    }
-    facts
+    attributes.flat_map(|a| rows(db, &Range::attr(a))).map(|datom| (datom.e, datom.a, datom.v)).collect()
 }
 
 #[test]
@@ -135,7 +122,7 @@ fn a_replay_omits_the_facts_whose_retractions_an_earlier_release_excised() {
     let (hash, stored) = root.seal(Build { incarnation: whole.incarnation(), raft_index: 1 });
     port.put(hash, &stored);
 
-    let n = whole.schema().attribute_of(&annals_edn::Keyword::new("n")).unwrap().id;
+    let n = attribute(&whole, "n");
     let values = |db: &Db| -> Vec<Value> {
         let bodies = Replay::of(db).unwrap().log(T(1), T(8), 8).unwrap();
         let datoms = bodies.iter().flat_map(|body| &body.datoms);

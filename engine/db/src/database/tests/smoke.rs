@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use crate::novelty::Tuning;
 use crate::schema::bootstrap::{self, attr};
+use crate::tests::rows;
 use crate::{
-    AttrId, Batch, Columns, Datom, Db, EntityId, Incarnation, Keyword, Options, Point, Range, T, TxBody,
-    Value, ValueType,
+    AttrId, Datom, Db, EntityId, Incarnation, Keyword, Options, Point, Range, T, TxBody, Value, ValueType,
 };
 
 pub(super) const NAME: AttrId = AttrId(1001);
@@ -46,18 +46,6 @@ pub(super) fn declared(tuning: Tuning) -> Db {
 
 pub(super) fn text(text: &str) -> Value {
     Value::String(text.into())
-}
-
-pub(super) fn rows(db: &Db, range: &Range) -> Vec<Datom> {
-    let (mut batch, mut rows) = (Batch::new(None), Vec::new());
-    let mut scan = db.scan(range, Columns::ALL);
-    while scan.next(&mut batch).unwrap() {
-        for i in 0..batch.rows {
-            let (e, a) = (EntityId(batch.e[i]), AttrId(batch.a[i]));
-            rows.push(Datom { e, a, v: batch.v.get(i).to_value(), t: T(batch.t[i]), added: batch.added[i] });
-        }
-    }
-    rows
 }
 
 #[test]

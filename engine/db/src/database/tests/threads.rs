@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use super::check::rows;
 use crate::novelty::Tuning;
+use crate::tests::rows;
 use crate::{AttrId, Datom, Db, EntityId, Incarnation, Index, Options, Range, T, TxBody, Value};
 
 const COUNTED: AttrId = AttrId(1000);

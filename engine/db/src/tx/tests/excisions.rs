@@ -6,22 +6,15 @@ use annals_edn::Code;
 
 use super::{World, refused};
 use crate::build::build;
-use crate::database::tests::random::PortSink;
 use crate::segment::port::MemoryPort;
 use crate::segment::{Base, Build};
-use crate::{Batch, Columns, Datom, Db, Index, Lineage, Range, T};
+use crate::tests::{PortSink, rows};
+use crate::{Db, Index, Lineage, Range, T};
 
 /// Everything that a history and the log tell, but for the schema.
 fn told(world: &World) -> Vec<String> {
-    let (mut batch, mut all, past) = (Batch::new(None), Vec::new(), world.db.history());
-    let mut scan = past.scan(&Range::all(Index::Eavt), Columns::ALL);
-    while scan.next(&mut batch).expect("novelty is there") {
-        for row in 0..batch.rows {
-            let (e, a, t) = (crate::EntityId(batch.e[row]), crate::AttrId(batch.a[row]), T(batch.t[row]));
-            let datom = Datom { e, a, v: batch.v.get(row).to_value(), t, added: batch.added[row] };
-            all.push(world.show(&datom));
-        }
-    }
+    let history = rows(&world.db.history(), &Range::all(Index::Eavt));
+    let mut all: Vec<String> = history.iter().map(|datom| world.show(datom)).collect();
     for body in world.db.log(T(1), T(99), 99).expect("novelty is there") {
         all.extend(body.datoms.iter().map(|datom| world.show(datom)));
         all.extend(body.tempids.iter().map(|(name, _)| name.to_string()));
@@ -62,7 +55,7 @@ fn related() -> World {
 fn indexed(world: &World) -> Db {
     let port = Arc::new(MemoryPort::default());
     let job = Build { incarnation: world.db.incarnation(), raft_index: 1 };
-    let root = build(&world.db, job, Lineage::default(), &mut PortSink(&port)).expect("memory");
+    let root = build(&world.db, job, Lineage::default(), &mut PortSink::new(&port)).expect("memory");
     Db::open(Base::open(root, port).expect("it was built"))
 }
 

@@ -15,8 +15,9 @@ use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::value::Value;
 use crate::schema::bootstrap::attr;
 use crate::schema::{Cardinality, Schema, TupleKind};
+use crate::tests::rows;
 use crate::transaction::TxBody;
-use crate::{Batch, Columns, Db, Index, Range, T};
+use crate::{Db, Index, Range, T};
 
 const SCHEMA: &str = "[
   {:db/ident :k/x :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
@@ -226,19 +227,9 @@ fn is_ref(schema: &Schema, a: AttrId) -> bool {
 }
 
 fn scanned(db: &Db) -> Vec<Datom> {
-    let (mut batch, mut rows) = (Batch::new(None), Vec::new());
-    let mut scan = db.scan(&Range::all(Index::Eavt), Columns::ALL);
-    while scan.next(&mut batch).expect("novelty is there") {
-        rows.extend((0..batch.rows).map(|i| Datom {
-            e: EntityId(batch.e[i]),
-            a: AttrId(batch.a[i]),
-            v: batch.v.get(i).to_value(),
-            t: T(batch.t[i]),
-            added: batch.added[i],
-        }));
-    }
-    rows.retain(|datom| datom.t.0 > 0 && datom.a != attr::TX_INSTANT);
-    rows
+    let mut all = rows(db, &Range::all(Index::Eavt));
+    all.retain(|datom| datom.t.0 > 0 && datom.a != attr::TX_INSTANT);
+    all
 }
 
 fn run(options: Options, transactions: &[Vec<Draft>]) {

@@ -11,10 +11,10 @@ use super::World;
 use super::model::{ATTRS, Attr, Fact, Form, Model, What, Who};
 use crate::datoms::datom::Datom;
 use crate::datoms::form::form;
-use crate::datoms::id::EntityId;
 use crate::datoms::value::Value;
+use crate::tests::{attribute, rows};
 use crate::transaction::TxBody;
-use crate::{Batch, Columns, Db, Incarnation, Index, Options, Range, T};
+use crate::{Db, Incarnation, Index, Options, Range, T};
 
 /// A form before it is known which entities there are: small numbers to draw them by.
 #[derive(Clone, Debug)]
@@ -185,31 +185,12 @@ fn check_orders(world: &World, forms: &[Form], decided: &Result<Arc<TxBody>, Err
 
 /// Everything that is there now, of the model's attributes.
 fn present(world: &World) -> BTreeSet<Fact> {
-    let mut facts = BTreeSet::new();
-    for attr in &ATTRS {
-        let ident = crate::Keyword::new(&attr.ident[1..]);
-        let a = world.db.schema().attribute_of(&ident).expect("installed").id;
-        let mut batch = Batch::new(None);
-        let mut scan = world.db.scan(&Range::attr(a), Columns::ALL);
-        while scan.next(&mut batch).expect("novelty is there") {
-            for row in 0..batch.rows {
-                let (e, v) = (EntityId(batch.e[row]), batch.v.get(row).to_value());
-                facts.insert(fact_of(world, &Datom { e, a, v, t: T(batch.t[row]), added: true }));
-            }
-        }
-    }
-    facts
+    let of = |attr: &Attr| rows(&world.db, &Range::attr(attribute(&world.db, &attr.ident[1..])));
+    ATTRS.iter().flat_map(of).map(|datom| fact_of(world, &datom)).collect()
 }
 
 fn everything(db: &Db) -> Vec<String> {
-    let (mut batch, mut rows) = (Batch::new(None), Vec::new());
-    let mut scan = db.scan(&Range::all(Index::Eavt), Columns::ALL);
-    while scan.next(&mut batch).expect("novelty is there") {
-        rows.extend((0..batch.rows).map(|i| {
-            format!("{} {} {:?} {} {}", batch.e[i], batch.a[i], batch.v.get(i), batch.t[i], batch.added[i])
-        }));
-    }
-    rows
+    rows(db, &Range::all(Index::Eavt)).iter().map(|datom| format!("{datom:?}")).collect()
 }
 
 fn replayed(world: &World) -> Db {
