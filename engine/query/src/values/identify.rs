@@ -115,13 +115,7 @@ fn lookup(db: &Db, slots: &[Option<Value>], datum: &Datum) -> Result<Option<Enti
         (Some(ty), value) => convert(ty, value),
         (None, value) => Some(value.clone()),
     };
-    match wanted {
-        Some(Value::Uuid(id)) if attribute.id == annals_db::bootstrap::attr::TX_ID => {
-            Ok(db.transaction_by_client_id(id.bits())?.map(|body| EntityId::of_tx(body.t)))
-        }
-        Some(value) => db.lookup(attribute.id, &value.as_ref()),
-        None => Ok(None),
-    }
+    wanted.map_or(Ok(None), |value| annals_db::identify::lookup(db, &attribute, &value))
 }
 
 /// Resolves an ident or id to an attribute.

@@ -1,10 +1,8 @@
 //! Conversion between query values and EDN. Lists become vectors. `#float`, `#uri` and `#bytes` denote stored types,
 //! and `#regex` denotes a regular expression. Other tags are rejected.
 
-use std::sync::Arc;
-
 use annals_db::{Value, ValueRef};
-use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
+use annals_edn::{Code, Edn, Error, Node};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
@@ -88,46 +86,14 @@ fn tagged(tag: &str, inner: &Edn) -> Option<Value> {
 }
 
 /// The form of a stored value; a ref is its id.
+#[inline]
 #[must_use]
 pub fn value_to_edn(value: &ValueRef<'_>) -> Edn {
-    Edn::new(match *value {
-        ValueRef::Boolean(x) => Node::Bool(x),
-        ValueRef::Long(x) => Node::Long(x),
-        ValueRef::Ref(e) => Node::Long(e.as_long()),
-        ValueRef::BigInt(x) => Node::BigInt(x.clone()),
-        ValueRef::Float(x) => return Edn::tagged("float", Edn::double(shortest(x))),
-        ValueRef::Double(x) => Node::Double(x),
-        ValueRef::BigDec(x) => Node::BigDec(x.clone()),
-        ValueRef::Instant(x) => Node::Instant(x),
-        ValueRef::Uuid(x) => Node::Uuid(x),
-        ValueRef::Keyword(x) => Node::Keyword(Keyword::new(x)),
-        ValueRef::Symbol(x) => Node::Symbol(Symbol::new(x)),
-        ValueRef::String(x) => Node::Str(Arc::from(x)),
-        ValueRef::Uri(x) => return Edn::tagged("uri", Edn::string(x)),
-        ValueRef::Bytes(x) => return Edn::tagged("bytes", Edn::string(STANDARD.encode(x))),
-        ValueRef::Tuple(slots) => {
-            let slot =
-                |slot: &Option<Value>| slot.as_ref().map_or_else(Edn::nil, |v| value_to_edn(&v.as_ref()));
-            Node::Vector(slots.iter().map(slot).collect())
-        }
-    })
-}
-
-/// The double that prints as the float does: 0.1 rather than 0.10000000149011612.
-fn shortest(x: f32) -> f64 {
-    match x.is_finite() {
-        true => x.to_string().parse().expect("a float prints as a number"),
-        false => f64::from(x),
-    }
+    annals_db::form::form_ref(value)
 }
 
 /// Formats a datum for a message, truncating long values.
 #[must_use]
 pub fn show(datum: &Datum) -> String {
-    const MAX_CHARS: usize = 80;
-    let text = datum.to_edn().to_string();
-    match text.char_indices().nth(MAX_CHARS) {
-        Some((cut, _)) => format!("{}…", &text[..cut]),
-        None => text,
-    }
+    annals_db::identify::show(&datum.to_edn())
 }
