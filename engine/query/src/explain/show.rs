@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write};
 
-use annals_edn::{Edn, Node, Symbol};
+use annals_edn::Edn;
 
 use super::{Actual, Explanation, Inner, Operator};
 use crate::run::meter::Spent;
@@ -163,14 +163,14 @@ impl Explanation {
             ("rows", double(self.rows)),
             ("us", double(self.nanos / 1e3)),
             ("order", Edn::keyword(if self.streams.is_some() { "streamed" } else { "sorted" })),
-            ("distinct", Edn::new(Node::Bool(self.distinct))),
+            ("distinct", Edn::bool(self.distinct)),
         ];
         if let Some(lead) = &self.streams {
             entries.push(("by", symbol(lead)));
         }
         if let Some(planned) = &self.planned {
             let us = double(planned.nanos as f64 / 1e3);
-            entries.push(("plan", map(vec![("cached", Edn::new(Node::Bool(planned.cached))), ("us", us)])));
+            entries.push(("plan", map(vec![("cached", Edn::bool(planned.cached)), ("us", us)])));
         }
         if let Some(ran) = &self.ran {
             let run = vec![
@@ -251,18 +251,18 @@ fn map(entries: Vec<(&'static str, Edn)>) -> Edn {
 }
 
 fn long(n: u64) -> Edn {
-    Edn::new(Node::Long(n.try_into().unwrap_or(i64::MAX)))
+    Edn::long(n.try_into().unwrap_or(i64::MAX))
 }
 
 /// Rounds to one decimal place, which is enough for estimates and times.
 fn double(x: f64) -> Edn {
-    Edn::new(Node::Double((x * 10.0).round() / 10.0))
+    Edn::double((x * 10.0).round() / 10.0)
 }
 
 /// A variable as a symbol, or a constant as its text.
 fn symbol(name: &str) -> Edn {
     match name.starts_with('?') {
-        true => Edn::new(Node::Symbol(Symbol::new(name))),
+        true => Edn::symbol(name),
         false => Edn::string(name.to_owned()),
     }
 }

@@ -113,30 +113,27 @@ pub(crate) fn invalid(span: Span, message: impl Into<String>) -> Error {
 
 /// A variable: a symbol that starts with a question mark.
 pub(crate) fn variable(form: &Edn) -> Option<&Symbol> {
-    symbol(form).filter(|name| name.as_str().starts_with('?'))
+    form.as_symbol().filter(|name| name.as_str().starts_with('?'))
 }
 
 /// A source: a symbol that starts with a dollar sign.
 pub(crate) fn source(form: &Edn) -> Option<&Symbol> {
-    symbol(form).filter(|name| name.as_str().starts_with('$'))
+    form.as_symbol().filter(|name| name.as_str().starts_with('$'))
 }
 
 /// `_`
 pub(crate) fn is_blank(form: &Edn) -> bool {
-    symbol(form).is_some_and(|name| name.as_str() == "_")
+    is_symbol(form, "_")
 }
 
-/// Any symbol.
-pub(crate) fn symbol(form: &Edn) -> Option<&Symbol> {
-    match &form.node {
-        Node::Symbol(name) => Some(name),
-        _ => None,
-    }
+/// Whether `form` is the symbol `name`.
+pub(crate) fn is_symbol(form: &Edn, name: &str) -> bool {
+    form.as_symbol().is_some_and(|symbol| symbol.as_str() == name)
 }
 
 /// A symbol that is a name, rather than a variable, source, blank or other syntax.
 pub(crate) fn plain_symbol(form: &Edn) -> Option<&Symbol> {
-    symbol(form).filter(|name| {
+    form.as_symbol().filter(|name| {
         !name.as_str().starts_with(['?', '$', '%']) && !matches!(name.as_str(), "_" | "..." | ".")
     })
 }
@@ -152,16 +149,8 @@ pub(crate) fn called(form: &Edn) -> Option<&[Edn]> {
 
 /// If `form` is the call of an aggregate: the hint that says where aggregates belong.
 pub(crate) fn aggregate_hint(form: &Edn) -> Option<String> {
-    let name = symbol(called(form)?.first()?)?;
+    let name = called(form)?.first()?.as_symbol()?;
     Aggregate::is_named(name).then(|| Aggregate::placement_hint(name))
-}
-
-/// A list's or vector's elements.
-pub(crate) fn elements(form: &Edn) -> Option<&[Edn]> {
-    match &form.node {
-        Node::List(items) | Node::Vector(items) => Some(items),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

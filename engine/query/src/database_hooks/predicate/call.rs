@@ -9,6 +9,7 @@ use annals_db::{Actor, AttrId, Batch, Column, Columns, Db, EntityId, Function, K
 use annals_edn::{Code, Edn, Error, Node, Symbol};
 
 use super::Purpose;
+use crate::syntax::parse::is_symbol;
 use crate::syntax::stored::link::link;
 use crate::syntax::stored::predicate::{Predicate, STATES, claim_name};
 use crate::syntax::stored::template::variables;
@@ -187,8 +188,7 @@ impl CallQuery {
         let (mut row, mut bindings, mut clauses) = (vec![Edn::symbol(ROW)], Vec::new(), body.clauses.clone());
         for (at, arg) in args.iter().enumerate() {
             let param = body.params.get(at).and_then(Option::as_ref);
-            let is_named = |name: &str| arg.as_symbol().is_some_and(|symbol| symbol.as_str() == name);
-            let Some((part, _, column)) = PARTS.iter().find(|(_, name, _)| is_named(name)) else {
+            let Some((part, _, column)) = PARTS.iter().find(|(_, name, _)| is_symbol(arg, name)) else {
                 given.push(Given::of(predicate, arg, purpose)?);
                 bindings.push(param.cloned().unwrap_or_else(|| Edn::symbol("_")));
                 continue;

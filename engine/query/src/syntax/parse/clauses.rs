@@ -5,7 +5,7 @@ use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 use rustc_hash::FxHashSet;
 
 use super::names::Names;
-use super::{aggregate_hint, called, elements, inputs, is_blank, plain_symbol, source, symbol, variable};
+use super::{aggregate_hint, called, inputs, is_blank, is_symbol, plain_symbol, source, variable};
 use crate::functions::{Aggregate, Function, MATH_CONTEXT, check_callee, decimal_constant, makes_callee};
 use crate::syntax::ast::{Arg, At, Call, Clause, Not, Or, Pattern, RuleCall, SourceId, Term, VarId};
 
@@ -16,12 +16,12 @@ pub(crate) fn conjunction(forms: &[Edn], names: &mut Names) -> Result<Vec<Clause
 
 /// `(not)` excludes nothing.
 fn is_empty_not(form: &Edn) -> bool {
-    matches!(form.as_list(), Some([head]) if head.as_symbol().is_some_and(|name| name.as_str() == "not"))
+    matches!(form.as_list(), Some([head]) if is_symbol(head, "not"))
 }
 
 /// Parses a clause. Its first element determines its kind, in round or square brackets alike.
 fn clause(form: &Edn, names: &mut Names) -> Result<Clause, Error> {
-    let Some(items) = elements(form) else {
+    let Some(items) = form.as_seq() else {
         return Err(invalid(form, "invalid clause")
             .hint("enclose each clause in its own brackets: :where [?e :some/attribute ?x]"));
     };
@@ -158,16 +158,15 @@ fn pull(args: &[Edn], at: Span, names: &mut Names) -> Result<(Function, Vec<Arg>
             .at(at)
             .hint("write [(pull $ [:some/attribute] ?e) ?map], or (pull ?e [:some/attribute]) in :find"));
     };
-    let symbol = |name: &str| Edn::new(Node::Symbol(Symbol::new(name)));
-    let mut inputs = vec![symbol("$"), symbol("?e")];
+    let mut inputs = vec![Edn::symbol("$"), Edn::symbol("?e")];
     let mut given = vec![from.clone(), e.clone()];
     let mut pattern = quoted(pattern).unwrap_or(pattern).clone();
     if variable(&pattern).is_some() {
-        inputs.push(symbol("pattern"));
-        given.push(std::mem::replace(&mut pattern, symbol("pattern")));
+        inputs.push(Edn::symbol("pattern"));
+        given.push(std::mem::replace(&mut pattern, Edn::symbol("pattern")));
     }
-    let pulled = Edn::new(Node::List(vec![symbol("pull"), symbol("?e"), pattern]));
-    let mut query = vec![Edn::keyword("find"), pulled, symbol("."), Edn::keyword("in")];
+    let pulled = Edn::list(vec![Edn::symbol("pull"), Edn::symbol("?e"), pattern]);
+    let mut query = vec![Edn::keyword("find"), pulled, Edn::symbol("."), Edn::keyword("in")];
     query.append(&mut inputs);
     given.insert(0, Edn::vector(query));
     Ok((Function::Query, arguments(Function::Query, &given, names)?))
@@ -191,7 +190,7 @@ fn arguments(function: Function, forms: &[Edn], names: &mut Names) -> Result<Vec
         let arg = match (variable(form), source(form)) {
             (Some(name), _) => Arg::Var(names.var(name)),
             (_, Some(name)) => Arg::Source(names.source(name, form.span)?),
-            _ if function == Function::Query && symbol(form).is_some_and(|name| name.as_str() == "%") => {
+            _ if function == Function::Query && is_symbol(form, "%") => {
                 return Err(invalid(form, "% cannot be passed to a nested query").hint(
                     "declare the rules as an ordinary input, :in $ ?rules, and pass that variable: \
                      [(q [… :in $ % …] $ ?rules) ?x]",
@@ -202,7 +201,7 @@ fn arguments(function: Function, forms: &[Edn], names: &mut Names) -> Result<Vec
                 if quoted.is_none() && function != Function::Query {
                     plain_data(form)?;
                 }
-                let named = symbol(form).and_then(decimal_constant);
+                let named = form.as_symbol().and_then(decimal_constant);
                 let data = quoted.or(named.as_ref()).unwrap_or(form);
                 if function.takes_function(position, forms.len()) {
                     check_callee(data).map_err(|error| error.at(form.span))?;
@@ -221,28 +220,26 @@ fn plain_data(form: &Edn) -> Result<(), Error> {
     match &form.node {
         _ if variable(form).is_some() => Err(invalid(form, "a collection literal cannot contain a variable")
             .hint("build the collection with a function call: [(vector ?x 1) ?v]")),
-        Node::List(items) if items.first().and_then(symbol).is_some_and(makes_callee) => {
+        Node::List(items) if items.first().and_then(Edn::as_symbol).is_some_and(makes_callee) => {
             items[1..].iter().try_for_each(plain_data).map_err(|error| match items.iter().any(is_variable) {
                 true => error.hint("bind the function first: [(partial + ?n) ?f] [(map ?f ?xs) ?ys]"),
                 false => error,
             })
         }
-        Node::List(items)
-            if items.first().and_then(symbol).is_some_and(|name| name.as_str() == MATH_CONTEXT) =>
-        {
+        Node::List(items) if items.first().is_some_and(|head| is_symbol(head, MATH_CONTEXT)) => {
             items[1..].iter().try_for_each(plain_data).map_err(|error| {
                 error.hint("bind the context first: [(java.math.MathContext. ?digits) ?context]")
             })
         }
-        Node::List(items) if items.first().and_then(symbol).is_some_and(|name| name.as_str() == "fn") => {
+        Node::List(items) if items.first().is_some_and(|head| is_symbol(head, "fn")) => {
             Err(invalid(form, "function literals are not supported in queries").hint(
                 "pass a function name, or call the function for each element: \
                  [(identity ?xs) [?x ...]] [(* ?x ?x) ?y]",
             ))
         }
-        Node::List(items) if items.first().and_then(symbol).is_some() => {
+        Node::List(items) if items.first().and_then(Edn::as_symbol).is_some() => {
             let is_function =
-                symbol(&items[0]).is_some_and(|name| Function::resolve(name, items.len() - 1).is_ok());
+                items[0].as_symbol().is_some_and(|name| Function::resolve(name, items.len() - 1).is_ok());
             let hint = aggregate_hint(form).filter(|_| !is_function);
             Err(invalid(form, "function calls cannot be nested")
                 .hint(hint.as_deref().unwrap_or("bind the inner result first: [(* 2 ?x) ?y] [(< ?y 5)]")))
@@ -262,7 +259,7 @@ fn is_variable(form: &Edn) -> bool {
 /// What `(quote x)` quotes.
 fn quoted(form: &Edn) -> Option<&Edn> {
     match called(form)? {
-        [head, inner] if symbol(head).is_some_and(|name| name.as_str() == "quote") => Some(inner),
+        [head, inner] if is_symbol(head, "quote") => Some(inner),
         _ => None,
     }
 }
@@ -341,7 +338,7 @@ fn or_join(form: &Edn, rest: &[Edn], names: &mut Names) -> Result<Clause, Error>
 fn branch(form: &Edn, names: &mut Names) -> Result<Vec<Clause>, Error> {
     match &form.node {
         Node::List(items) | Node::Vector(items)
-            if items.first().and_then(symbol).is_some_and(|name| name.as_str() == "and") =>
+            if items.first().is_some_and(|head| is_symbol(head, "and")) =>
         {
             match items.len() {
                 1 => Err(invalid(form, "empty and clause")),
@@ -354,7 +351,7 @@ fn branch(form: &Edn, names: &mut Names) -> Result<Vec<Clause>, Error> {
 
 /// Parses `[?a ?b]` or `[[?a] ?b]`. Returns the variables and the number of leading ones that are required.
 fn join_head(form: &Edn, names: &mut Names) -> Result<(Vec<(Symbol, VarId)>, usize), Error> {
-    let Some(items) = elements(form) else {
+    let Some(items) = form.as_seq() else {
         return Err(invalid(form, "the join variables must be in a vector"));
     };
     let (required, rest) = required_first(items);
@@ -371,7 +368,7 @@ fn join_head(form: &Edn, names: &mut Names) -> Result<(Vec<(Symbol, VarId)>, usi
 
 /// Splits a head into its required variables, which come first in their own brackets, and the others.
 pub(crate) fn required_first(items: &[Edn]) -> (&[Edn], &[Edn]) {
-    match items.split_first().map(|(first, rest)| (elements(first), rest)) {
+    match items.split_first().map(|(first, rest)| (first.as_seq(), rest)) {
         Some((Some(required), rest)) => (required, rest),
         _ => (&[], items),
     }

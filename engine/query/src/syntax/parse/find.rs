@@ -6,7 +6,7 @@ use annals_edn::{Code, Edn, Error, Node, Symbol};
 
 use super::names::Names;
 use super::sections::Sections;
-use super::{aggregate_hint, called, invalid, source, symbol, variable};
+use super::{aggregate_hint, called, invalid, is_symbol, source, variable};
 use crate::functions::Aggregate;
 use crate::syntax::ast::{
     At, Find, FindElem, FindShape, Input, KeyKind, PullSpec, ReturnMap, SourceId, VarId,
@@ -19,19 +19,15 @@ pub(crate) fn parse(sections: &Sections<'_>, names: &mut Names, inputs: &[Input]
     let (shape, columns) = match forms {
         [one @ Edn { node: Node::Vector(inner), span }] if called(one).is_none() => match inner.as_slice() {
             [] => return Err(invalid(*span, ":find is empty")),
-            [column, dots] if is(dots, "...") => (FindShape::Collection, std::slice::from_ref(column)),
+            [column, dots] if is_symbol(dots, "...") => (FindShape::Collection, std::slice::from_ref(column)),
             columns => (FindShape::Tuple, columns),
         },
-        [column, dot] if is(dot, ".") => (FindShape::Scalar, std::slice::from_ref(column)),
+        [column, dot] if is_symbol(dot, ".") => (FindShape::Scalar, std::slice::from_ref(column)),
         columns => (FindShape::Relation, columns),
     };
     let mut element = |form| element(form, names, inputs);
     let elements = columns.iter().map(&mut element).collect::<Result<_, _>>()?;
     Ok(Find { shape, elements })
-}
-
-fn is(form: &Edn, text: &str) -> bool {
-    symbol(form).is_some_and(|name| name.as_str() == text)
 }
 
 fn element(form: &Edn, names: &mut Names, inputs: &[Input]) -> Result<FindElem, Error> {
@@ -40,8 +36,8 @@ fn element(form: &Edn, names: &mut Names, inputs: &[Input]) -> Result<FindElem, 
     }
     let Some(items) = called(form) else { return Err(not_a_variable(form)) };
     match items {
-        [head, rest @ ..] if is(head, "pull") => pull(form, rest, names, inputs),
-        [head, rest @ ..] => match symbol(head) {
+        [head, rest @ ..] if is_symbol(head, "pull") => pull(form, rest, names, inputs),
+        [head, rest @ ..] => match head.as_symbol() {
             Some(name) => aggregate(form, name, rest, names),
             None => Err(not_a_variable(head)),
         },
@@ -76,7 +72,7 @@ fn pull(form: &Edn, args: &[Edn], names: &mut Names, inputs: &[Input]) -> Result
         _ => return Err(Error::new(Code::InvalidPull, "pull takes an entity and a pattern").at(form.span)),
     };
     let var = column_var(var, names)?;
-    let pattern = match symbol(pattern) {
+    let pattern = match pattern.as_symbol() {
         Some(name) if variable(pattern).is_none() => PullSpec::Input(pull_input(name, pattern, inputs)?),
         Some(_) => {
             let error = Error::new(Code::InvalidPull, "a pull pattern cannot be a variable").at(pattern.span);
@@ -181,7 +177,7 @@ pub(crate) fn return_map(sections: &Sections<'_>, find: &Find) -> Result<Option<
     if find.shape != FindShape::Relation {
         return Err(invalid(part.span, "return maps require a relation in :find, without brackets or a dot"));
     }
-    let name = |form: &Edn| match symbol(form) {
+    let name = |form: &Edn| match form.as_symbol() {
         Some(name) if !name.as_str().starts_with(['?', '$', '%']) => Ok(name.clone()),
         _ => Err(invalid(form.span, "return map keys must be plain symbols")),
     };

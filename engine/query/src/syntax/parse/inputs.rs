@@ -4,7 +4,7 @@ use annals_edn::{Code, Edn, Error, Node};
 
 use super::names::Names;
 use super::sections::Sections;
-use super::{is_blank, source, symbol, variable};
+use super::{is_blank, is_symbol, source, variable};
 use crate::syntax::ast::{At, Binding, Input};
 
 /// The inputs; a query without `:in` has the one input `$`.
@@ -28,7 +28,7 @@ fn input(number: usize, form: &Edn, before: &[Input], names: &mut Names) -> Resu
         }
         return Ok(Input::Source(names.add_source(name, number), at));
     }
-    match symbol(form) {
+    match form.as_symbol() {
         Some(name) if name.as_str() == "%" => {
             match before.iter().any(|input| matches!(input, Input::Rules(_))) {
                 true => Err(super::invalid(form.span, "duplicate input % in :in")),
@@ -54,7 +54,7 @@ pub(crate) fn binding(form: &Edn, names: &mut Names) -> Result<Binding, Error> {
     let Node::Vector(items) = &form.node else { return Err(not_a_binding(form)) };
     match items.as_slice() {
         [] => Err(not_a_binding(form)),
-        [one, dots] if symbol(dots).is_some_and(|name| name.as_str() == "...") => match &one.node {
+        [one, dots] if is_symbol(dots, "...") => match &one.node {
             // A collection of tuples is a relation.
             Node::Vector(row) if !row.is_empty() => Ok(Binding::Relation(slots(row, names)?)),
             _ => Ok(Binding::Collection(slot(one, names)?)),

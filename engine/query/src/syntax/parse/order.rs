@@ -7,7 +7,7 @@ use annals_edn::{Edn, Error, Node};
 
 use super::names::Names;
 use super::sections::{Section, Sections};
-use super::{called, elements, invalid, symbol, variable};
+use super::{called, invalid, variable};
 use crate::syntax::ast::{Find, FindElem, OrderKey, VarId};
 
 /// The keys of `:order-by`.
@@ -59,17 +59,17 @@ fn column(form: &Edn, find: &Find, with: &[VarId], names: &Names) -> Result<usiz
 /// Whether `form` is the aggregate of that column, written again.
 fn is_aggregate(form: &Edn, elem: &FindElem, names: &Names) -> bool {
     let FindElem::Aggregate { aggregate, var, .. } = elem else { return false };
-    let Some([head, args @ .., last]) = elements(form) else { return false };
+    let Some([head, args @ .., last]) = form.as_seq() else { return false };
     let number = match args {
         [] => None,
         [Edn { node: Node::Long(n), .. }] => Some(*n as u64),
         _ => return false,
     };
-    let Some(name) = symbol(head) else { return false };
+    let Some(name) = head.as_symbol() else { return false };
     let same_var = variable(last).and_then(|name| names.known_var(name)) == Some(*var);
     if let crate::functions::Aggregate::Stored(constant) = aggregate {
         let spelled = names.constants[*constant as usize].form.as_seq().unwrap_or_default();
-        return same_var && spelled.last().and_then(symbol) == Some(name);
+        return same_var && spelled.last().and_then(Edn::as_symbol) == Some(name);
     }
     same_var && crate::functions::Aggregate::resolve(name, number).is_ok_and(|found| found == *aggregate)
 }

@@ -5,7 +5,7 @@ use annals_edn::{Code, Edn, Error, Node, Symbol};
 use rustc_hash::FxHashMap;
 
 use super::names::Names;
-use super::{aggregate_hint, clauses, elements, plain_symbol, variable};
+use super::{aggregate_hint, clauses, plain_symbol, variable};
 use crate::syntax::ast::{At, Branch, Clause, Rule, VarId, visit_clauses};
 
 /// The parsed rules that are called, and the names of all rules.
@@ -27,7 +27,7 @@ fn all(form: &Edn, names: &mut Names, clauses: &[Clause]) -> Result<Rules, Error
     let forms = match &form.node {
         Node::Nil => &[][..],
         Node::Set(items) => items,
-        _ => elements(form).ok_or_else(|| {
+        _ => form.as_seq().ok_or_else(|| {
             invalid(form, "expected a vector of rules")
                 .hint("for example, [[(name ?a ?b) [?a :some/attribute ?b]]]")
         })?,
@@ -63,18 +63,18 @@ fn all(form: &Edn, names: &mut Names, clauses: &[Clause]) -> Result<Rules, Error
 
 /// True for a rule head, such as `(name ?a ?b)`.
 fn is_head(form: &Edn) -> bool {
-    matches!(elements(form), Some([name, vars @ ..]) if plain_symbol(name).is_some() && vars.iter().all(is_of_head))
+    matches!(form.as_seq(), Some([name, vars @ ..]) if plain_symbol(name).is_some() && vars.iter().all(is_of_head))
 }
 
 /// `?a`, or `[?a]`
 fn is_of_head(form: &Edn) -> bool {
     variable(form).is_some()
-        || elements(form).is_some_and(|vars| vars.iter().all(|var| variable(var).is_some()))
+        || form.as_seq().is_some_and(|vars| vars.iter().all(|var| variable(var).is_some()))
 }
 
 /// True for `nil` and `[]`, which generated rule sets may contain.
 fn is_nothing(form: &Edn) -> bool {
-    matches!(form.node, Node::Nil) || elements(form).is_some_and(<[Edn]>::is_empty)
+    matches!(form.node, Node::Nil) || form.as_seq().is_some_and(<[Edn]>::is_empty)
 }
 
 /// The names of the rules that clauses call.
@@ -102,10 +102,10 @@ struct RuleForms<'a> {
 
 impl<'a> RuleForms<'a> {
     fn of(form: &'a Edn) -> Result<(&'a Symbol, RuleForms<'a>), Error> {
-        let Some([head_form, body @ ..]) = elements(form) else {
+        let Some([head_form, body @ ..]) = form.as_seq() else {
             return Err(invalid(form, "a rule must be a vector of a head and clauses"));
         };
-        let Some([name, vars @ ..]) = elements(head_form) else {
+        let Some([name, vars @ ..]) = head_form.as_seq() else {
             return Err(invalid(form, "a rule must start with its head")
                 .hint("a rule is a vector of a head and clauses: [(name ?a ?b) [?a :some/attribute ?b]]"));
         };

@@ -47,11 +47,10 @@ impl BodyQuery {
 
     /// A query that tests whether `clauses` have a solution.
     pub(crate) fn whether(params: &[FunctionParam], rules: Option<&Edn>, clauses: Option<&Edn>) -> BodyQuery {
-        let symbol = |name: &str| Edn::new(Node::Symbol(Symbol::new(name)));
-        let truth = Edn::new(Node::List(vec![symbol("ground"), Edn::bool(true)]));
+        let truth = Edn::list(vec![Edn::symbol("ground"), Edn::bool(true)]);
         let mut all = clauses.and_then(Edn::as_seq).unwrap_or_default().to_vec();
-        all.push(Edn::vector(vec![truth, symbol(OK)]));
-        let find = Edn::vector(vec![symbol(OK), symbol(".")]);
+        all.push(Edn::vector(vec![truth, Edn::symbol(OK)]));
+        let find = Edn::vector(vec![Edn::symbol(OK), Edn::symbol(".")]);
         BodyQuery::new(vec![(Edn::keyword("find"), find)], params, rules, Some(&Edn::vector(all)))
     }
 
@@ -66,9 +65,9 @@ impl BodyQuery {
         entries.iter().map(|(_, form)| form).chain(clauses).for_each(|form| variables(form, &mut used));
         let takes = |param: &&FunctionParam| param.vars.iter().any(|name| used.contains(name));
         let taken: Vec<&FunctionParam> = params.iter().filter(takes).collect();
-        let mut inputs = vec![Edn::new(Node::Symbol(Symbol::new("$")))];
+        let mut inputs = vec![Edn::symbol("$")];
         if rules.is_some() {
-            inputs.push(Edn::new(Node::Symbol(Symbol::new("%"))));
+            inputs.push(Edn::symbol("%"));
         }
         inputs.extend(taken.iter().map(|param| param.form.clone()));
         entries.push((Edn::keyword("in"), Edn::vector(inputs)));

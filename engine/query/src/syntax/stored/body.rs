@@ -7,8 +7,8 @@ use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 
 use super::ask::BodyQuery;
 use super::predicate::without_states;
-use super::template::{placeless, variables};
-use crate::syntax::parse::variable;
+use super::template::variables;
+use crate::syntax::parse::{is_blank, variable};
 
 const KEYS: [&str; 11] =
     ["lang", "params", "rules", "require", "where", "tx", "new", "else", "find", "with", "doc"];
@@ -79,7 +79,7 @@ impl Body {
             return Err(Error::new(Code::NotADataFunction, message)
                 .hint("rewrite it as data (see docs/functions.md) and transact it under the same ident"));
         }
-        let form = placeless(form);
+        let form = form.clone().without_spans();
         let parts = BodyEntries::of(&form)?;
         parts.check_language()?;
         let params = params(&parts)?;
@@ -134,7 +134,7 @@ fn invalid(part: &str, what: &str) -> Error {
 
 /// The entries of a map.
 struct BodyEntries<'a> {
-    entries: &'a [(Edn, Edn)],
+    map: &'a Edn,
 }
 
 impl<'a> BodyEntries<'a> {
@@ -152,12 +152,11 @@ impl<'a> BodyEntries<'a> {
                 });
             }
         }
-        Ok(BodyEntries { entries })
+        Ok(BodyEntries { map: form })
     }
 
     fn get(&self, name: &str) -> Option<&'a Edn> {
-        let found = |(key, _): &&(Edn, Edn)| key.as_keyword().is_some_and(|key| key.as_str() == name);
-        self.entries.iter().find(found).map(|(_, value)| value)
+        self.map.get(name)
     }
 
     fn vector(&self, name: &str) -> Result<Option<&'a [Edn]>, Error> {
@@ -183,8 +182,7 @@ fn params(parts: &BodyEntries<'_>) -> Result<Vec<FunctionParam>, Error> {
     for (number, form) in parts.vector("params")?.unwrap_or_default().iter().enumerate() {
         let mut vars = Vec::new();
         variables(form, &mut vars);
-        let blank = form.as_symbol().is_some_and(|name| name.as_str() == "_");
-        if vars.is_empty() && !blank {
+        if vars.is_empty() && !is_blank(form) {
             return Err(invalid(":params", &format!("{form} does not bind a variable"))
                 .hint("use ?x, _, [?x ?y], [?x ...] or [[?x ?y]] as a parameter"));
         }

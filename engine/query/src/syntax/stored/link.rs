@@ -206,7 +206,7 @@ impl Linker<'_> {
         };
         let rules = ask.rules().cloned().unwrap_or_else(Edn::nil);
         let spelled = Edn::vector(vec![ask.query.clone(), rules, Edn::new(Node::Symbol(name.clone()))]);
-        let call = vec![Edn::new(Node::Symbol(Symbol::new(STORED_AGGREGATE))), spelled, arg.clone()];
+        let call = vec![Edn::symbol(STORED_AGGREGATE), spelled, arg.clone()];
         self.find(&stored);
         Ok(Edn { node: Node::List(call), span: form.span })
     }
@@ -242,9 +242,8 @@ impl Linker<'_> {
             let message = format!("{ident} is a transaction function, which queries cannot call");
             return Err(Error::new(Code::NotADataFunction, message).with("function", ident));
         };
-        let symbol = |text: &str| Edn::new(Node::Symbol(Symbol::new(text)));
-        let quoted = Edn::new(Node::List(vec![symbol("quote"), ask.query.clone()]));
-        let mut call = vec![symbol("q"), quoted, symbol("$")];
+        let quoted = Edn::list(vec![Edn::symbol("quote"), ask.query.clone()]);
+        let mut call = vec![Edn::symbol("q"), quoted, Edn::symbol("$")];
         call.extend(ask.arguments(args));
         self.find(&stored);
         Ok(Some(Node::List(call)))

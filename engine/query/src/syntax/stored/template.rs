@@ -1,7 +1,7 @@
 //! Templates: forms that contain variables.
 
 use annals_db::Fuel;
-use annals_edn::{Edn, Error, Node, Span, Symbol};
+use annals_edn::{Edn, Error, Node, Symbol};
 use rustc_hash::FxHashMap;
 
 use crate::syntax::parse::variable;
@@ -49,20 +49,6 @@ pub(crate) fn variables(form: &Edn, found: &mut Vec<Symbol>) {
         found.push(name.clone());
     }
     children(form, &mut |child| variables(child, found));
-}
-
-/// A copy of the form without spans.
-pub(crate) fn placeless(form: &Edn) -> Edn {
-    let all = |items: &[Edn]| items.iter().map(placeless).collect();
-    let node = match &form.node {
-        Node::List(items) => Node::List(all(items)),
-        Node::Vector(items) => Node::Vector(all(items)),
-        Node::Set(items) => Node::Set(all(items)),
-        Node::Map(entries) => Node::Map(entries.iter().map(|(k, v)| (placeless(k), placeless(v))).collect()),
-        Node::Tagged(tag, inner) => Node::Tagged(tag.clone(), Box::new(placeless(inner))),
-        other => other.clone(),
-    };
-    Edn { node, span: Span::NONE }
 }
 
 fn count(form: &Edn) -> u64 {
