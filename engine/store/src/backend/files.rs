@@ -153,10 +153,12 @@ impl Files {
 
     /// The size and modification time of a file; `None` if it has been removed.
     fn about(&self, path: &Path) -> Result<Option<(u64, SystemTime)>> {
-        match fs::metadata(path).and_then(|about| Ok((about.len(), about.modified()?))) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            about => about.map(Some).map_err(|error| trouble(path, &error)),
-        }
+        if_found(path, fs::metadata(path).and_then(|about| Ok((about.len(), about.modified()?))))
+    }
+
+    fn content(&self, name: &str) -> Result<Option<Bytes>> {
+        let path = self.dir.join(name);
+        Ok(if_found(&path, fs::read(&path))?.map(Bytes::from))
     }
 
     /// Creates `path` with `bytes` unless it exists.
@@ -229,13 +231,8 @@ impl Backend for Files {
     }
 
     fn text(&self, name: &str) -> Result<Option<String>> {
-        let path = self.dir.join(name);
-        match fs::read(&path) {
-            // The caller detects the corruption when it parses the text.
-            Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(trouble(&path, &error)),
-        }
+        // The caller detects the corruption when it parses the text.
+        Ok(self.content(name)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
     fn put_text(&self, name: &str, text: &str) -> Result<()> {
@@ -257,11 +254,7 @@ impl Backend for Files {
         let mut folders = vec![String::new()];
         while let Some(within) = folders.pop() {
             let path = self.dir.join(folder).join(&within);
-            let entries = match fs::read_dir(&path) {
-                Err(error) if error.kind() == ErrorKind::NotFound => continue,
-                entries => entries.map_err(|error| trouble(&path, &error))?,
-            };
-            for entry in entries {
+            for entry in entries(&path)? {
                 let (name, kind) = entry
                     .and_then(|entry| Ok((entry.file_name(), entry.file_type()?)))
                     .map_err(|error| trouble(&path, &error))?;
@@ -284,10 +277,8 @@ impl Backend for Files {
     }
 
     fn remove(&self, names: Vec<String>) -> Result<()> {
-        names.iter().map(|name| self.dir.join(name)).try_for_each(|path| match fs::remove_file(&path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(trouble(&path, &error)),
-            _ => Ok(()),
-        })
+        let mut paths = names.iter().map(|name| self.dir.join(name));
+        paths.try_for_each(|path| if_found(&path, fs::remove_file(&path)).map(drop))
     }
 
     fn leftovers(&self, then: SystemTime) -> Result<Vec<String>> {
@@ -297,11 +288,7 @@ impl Backend for Files {
             hash.is_some_and(|hash| self.segment(&hash).exists())
         };
         let set_aside = self.names("seg")?.into_iter().map(|name| format!("seg/{name}")).filter(is_replaced);
-        let drafts = match fs::read_dir(&self.dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries.map_err(|error| trouble(&self.dir, &error))?,
-        };
-        let drafts = drafts.flatten().filter(|entry| owned::is_draft(&entry.path()));
+        let drafts = entries(&self.dir)?.flatten().filter(|entry| owned::is_draft(&entry.path()));
         let mut old = Vec::new();
         for name in drafts.map(|entry| entry.file_name().to_string_lossy().into_owned()).chain(set_aside) {
             if self.about(&self.dir.join(&name))?.is_some_and(|(_, written)| written < then) {
@@ -358,6 +345,19 @@ pub fn make_folder(folder: &Path) -> io::Result<()> {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
         _ if parent.as_os_str().is_empty() => File::open(".")?.sync_all(),
         _ => File::open(parent)?.sync_all(),
+    }
+}
+
+/// The entries of a directory; none if it does not exist.
+fn entries(folder: &Path) -> Result<impl Iterator<Item = io::Result<fs::DirEntry>>> {
+    Ok(if_found(folder, fs::read_dir(folder))?.into_iter().flatten())
+}
+
+/// The result of an operation on `path`; `None` if that does not exist.
+fn if_found<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some).map_err(|error| trouble(path, &error)),
     }
 }
 

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tempfile::TempPath;
 use uuid::Uuid;
 
-use super::{Files, Owner, make_folder, mounts, sync_folders, trouble};
+use super::{Files, Owner, entries, if_found, make_folder, mounts, sync_folders, trouble};
 use crate::backend::Backend;
 use crate::backend::shared::{SharedBackend, WARNINGS};
 use crate::{Result, owned};
@@ -42,15 +42,6 @@ impl Files {
         match draft.persist_noclobber(path).map_err(|failure| failure.error) {
             Err(error) if matches!(error.kind(), ErrorKind::AlreadyExists | ErrorKind::NotFound) => Ok(false),
             named => named.map(|()| true),
-        }
-    }
-
-    fn content(&self, name: &str) -> Result<Option<Bytes>> {
-        let path = self.dir.join(name);
-        match fs::read(&path) {
-            Ok(bytes) => Ok(Some(bytes.into())),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(trouble(&path, &error)),
         }
     }
 }
@@ -85,21 +76,14 @@ impl SharedBackend for Files {
 
     fn sync(&self, folder: &str) -> Result<()> {
         let path = self.dir.join(folder);
-        match sync_folders([path.as_path()]) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(trouble(&path, &error)),
-            _ => Ok(()),
-        }
+        if_found(&path, sync_folders([path.as_path()])).map(drop)
     }
 
     /// A walk over the files could miss all of a subdirectory's while they are replaced.
     fn folders(&self, folder: &str) -> Result<BTreeSet<String>> {
         let path = self.dir.join(folder);
         let mut names = BTreeSet::new();
-        let entries = match fs::read_dir(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(names),
-            entries => entries.map_err(|error| trouble(&path, &error))?,
-        };
-        for entry in entries {
+        for entry in entries(&path)? {
             let entry = entry.map_err(|error| trouble(&path, &error))?;
             // This follows a symbolic link, and fails if its target is missing.
             let target = fs::metadata(entry.path()).map_err(|error| trouble(&entry.path(), &error))?;
@@ -120,11 +104,7 @@ impl SharedBackend for Files {
     }
 
     fn occupant(&self) -> Result<Option<String>> {
-        let entries = match fs::read_dir(&self.dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            entries => entries.map_err(|error| trouble(&self.dir, &error))?,
-        };
-        let entries = entries.flatten().filter(|entry| !owned::is_draft(&entry.path()));
+        let entries = entries(&self.dir)?.flatten().filter(|entry| !owned::is_draft(&entry.path()));
         let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
         Ok(names.find(|name| !name.starts_with('.') && name != "lost+found"))
     }
