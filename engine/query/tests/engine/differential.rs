@@ -27,6 +27,7 @@ use annals_query::{Argument, Datum, Position, Prepared, QueryCtx, QueryLimits, R
 use coverage::Coverage;
 use data::{Domain, Seen, is_no_identifier};
 
+use crate::orders::shuffled;
 use crate::random::Random;
 
 /// The rows of a query.
@@ -265,12 +266,6 @@ fn work_in_orders(
 
 fn factorial(n: usize) -> usize {
     (1..=n).product()
-}
-
-fn shuffled(count: usize, random: &mut Random) -> Vec<usize> {
-    let mut order: Vec<usize> = (0..count).collect();
-    (1..count).rev().for_each(|i| order.swap(i, random.below(i + 1)));
-    order
 }
 
 /// What a filter hides is what its predicate says, datom by datom.

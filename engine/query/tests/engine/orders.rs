@@ -3,6 +3,7 @@
 use annals_db::Db;
 use annals_query::{Argument, Datum, QueryCtx};
 
+use crate::random::Random;
 use crate::support::{arguments, people, prepared};
 
 /// Orders tried of a query whose orders are too many to try all.
@@ -135,18 +136,15 @@ pub(crate) fn permutations(count: usize) -> Vec<Vec<usize>> {
     all
 }
 
+pub(crate) fn shuffled(count: usize, random: &mut Random) -> Vec<usize> {
+    let mut order: Vec<usize> = (0..count).collect();
+    (1..count).rev().for_each(|i| order.swap(i, random.below(i + 1)));
+    order
+}
+
 fn shuffles(count: usize) -> Vec<Vec<usize>> {
-    let mut seed = 0x1234_5678_9ABC_DEF1_u64;
-    let mut below = |bound: usize| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (seed >> 33) as usize % bound
-    };
-    let mut shuffled = || {
-        let mut order: Vec<usize> = (0..count).collect();
-        (1..count).rev().for_each(|i| order.swap(i, below(i + 1)));
-        order
-    };
-    (0..SHUFFLES).map(|_| shuffled()).collect()
+    let mut random = Random(1);
+    (0..SHUFFLES).map(|_| shuffled(count, &mut random)).collect()
 }
 
 /// Rows and work of one order.

@@ -3,9 +3,10 @@
 //! The expected results come from runs in which those rewrites do not apply: the attributes have no index, the view is
 //! the history of a database without retractions, and the inputs are collections of one element.
 
-use annals_db::{Db, Incarnation, Options, split_mix};
+use annals_db::{Db, Incarnation, Options};
 use annals_query::{Datum, QueryCtx};
 
+use crate::random::Random;
 use crate::support::{all, answer, apply, arguments, counted, index, prepared};
 
 const ITEMS: usize = 2000;
@@ -162,12 +163,12 @@ fn rewrites_preserve_results_and_errors() {
     let keysets = KEYSETS.iter().map(|keyset| format!("{KEYS} {keyset}"));
     let others =
         SELECTIVE.iter().map(|(clauses, ..)| clauses).chain(OTHERS).map(|clauses| (*clauses).to_owned());
-    let (mut state, mut with_rows, mut failed) = (38, 0, 0);
+    let (mut random, mut with_rows, mut failed) = (Random(38), 0, 0);
     for clauses in keysets.chain(others) {
         let rewritten = prepared(&query(&clauses), &arguments(&databases[0], "0 0"));
         for round in 0..2 * INPUTS.len() {
             // The first rounds try every input as `?a`. The others use only longs, as the rewrites assume.
-            let mut pick = |choices: usize| INPUTS[split_mix::next(&mut state) as usize % choices];
+            let mut pick = |choices: usize| INPUTS[random.below(choices)];
             let (a, b) = match INPUTS.get(round) {
                 Some(a) => (*a, pick(INPUTS.len())),
                 None => (pick(6), pick(6)),

@@ -1,23 +1,12 @@
 //! Random transactions on random databases: hidden values never affect a response, and forbidden facts never change.
 
-use annals_db::{Db, EntityId, Keyword, Options, Value, split_mix};
+use annals_db::{Db, EntityId, Keyword, Options, Value};
 
 use super::support::{ANY, APPEND, OPEN, OWN, PAIR, Writer, empty, with};
+use crate::random::Random;
 
 const SEEDS: u64 = 24;
 const TRANSACTIONS: usize = 40;
-
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, end: u64) -> u64 {
-        split_mix::next(&mut self.0) % end
-    }
-
-    fn pick<'a>(&mut self, all: &[&'a str]) -> &'a str {
-        all[self.below(all.len() as u64) as usize]
-    }
-}
 
 /// Entities 1 to 3 belong to tenant `a`, and have the same readable facts for the same `open` seed. Their secrets, and
 /// everything about entities 4 to 6, follow from `hidden`.
