@@ -5,6 +5,8 @@ use annals_edn::{Edn, Error, read_one};
 use annals_query::Datalog;
 use proptest::prelude::*;
 
+use crate::support::{context, try_apply};
+
 const SCHEMA: &str = "[
  {:db/ident :p/age :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
  {:db/ident :p/friend :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}
@@ -17,13 +19,7 @@ const SCHEMA: &str = "[
  {:db/ident :f/all :db/fn {:where [[?e :p/name ?n]] :tx [[:f/older ?e]]}}]";
 
 fn decide(db: &Db, tx_data: &Edn, fuel: u64, functions: &Datalog) -> Result<Vec<String>, Error> {
-    let context = Context {
-        now: 1_700_000_000_000 + db.basis().0 as i64,
-        limits: Limits { fuel, ..Limits::default() },
-        functions,
-        client_id: None,
-        request_hash: 0,
-    };
+    let context = Context { limits: Limits { fuel, ..Limits::default() }, ..context(db, functions) };
     let body = annals_db::transact(db, tx_data, &context)?;
     let mut shown: Vec<String> = body
         .datoms
@@ -34,31 +30,19 @@ fn decide(db: &Db, tx_data: &Edn, fuel: u64, functions: &Datalog) -> Result<Vec<
     Ok(shown)
 }
 
-fn commit(db: &Db, text: &str, functions: &Datalog) -> Result<Db, Error> {
-    let context = Context {
-        now: 1_700_000_000_000 + db.basis().0 as i64,
-        limits: Limits::default(),
-        functions,
-        client_id: None,
-        request_hash: 0,
-    };
-    let body = annals_db::transact(db, &read_one(text)?, &context)?;
-    db.apply(&body)
-}
-
 /// People `0..ages.len()` with their ages, and friends by number.
 fn people(ages: &[i64], friends: &[(usize, usize)], functions: &Datalog) -> Db {
     let db = Db::empty(Incarnation(3), Options::default());
-    let mut db = commit(&db, SCHEMA, functions).expect("the schema is sound");
+    let mut db = try_apply(&db, SCHEMA, functions).expect("the schema is sound");
     let person = |(i, age): (usize, &i64)| format!("{{:p/name \"{i}\" :p/age {age}}}");
     let all: Vec<String> = ages.iter().enumerate().map(person).collect();
-    db = commit(&db, &format!("[{}]", all.join(" ")), functions).expect("people are sound");
+    db = try_apply(&db, &format!("[{}]", all.join(" ")), functions).expect("people are sound");
     let n = ages.len();
     let bond = |(x, y): &(usize, usize)| {
         format!("[:db/add [:p/name \"{}\"] :p/friend [:p/name \"{}\"]]", x % n, y % n)
     };
     let all: Vec<String> = friends.iter().map(bond).collect();
-    commit(&db, &format!("[{}]", all.join(" ")), functions).expect("friends are sound")
+    try_apply(&db, &format!("[{}]", all.join(" ")), functions).expect("friends are sound")
 }
 
 fn call(kind: usize, who: usize, n: usize) -> String {
@@ -166,7 +150,7 @@ fn a_function_that_calls_itself_for_every_row_runs_out_of_fuel() {
     let db = people(&[1; 12], &[(0, 1)], &functions);
     let text =
         "[{:db/ident :f/burst :db/fn {:where [[?e :p/age _]] :tx [[:f/burst] [:db/add ?e :p/age 3]]}}]";
-    let db = commit(&db, text, &functions).expect("it may be written");
+    let db = try_apply(&db, text, &functions).expect("it may be written");
     let error =
         decide(&db, &read_one("[[:f/burst]]").expect("EDN"), 1_000_000, &functions).expect_err("ends");
     assert!(matches!(error.code(), Code::FuelExhausted | Code::TransactionTooLarge), "{error:?}");

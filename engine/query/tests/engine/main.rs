@@ -32,6 +32,7 @@ mod reports;
 mod rewrites;
 mod rules;
 mod samples;
+mod segments;
 mod shapes;
 mod spread;
 mod stream;

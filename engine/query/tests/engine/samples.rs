@@ -1,10 +1,10 @@
 //! Schemas, seed data and queries in the style of Datomic's samples.
 
-use annals_db::{Context, Db, Incarnation, Limits, NoFunctions, Options, transact};
+use annals_db::{Db, Incarnation, NoFunctions, Options};
 use annals_edn::{Code, Edn, read_one};
 use annals_query::{Pattern, pull};
 
-use crate::support::{answer, apply};
+use crate::support::{answer, apply, try_apply};
 
 const SCHEMA: &str = "[
  {:db/id #db/id[:db.part/db] :db/ident :stop/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one
@@ -21,14 +21,7 @@ const SCHEMA: &str = "[
  {:db/id #db/id[:db.part/tx] :db/txInstant #inst \"1970\"}]";
 
 fn refused(db: &Db, text: &str) -> Code {
-    let context = Context {
-        now: 9,
-        limits: Limits::default(),
-        functions: &NoFunctions,
-        client_id: None,
-        request_hash: 0,
-    };
-    transact(db, &read_one(text).expect("tx-data reads"), &context).expect_err("it is refused").code()
+    try_apply(db, text, &NoFunctions).err().expect("it is refused").code()
 }
 
 fn rows(db: &Db, query: &str) -> String {

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use annals_db::build::{SegmentSink, build};
 use annals_db::segment::port::MemoryPort;
-use annals_db::segment::{Base, Build, Hash};
-use annals_db::{Context, Db, Incarnation, Limits, Lineage, NoFunctions, Options, transact};
+use annals_db::{Context, Db, Functions, Incarnation, Limits, NoFunctions, Options, transact};
 use annals_edn::{Edn, Error, Forms, read_one};
 use annals_query::{Argument, Counters, Datum, Prepared, QueryCtx, Rows};
+
+use crate::segments::write_index;
 
 /// What people have.
 pub(crate) const SCHEMA: &str = "[
@@ -19,35 +19,28 @@ pub(crate) const SCHEMA: &str = "[
  {:db/ident :p/friend :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}
  {:db/ident :p/boss :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}]";
 
+/// The context of the transaction that follows `db`.
+pub(crate) fn context<'a>(db: &Db, functions: &'a dyn Functions) -> Context<'a> {
+    let now = 1_700_000_000_000 + db.basis().0 as i64;
+    Context { now, limits: Limits::default(), functions, client_id: None, request_hash: 0 }
+}
+
+/// Applies one transaction, unless it is rejected.
+pub(crate) fn try_apply(db: &Db, text: &str, functions: &dyn Functions) -> Result<Db, Error> {
+    let form = read_one(text).expect("tx-data reads");
+    db.apply(&transact(db, &form, &context(db, functions))?)
+}
+
 /// Applies one transaction.
 pub(crate) fn apply(db: &Db, text: &str) -> Db {
-    let context = Context {
-        now: 1_700_000_000_000 + db.basis().0 as i64,
-        limits: Limits::default(),
-        functions: &NoFunctions,
-        client_id: None,
-        request_hash: 0,
-    };
-    let form = read_one(text).expect("tx-data reads");
-    let body = transact(db, &form, &context).expect("the transaction is accepted");
-    db.apply(&body).expect("it continues the database")
+    try_apply(db, text, &NoFunctions).expect("the transaction is accepted")
 }
 
 /// The same database with its novelty written to segments.
 pub(crate) fn index(db: &Db) -> Db {
-    struct Sink(Arc<MemoryPort>);
-    impl SegmentSink for Sink {
-        fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<(), Error> {
-            self.0.put(hash, stored);
-            Ok(())
-        }
-    }
     // An index shares segments with the previous one.
     thread_local!(static SEGMENTS: Arc<MemoryPort> = Arc::default());
-    let (mut sink, job) =
-        (Sink(SEGMENTS.with(Arc::clone)), Build { incarnation: db.incarnation(), raft_index: db.basis().0 });
-    let root = build(db, job, Lineage::default(), &mut sink).expect("it is indexed");
-    db.adopt(Base::open(root, sink.0).expect("it opens")).expect("it is its own")
+    db.adopt(write_index(db, SEGMENTS.with(Arc::clone))).expect("it is its own")
 }
 
 /// `count` people with names, ages, sizes, friends and bosses that follow from their number.

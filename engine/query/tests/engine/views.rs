@@ -1,11 +1,13 @@
 //! Filtered database values, entities and index pulls, on in-memory values and in every combination of views.
 
-use annals_db::{Code, Context, Db, Function, Incarnation, Index, Keyword, Limits, Options, T, transact};
+use annals_db::{Code, Db, Function, Incarnation, Index, Keyword, Options, T};
 use annals_edn::{Edn, read_one};
 use annals_query::{
     Argument, Datalog, Entity, IndexPull, Navigated, Pattern, Prepared, QueryCtx, answer, filter, index_pull,
     pull,
 };
+
+use crate::support::try_apply;
 
 const PEOPLE: &str = "[
  {:db/ident :p/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
@@ -18,16 +20,7 @@ const PEOPLE: &str = "[
  {:db/ident :st/on}]";
 
 fn then(db: &Db, text: &str) -> Db {
-    let context = Context {
-        now: 1_700_000_000_000 + db.basis().0 as i64,
-        limits: Limits::default(),
-        functions: &Datalog::default(),
-        client_id: None,
-        request_hash: 0,
-    };
-    let body =
-        transact(db, &read_one(text).expect("tx-data reads"), &context).expect("the transaction is accepted");
-    db.apply(&body).expect("it continues the value")
+    try_apply(db, text, &Datalog::default()).expect("the transaction is accepted")
 }
 
 fn answer_on(db: &Db, query: &str) -> String {

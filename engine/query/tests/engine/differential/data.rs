@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use annals_db::build::{SegmentSink, build};
-use annals_db::segment::{Base, Build, Hash, MemoryPort};
-use annals_db::{Code, Context, Db, Error, Incarnation, Limits, Lineage, Options, T, TxBody, transact};
+use annals_db::{Code, Context, Db, Error, Incarnation, Limits, Options, T, TxBody, transact};
 use annals_edn::read_one;
 use annals_query::{Datalog, filter};
 
 use crate::random::Random;
+use crate::segments::write_index;
 
 /// Names of entities, as tempids and as values of the unique `:u`.
 pub const ENTITIES: usize = 9;
@@ -207,17 +206,7 @@ pub fn world(entities: usize, random: &mut Random) -> World {
 
 /// The value read from an index of all that it holds.
 fn indexed(db: &Db) -> Db {
-    struct Sink<'a>(&'a MemoryPort);
-    impl SegmentSink for Sink<'_> {
-        fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<(), Error> {
-            self.0.put(hash, stored);
-            Ok(())
-        }
-    }
-    let port = Arc::new(MemoryPort::default());
-    let job = Build { incarnation: db.incarnation(), raft_index: db.basis().0 };
-    let root = build(db, job, Lineage::default(), &mut Sink(&port)).expect("the index is written");
-    Db::open(Base::open(root, port).expect("the index opens"))
+    Db::open(write_index(db, Arc::default()))
 }
 
 /// A value of an attribute, from so few that joins find something.
