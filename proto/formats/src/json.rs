@@ -30,10 +30,10 @@ use annals_wire::value::untyped_decimal;
 use crate::footprint::Meter;
 use crate::syntax::{self, span};
 pub(crate) use scanner::scan;
-// For annals-files, which builds its records from the tokens. These are not a stable interface.
 pub use tags::{attribute_value, entity, input, transaction_form, value};
 pub(crate) use writer::{Bare, SAFE_INTEGERS, write_bare};
 pub use writer::{Style, to_string, write, write_cell, write_long, write_string};
+// For annals-files, which builds its records from the tokens. These are not a stable interface.
 #[doc(hidden)]
 pub use {
     crate::syntax::{Open, Token, Tokens},

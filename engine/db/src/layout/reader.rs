@@ -45,22 +45,28 @@ pub trait StoreReader {
         }
         let instants: Vec<_> = databases.iter().map(|one| (*one, self.last_instant(*one))).collect();
         let latest = instants.iter().max_by_key(|(one, instant)| recency(*one, instant.clone().ok()));
-        let latest = latest.map(|(one, _)| *one);
-        for (other, instant) in instants.into_iter().filter(|(one, _)| Some(*one) != latest) {
-            instant.map_err(|error| ambiguous(error, other))?;
+        let latest = latest.map_or(databases[0], |(one, _)| *one);
+        for (other, instant) in instants.into_iter().filter(|(one, _)| *one != latest) {
+            // A database without files has been pruned since the caller listed it.
+            if let Err(error) = instant
+                && !(self.root_numbers(other)?.is_empty() && self.lost_files(other)?.is_empty())
+            {
+                return Err(ambiguous(error, other, latest));
+            }
         }
-        Ok(latest)
+        Ok(Some(latest))
     }
 
     /// The commit time of the last transaction of a database, even if that follows a gap in its tail.
     fn last_instant(&self, incarnation: Incarnation) -> Result<i64> {
-        let number = self.newest_number(incarnation)?;
-        let gone = || Error::new(Code::DataLoss, format!("{} is missing", super::root(incarnation, number)));
-        let (_, root) = self.read_root(incarnation, number)?.ok_or_else(gone)?;
-        let last = self.pieces(incarnation)?.into_iter().max_by_key(|piece| piece.last);
-        let Some(last) = last.filter(|last| last.last > root.t.0) else { return Ok(root.last_instant) };
-        let (_, bodies) = self.read_piece(incarnation, last)?;
-        bodies.last().map_or(Ok(root.last_instant), |body| Ok(TxBody::head(body)?.instant))
+        loop {
+            let number = self.newest_number(incarnation)?;
+            let instant = last_instant_from(self, incarnation, number);
+            // A continuous backup removes the files that a newer root replaces.
+            if instant.is_ok() || self.newest_number(incarnation)? <= number {
+                return instant;
+            }
+        }
     }
 
     /// Fails if the store has lost a root or a transaction of a database that is newer than its newest root and `t`.
@@ -159,13 +165,28 @@ pub fn apply(db: Db, bodies: &[Bytes]) -> Result<Db> {
     bodies.iter().try_fold(db, |db, body| db.apply(&Arc::new(TxBody::decode(body)?)))
 }
 
-fn ambiguous(error: Error, other: Incarnation) -> Error {
+/// [`StoreReader::last_instant`], given the number of the newest root.
+fn last_instant_from(
+    store: &(impl StoreReader + ?Sized),
+    incarnation: Incarnation,
+    number: u64,
+) -> Result<i64> {
+    let gone = || Error::new(Code::DataLoss, format!("{} is missing", super::root(incarnation, number)));
+    let (_, root) = store.read_root(incarnation, number)?.ok_or_else(gone)?;
+    let last = store.pieces(incarnation)?.into_iter().max_by_key(|piece| piece.last);
+    let Some(last) = last.filter(|last| last.last > root.t.0) else { return Ok(root.last_instant) };
+    let (_, bodies) = store.read_piece(incarnation, last)?;
+    bodies.last().map_or(Ok(root.last_instant), |body| Ok(TxBody::head(body)?.instant))
+}
+
+fn ambiguous(error: Error, other: Incarnation, latest: Incarnation) -> Error {
     if !super::is_lost(&error) {
         return error;
     }
     error.hint(format!(
         "several databases have this name, and {} may be the most recent: run 'annals verify --repair', or restore \
-         one by the incarnation that 'annals backup list' shows",
-        other.to_hex()
+         the most recent of the others by its incarnation, {}",
+        other.to_hex(),
+        latest.to_hex()
     ))
 }

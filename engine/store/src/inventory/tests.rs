@@ -87,6 +87,7 @@ fn a_name_is_not_resolved_while_an_unreadable_database_may_be_the_most_recent() 
         fs::write(dir.path().join(&file), "corrupt").unwrap();
         let error = find("texts").unwrap_err();
         assert!(error.code() == Code::DataLoss && error.message().contains(&file), "{error:?}");
+        assert!(format!("{error:?}").contains(&other.to_hex()), "the hint names the readable one: {error:?}");
         assert_eq!((find(&other.to_hex()).unwrap(), store.list().unwrap().len()), (other, 2));
         fs::write(dir.path().join(&file), intact).unwrap();
     }

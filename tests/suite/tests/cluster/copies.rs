@@ -232,7 +232,9 @@ async fn a_prune_removes_earlier_databases_of_the_same_name() {
     // The follower was killed, perhaps while it held a lock.
     std::fs::remove_dir_all(Path::new(backup).join("busy")).expect("it is ours");
     assert_exit(&folder.output(&["backup", "prune", backup, "--keep", "2"]), 0, "an earlier database");
+    let reader = annalsdb::connect(backup).await.expect("the backup is listed");
     folder.ok(&["backup", "prune", backup, "--keep", "1"]);
+    reader.db(DATABASE).await.expect("the pruned database does not hide its successor");
     for (part, count) in [("roots", 1), ("tails", 0), ("databases", 2)] {
         assert_eq!(files(Path::new(backup).join(part)).len(), count, "{part}");
     }
