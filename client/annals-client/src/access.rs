@@ -9,7 +9,7 @@ use annals_wire::v1::access_service_client::AccessServiceClient;
 use tonic::transport::Channel;
 
 use crate::Result;
-use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES, retry};
+use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES, millis, retry};
 
 /// The timeout of calls that read no database.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,7 +32,7 @@ impl Client {
     /// `ACCESS_EXISTS`, `INVALID_ARGUMENT`, `ROLE_MISSING`; `CLUSTER_VERSION` until an upgrade is finalized.
     pub async fn update_access(&self, changes: Vec<Change>) -> Result<v1::UpdateAccessResponse> {
         let changes = changes.into_iter().map(|change| v1::AccessChange { change: Some(change) }).collect();
-        let request = v1::UpdateAccessRequest { changes, timeout_ms: TIMEOUT.as_millis() as u32 };
+        let request = v1::UpdateAccessRequest { changes, timeout_ms: millis(TIMEOUT) };
         let call = |channel, request| async move { service(channel).update_access(request).await };
         retry(self.shared.catalog(), TIMEOUT, &request, call).await
     }

@@ -219,7 +219,7 @@ impl Client {
             database: Some(self.value(database, read)),
             pattern: pattern.to_string(),
             entities: entities.to_vec(),
-            timeout_ms: timeout.as_millis() as u32,
+            timeout_ms: millis(timeout),
             answer_bytes: MESSAGE_BYTES as u32,
             ..v1::PullRequest::default()
         };
@@ -246,7 +246,7 @@ impl Client {
         let request = v1::CreateDatabaseRequest {
             name: name.to_string(),
             options: Some(options),
-            timeout_ms: DEFAULT_TIMEOUT.as_millis() as u32,
+            timeout_ms: millis(DEFAULT_TIMEOUT),
             if_not_exists,
         };
         let maybe_applied = MaybeApplied::default();
@@ -278,10 +278,8 @@ impl Client {
     /// # Errors
     /// `DB_NOT_FOUND`, `UNREACHABLE`.
     pub async fn delete_database(&self, name: &str) -> Result<()> {
-        let request = v1::DeleteDatabaseRequest {
-            name: name.to_string(),
-            timeout_ms: DEFAULT_TIMEOUT.as_millis() as u32,
-        };
+        let request =
+            v1::DeleteDatabaseRequest { name: name.to_string(), timeout_ms: millis(DEFAULT_TIMEOUT) };
         let maybe_applied = MaybeApplied::default();
         let delete = |channel, request: Request<v1::DeleteDatabaseRequest>| {
             maybe_applied.over(async move { databases(channel).delete_database(request).await })
@@ -308,8 +306,7 @@ impl Client {
         t: Option<u64>,
         timeout: Duration,
     ) -> Result<v1::SyncResponse> {
-        let request =
-            v1::SyncRequest { database: database.to_string(), t, timeout_ms: timeout.as_millis() as u32 };
+        let request = v1::SyncRequest { database: database.to_string(), t, timeout_ms: millis(timeout) };
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
             databases(channel).sync(request).await
         })
@@ -348,9 +345,14 @@ pub(crate) fn timeout_of(options: &v1::StreamOptions) -> Duration {
     }
 }
 
+/// A duration as a field of a request. A longer one than 49 days is capped, so that it cannot wrap to a short one.
+pub(crate) fn millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
 /// The stream options to send, with the client's defaults and limits filled in so that the server can enforce them.
 pub(crate) fn options_of(read: &Read) -> v1::StreamOptions {
-    let timeout_ms = u32::try_from(timeout_of(&read.options).as_millis()).unwrap_or(u32::MAX);
+    let timeout_ms = millis(timeout_of(&read.options));
     let answer_bytes = MESSAGE_BYTES as u32;
     v1::StreamOptions { timeout_ms, row_format: ROW_FORMAT, answer_bytes, ..read.options.clone() }
 }

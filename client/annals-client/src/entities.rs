@@ -3,7 +3,7 @@
 use annals_wire::v1;
 use annals_wire::value::to_edn;
 
-use crate::client::{Client, MESSAGE_BYTES, Read, options_of, queries, retry, timeout_of};
+use crate::client::{Client, MESSAGE_BYTES, Read, millis, options_of, queries, retry, timeout_of};
 use crate::results::{Results, Source};
 use crate::{Edn, Result};
 
@@ -57,7 +57,7 @@ impl Client {
             database: Some(self.value(database, read)),
             entities: entities.to_vec(),
             keys: keys.to_vec(),
-            timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
+            timeout_ms: millis(timeout),
             answer_bytes: MESSAGE_BYTES as u32,
             ..v1::EntityRequest::default()
         };
@@ -77,10 +77,8 @@ impl Client {
     /// As [`Client::query`].
     pub async fn db_stats(&self, database: &str, read: &Read) -> Result<v1::DbStatsResponse> {
         let timeout = timeout_of(&read.options);
-        let request = v1::DbStatsRequest {
-            database: Some(self.value(database, read)),
-            timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
-        };
+        let request =
+            v1::DbStatsRequest { database: Some(self.value(database, read)), timeout_ms: millis(timeout) };
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
             queries(channel).db_stats(request).await
         })

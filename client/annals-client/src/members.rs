@@ -6,7 +6,7 @@ use annals_wire::v1;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 
 use crate::Result;
-use crate::client::{Client, retry};
+use crate::client::{Client, millis, retry};
 
 /// The timeout of changes that do not wait for a member to catch up.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,7 +29,7 @@ impl Client {
     /// # Errors
     /// `MEMBER_NOT_FOUND`; `DEADLINE_EXCEEDED` if the member is still catching up.
     pub async fn promote_member(&self, number: u64, timeout: Duration) -> Result<()> {
-        let request = v1::PromoteMemberRequest { node_id: number, timeout_ms: timeout.as_millis() as u32 };
+        let request = v1::PromoteMemberRequest { node_id: number, timeout_ms: millis(timeout) };
         let call = retry(&self.shared.transactors, timeout, &request, |channel, request| async move {
             AdminServiceClient::new(channel).promote_member(request).await
         });
@@ -41,7 +41,7 @@ impl Client {
     /// # Errors
     /// `MEMBER_NOT_FOUND`, `QUORUM_AT_RISK`.
     pub async fn remove_member(&self, number: u64) -> Result<()> {
-        let timeout_ms = TIMEOUT.as_millis() as u32;
+        let timeout_ms = millis(TIMEOUT);
         let request = v1::RemoveMemberRequest { node_id: number, timeout_ms };
         let call = retry(&self.shared.transactors, TIMEOUT, &request, |channel, request| async move {
             AdminServiceClient::new(channel).remove_member(request).await
@@ -56,7 +56,7 @@ impl Client {
     /// `MEMBER_ALIVE`, `MEMBER_NOT_FOUND`; `DEADLINE_EXCEEDED` if the member is still catching up, in which case the
     /// replacement continues in the background.
     pub async fn replace_member(&self, number: u64, addr: Option<&str>, timeout: Duration) -> Result<()> {
-        let (addr, timeout_ms) = (addr.unwrap_or_default().to_string(), timeout.as_millis() as u32);
+        let (addr, timeout_ms) = (addr.unwrap_or_default().to_string(), millis(timeout));
         let request = v1::ReplaceMemberRequest { node_id: number, addr, timeout_ms };
         let call = retry(&self.shared.transactors, timeout, &request, |channel, request| async move {
             AdminServiceClient::new(channel).replace_member(request).await
@@ -69,7 +69,7 @@ impl Client {
     /// # Errors
     /// `CLUSTER_VERSION` if a member or a connected peer server does not support that version.
     pub async fn finalize_upgrade(&self) -> Result<v1::FinalizeUpgradeResponse> {
-        let request = v1::FinalizeUpgradeRequest { timeout_ms: TIMEOUT.as_millis() as u32 };
+        let request = v1::FinalizeUpgradeRequest { timeout_ms: millis(TIMEOUT) };
         let call = retry(&self.shared.transactors, TIMEOUT, &request, |channel, request| async move {
             AdminServiceClient::new(channel).finalize_upgrade(request).await
         });

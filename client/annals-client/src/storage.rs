@@ -8,7 +8,7 @@ use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use tonic::codegen::Bytes;
 
 use crate::Result;
-use crate::client::{Client, retry};
+use crate::client::{Client, millis, retry};
 
 /// The maximum number of hashes per request.
 const MAX_HASHES: usize = 1_024;
@@ -21,7 +21,7 @@ impl Client {
     /// # Errors
     /// `DB_NOT_FOUND`; `INVALID_ARGUMENT` for an empty database; `DEADLINE_EXCEEDED`.
     pub async fn checkpoint(&self, database: &str, timeout: Duration) -> Result<v1::DatabaseInfo> {
-        let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
+        let timeout_ms = millis(timeout);
         let request = v1::CheckpointRequest { database: database.to_string(), timeout_ms };
         let call = retry(&self.shared.transactors, timeout, &request, |channel, request| async move {
             AdminServiceClient::new(channel).checkpoint(request).await
@@ -61,7 +61,7 @@ impl Client {
             root_hash,
             // Lets a retry recognize the database that an earlier attempt created.
             incarnation: Bytes::copy_from_slice(uuid::Uuid::now_v7().as_bytes()),
-            timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
+            timeout_ms: millis(timeout),
         };
         let call = retry(&self.shared.transactors, timeout, &request, |channel, request| async move {
             AdminServiceClient::new(channel).restore_database(request).await

@@ -12,7 +12,7 @@ use tonic::Request;
 use uuid::Uuid;
 
 use crate::Result;
-use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES, retry, retry_over};
+use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES, millis, retry, retry_over};
 use crate::results::rows_of;
 
 /// The id of a transaction: 16 bytes chosen by the client. Requests with the same id and data are applied only once.
@@ -130,7 +130,7 @@ impl Client {
             database: database.to_string(),
             tx_id: id.0.to_vec().into(),
             tx_data: tx_data.to_string(),
-            timeout_ms: timeout.as_millis() as u32,
+            timeout_ms: millis(timeout),
             answer_bytes: MESSAGE_BYTES as u32,
             ..v1::TransactRequest::default()
         };
@@ -143,8 +143,8 @@ impl Client {
             &request,
             Connections::transactions,
             |transactions: Transactions, mut request: Request<v1::TransactRequest>| {
-                let left = deadline.saturating_duration_since(Instant::now()).as_millis();
-                request.get_mut().timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
+                let left = deadline.saturating_duration_since(Instant::now());
+                request.get_mut().timeout_ms = millis(left).max(1);
                 async move { maybe_applied.over(transactions.transact(request)).await }
             },
         )

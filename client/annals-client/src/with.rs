@@ -6,7 +6,7 @@ use annals_edn::Span;
 use annals_wire::v1;
 use tonic::codegen::Bytes;
 
-use crate::client::{Client, MESSAGE_BYTES, Read, queries, retry, timeout_of};
+use crate::client::{Client, MESSAGE_BYTES, Read, millis, queries, retry, timeout_of};
 use crate::transact::Report;
 use crate::{Code, Error, Result};
 
@@ -72,7 +72,7 @@ impl Client {
         let timeout = timeout_of(&read.options);
         let request = v1::SpeculateRequest {
             database: Some(self.value(database, read)),
-            timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
+            timeout_ms: millis(timeout),
             answer_bytes: MESSAGE_BYTES as u32,
         };
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {

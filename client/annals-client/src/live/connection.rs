@@ -13,7 +13,7 @@ use tonic::{Request, Status, Streaming};
 use super::ConnectionState;
 use super::state::Shared;
 use super::update::Update;
-use crate::client::{ROW_FORMAT, Read, live_service};
+use crate::client::{ROW_FORMAT, Read, live_service, millis};
 use crate::reconnect::{Reconnector, first_response, next_response};
 use crate::{Kind, Result};
 
@@ -73,7 +73,7 @@ fn first_request(shared: &Shared) -> v1::LiveRequest {
         database.incarnation = state.basis.incarnation.clone();
         database.seen_incarnation.clear();
     }
-    let min_interval_ms = u32::try_from(options.min_interval.as_millis()).unwrap_or(u32::MAX);
+    let min_interval_ms = millis(options.min_interval);
     let open = v1::LiveOpen { database: Some(database), min_interval_ms, row_format: ROW_FORMAT };
     v1::LiveRequest { open: Some(open), ..state.take_request() }
 }
