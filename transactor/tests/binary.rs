@@ -1,4 +1,4 @@
-//! The `annals-transactor` binary starts from a file and commits. tests/faults kills and restarts groups of transactors.
+//! The `annals-transactor` binary starts from a file and serves requests.
 
 use std::time::{Duration, Instant};
 

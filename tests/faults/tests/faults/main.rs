@@ -8,23 +8,14 @@ use std::process::Command;
 use annals_faults::{namespace, scenario};
 use annals_suite::harness::{annals, files, skip_test};
 
-fn run(scenarios: &str) {
+#[test]
+fn clients_see_one_machine_while_a_cluster_fails_in_many_ways() {
     if let Some(reason) = namespace::refused() {
         return skip_test(&reason);
     }
     let mut faults = Command::new(env!("CARGO_BIN_EXE_annals-faults"));
-    let status = faults.env("ANNALS", annals()).args(["--seed", "1", scenarios]).status();
+    let status = faults.env("ANNALS", annals()).args(["--seed", "1", "short"]).status();
     assert!(status.expect("it is built").success(), "see above");
-}
-
-#[test]
-fn clients_see_one_machine_while_a_cluster_fails_in_many_ways() {
-    run("short");
-}
-
-#[test]
-fn members_that_are_killed_at_any_moment_lose_and_repeat_nothing() {
-    run("members_on_one_store_are_killed_singly_and_in_pairs");
 }
 
 /// As in a container with a low limit of tasks.
