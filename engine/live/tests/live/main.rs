@@ -16,6 +16,8 @@ mod data;
 mod queries;
 #[path = "../../../query/tests/engine/random.rs"]
 mod random;
+#[path = "../../../query/tests/engine/segments.rs"]
+mod segments;
 
 mod causes;
 mod client;

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use annals_db::build::{SegmentSink, build};
-use annals_db::segment::{Base, Build, Hash, MemoryPort};
-use annals_db::{Context, Db, Incarnation, Limits, Lineage, Options, transact};
+use annals_db::segment::MemoryPort;
+use annals_db::{Context, Db, Incarnation, Limits, Options, transact};
 use annals_edn::{Error, read_one};
 use annals_query::Datalog;
+
+use crate::segments::write_index;
 
 /// The newest value of a database, and its segments.
 pub struct Timeline {
@@ -43,18 +44,7 @@ impl Timeline {
 
     /// Moves all novelty to segments.
     pub fn index(&mut self) {
-        let job = Build { incarnation: self.db.incarnation(), raft_index: self.db.basis().0 };
-        let root = build(&self.db, job, Lineage::default(), &mut Sink(&self.port)).expect("it is indexed");
-        let base = Base::open(root, self.port.clone()).expect("the index opens");
+        let base = write_index(&self.db, self.port.clone());
         self.db = self.db.adopt(base).expect("the index is of this database");
-    }
-}
-
-struct Sink<'a>(&'a MemoryPort);
-
-impl SegmentSink for Sink<'_> {
-    fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<(), Error> {
-        self.0.put(hash, stored);
-        Ok(())
     }
 }
