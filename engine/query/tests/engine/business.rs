@@ -11,7 +11,7 @@ use annals_edn::{Code, Error};
 use annals_query::{Position, QueryCtx, QueryLimits, Resources, SpillFile, SpillSpace, Timer, answer};
 
 use crate::disk::Disk;
-use crate::support::{apply, arguments, counted, index, prepared};
+use crate::support::{apply, arguments, counted, index, memory_budget, prepared, row_budget};
 
 const LINES: usize = 40_000;
 const PRODUCTS: usize = 700;
@@ -91,9 +91,9 @@ fn cores(count: usize) -> Resources {
 
 /// As text, which tells scales.
 fn ask(db: &Db, query: &str, resources: Resources, bytes: usize) -> Result<String, Error> {
-    let (args, limits) = (arguments(db, ""), QueryLimits { bytes, ..QueryLimits::default() });
+    let args = arguments(db, "");
     let prepared = prepared(query, &args).using(resources.into());
-    Ok(answer(&prepared, &args, QueryCtx { limits, ..QueryCtx::default() })?.to_string())
+    Ok(answer(&prepared, &args, memory_budget(bytes))?.to_string())
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn threads_share_the_limit_of_rows_and_count_as_one() {
     let alone = counted(&one, &args);
     assert_eq!(counted(&many, &args).steps, alone.steps);
     for (rows, code) in [(alone.produced, None), (alone.produced - 1, Some(Code::RowsBudgetExceeded))] {
-        let ctx = QueryCtx { limits: QueryLimits { rows, ..QueryLimits::default() }, ..QueryCtx::default() };
+        let ctx = row_budget(rows);
         assert_eq!(answer(&many, &args, ctx).err().map(|error| error.code()), code);
     }
 }

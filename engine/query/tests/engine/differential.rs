@@ -22,13 +22,14 @@ mod queries;
 use annals_db::{Db, Value};
 use annals_edn::{Code, Error, Forms, read_one};
 use annals_query::functions::compare::equal;
-use annals_query::{Argument, Datum, Position, Prepared, QueryCtx, QueryLimits, Resources, Rows};
+use annals_query::{Argument, Datum, Position, Prepared, QueryCtx, Resources, Rows};
 
 use coverage::Coverage;
 use data::{Domain, Seen, is_no_identifier};
 
 use crate::orders::shuffled;
 use crate::random::Random;
+use crate::support::{memory_budget, rest, row_budget};
 
 /// The rows of a query.
 type Answer = Result<Vec<Vec<Datum>>, Error>;
@@ -88,16 +89,6 @@ fn covered(rows: Result<Rows<'_>, Error>, operators: &mut Coverage) -> Answer {
     Ok(found)
 }
 
-fn rest(rows: &mut Rows<'_>) -> Answer {
-    let mut found = Vec::new();
-    while let Some(batch) = rows.next()? {
-        found.extend(
-            (0..batch.rows).map(|at| batch.columns.iter().map(|column| column.get(at)).collect::<Vec<_>>()),
-        );
-    }
-    Ok(found)
-}
-
 fn arguments(db: &Db, asked: &queries::Asked) -> Vec<Argument> {
     let form = |arg: &String| Argument::Form(read_one(arg).expect("generated arguments are EDN"));
     std::iter::once(Argument::Db(db.clone())).chain(asked.args.iter().map(form)).collect()
@@ -141,10 +132,7 @@ fn resumed(
 fn on_threads_and_disk(form: &annals_edn::Edn, args: &[Argument]) -> Vec<Answer> {
     let resources = Resources::new(3).with_part_rows(1).with_spill(crate::disk::Disk::default());
     let prepared = Prepared::new(form, args).expect("it was before").using(resources.into());
-    let within = |bytes| {
-        let limits = QueryLimits { bytes, ..QueryLimits::default() };
-        taken(prepared.run(args, QueryCtx { limits, ..QueryCtx::default() }))
-    };
+    let within = |bytes| taken(prepared.run(args, memory_budget(bytes)));
     let fits =
         |answer: &Answer| !answer.as_ref().is_err_and(|error| error.code() == Code::MemoryBudgetExceeded);
     (8..16).map(|bits| within(1 << bits)).find(fits).into_iter().chain([within(1 << 30)]).collect()
@@ -152,8 +140,7 @@ fn on_threads_and_disk(form: &annals_edn::Edn, args: &[Argument]) -> Vec<Answer>
 
 /// For a query that the naive evaluator cannot answer, compares the runs that succeed or divide by zero.
 fn check_plans(seen: &Seen, prepared: &Prepared, asked: &queries::Asked) {
-    let limits = QueryLimits { rows: MAX_PRODUCED, ..QueryLimits::default() };
-    let (ctx, args) = (QueryCtx { limits, ..QueryCtx::default() }, arguments(&seen.db, asked));
+    let (ctx, args) = (row_budget(MAX_PRODUCED), arguments(&seen.db, asked));
     let outcome = |answer: Answer| match answer.map_err(|error| error.code()) {
         Err(Code::Internal) => panic!("an internal error: {}", describe(seen, asked)),
         Err(code) if code != Code::DivisionByZero => None,
@@ -202,7 +189,7 @@ fn ask(
         Err(error) => panic!("{error:?}: {}", what()),
     };
     assert_eq!(found, wanted, "{}", what());
-    let limits = QueryLimits { rows: MAX_PRODUCED, ..QueryLimits::default() };
+    let ctx = row_budget(MAX_PRODUCED);
     let same = |other: Answer, how: &str| match other {
         Ok(other) => assert_eq!(other, found, "{how}: {}", what()),
         // A computed text that meets an entity is refused by some plans and matches nothing in others.
@@ -214,7 +201,6 @@ fn ask(
     };
     let first_plan = random.below(1000) as u64;
     for seed in first_plan..first_plan + PLANS {
-        let ctx = QueryCtx { limits, ..QueryCtx::default() };
         same(
             covered(prepared.run_any_plan(&args, ctx, seed), &mut counts.operators),
             &format!("plan {seed}"),

@@ -5,11 +5,11 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use annals_edn::{Code, Error};
-use annals_query::{Argument, Datum, Governor, Prepared, QueryCtx, QueryLimits, Resources, Timer};
+use annals_query::{Argument, Datum, Governor, Prepared, QueryCtx, Resources, Timer};
 
 use crate::disk::Disk;
 use crate::random::Random;
-use crate::support::{all, answer, arguments, index, people, prepared};
+use crate::support::{all, answer, arguments, index, memory_budget, people, prepared};
 
 /// Between them, these reach every step that asks whether memory is available.
 const QUERIES: [&str; 9] = [
@@ -99,10 +99,8 @@ fn large_values_count_toward_the_memory_limit() {
         ("[:find ?n :where [(range 1000000) ?v] [(count ?v) ?n]]".to_owned(), ""),
     ];
     for (query, rules) in cases {
-        let (args, limits) =
-            (arguments(&db, rules), QueryLimits { bytes: 1 << 20, ..QueryLimits::default() });
-        let ended =
-            prepared(&query, &args).run(&args, QueryCtx { limits, ..QueryCtx::default() }).and_then(all);
+        let args = arguments(&db, rules);
+        let ended = prepared(&query, &args).run(&args, memory_budget(1 << 20)).and_then(all);
         assert_eq!(ended.map_err(|error| error.code()), Err(Code::MemoryBudgetExceeded), "{query}");
     }
 }
@@ -114,10 +112,9 @@ fn a_long_string_is_not_copied_for_each_row() {
         "[:find ?s (count ?k) :where {LONG} [(range 3) [?n ...]] [(* ?n 999) ?end] [(subs ?long 0 ?end) ?s]
                                      [(range ?n 2000) [?k ...]] :order-by (count ?k) :desc]"
     );
-    let (disk, limits) = (Disk::default(), QueryLimits { bytes: 2 << 20, ..QueryLimits::default() });
-    let prepared = prepared(&query, &args).using(Resources::new(1).with_spill(disk).into());
+    let prepared = prepared(&query, &args).using(Resources::new(1).with_spill(Disk::default()).into());
     let row =
         |n: usize| vec![Datum::text(&"ten bytes ".repeat(200)[..n * 999]), Datum::long(2000 - n as i64)];
-    let found = prepared.run(&args, QueryCtx { limits, ..QueryCtx::default() }).and_then(all);
+    let found = prepared.run(&args, memory_budget(2 << 20)).and_then(all);
     assert_eq!(found.expect("it fits"), [row(0), row(1), row(2)]);
 }

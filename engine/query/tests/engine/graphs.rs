@@ -4,10 +4,10 @@ use std::collections::{BTreeSet, HashSet};
 
 use annals_db::{Db, Incarnation, Options};
 use annals_edn::Code;
-use annals_query::{Datum, QueryCtx, QueryLimits};
+use annals_query::{Datum, QueryCtx};
 
 use crate::random::Random;
-use crate::support::{all, answer, apply, arguments, counted, index, prepared};
+use crate::support::{all, answer, apply, arguments, counted, index, memory_budget, prepared};
 
 const SCHEMA: &str = "[
  {:db/ident :n :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
@@ -105,8 +105,7 @@ fn cycles_are_found_if_the_edges_do_not_fit_in_memory() {
         (0..6000).flat_map(|n| [1, 2, 7, 50, 5997].map(|step| (n, (n + step) % 6000))).collect();
     let args = arguments(&change(&nodes(6000, |_| String::new()), "add", &edges), "");
     let query = format!("[:find ?a ?b ?c :where {TRIANGLES}]");
-    let limits = QueryLimits { bytes: 1 << 20, ..QueryLimits::default() };
-    let rows = prepared(&query, &args).run(&args, QueryCtx { limits, ..QueryCtx::default() });
+    let rows = prepared(&query, &args).run(&args, memory_budget(1 << 20));
     assert_eq!(all(rows.expect("it starts")).expect("it runs").len(), triangles(&edges).len());
 }
 
@@ -160,8 +159,7 @@ fn a_range_join_stays_within_the_memory_limit_when_its_fan_out_jumps() {
     let db = nodes(4096, |n| format!(":at {n} :from {}", if n < 2048 { 5000 } else { -1 }));
     let args = arguments(&db, "");
     let query = "[:find (count ?b) . :with ?a :where [?a :from ?low] [?b :at ?v] [(>= ?v ?low)]]";
-    let ctx =
-        QueryCtx { limits: QueryLimits { bytes: 1 << 26, ..QueryLimits::default() }, ..QueryCtx::default() };
+    let ctx = memory_budget(1 << 26);
     let found = all(prepared(query, &args).run(&args, ctx).expect("it starts")).expect("it runs");
     assert_eq!(found, [[Datum::Value(annals_db::Value::Long(2048 * 4096))]]);
 }

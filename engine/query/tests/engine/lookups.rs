@@ -8,9 +8,9 @@ use annals_db::segment::{Base, Build, Hash, Segment, SegmentPort};
 use annals_db::split_mix::nth;
 use annals_db::{Db, Incarnation, Lineage, Options};
 use annals_edn::Error;
-use annals_query::{Datum, QueryCtx, QueryLimits};
+use annals_query::{Datum, QueryCtx};
 
-use crate::support::{all, answer, apply, arguments, index, prepared};
+use crate::support::{all, answer, apply, arguments, index, memory_budget, prepared};
 
 /// Enough rows for a table to store narrow values.
 const ITEMS: u64 = 17_000;
@@ -100,9 +100,7 @@ fn check_join(db: &Db, left: &str, right: &str) {
     let (query, args) = (format!("[:find ?o ?k {out} :where [?o :{left} ?k] {right}]"), arguments(db, ""));
     let prepared = prepared(&query, &args);
     for seed in 0..8 {
-        let limits =
-            QueryLimits { bytes: if seed % 4 == 3 { 2 << 20 } else { 1 << 30 }, ..QueryLimits::default() };
-        let ctx = QueryCtx { limits, ..QueryCtx::default() };
+        let ctx = memory_budget(if seed % 4 == 3 { 2 << 20 } else { 1 << 30 });
         let rows = if seed == 0 { prepared.run(&args, ctx) } else { prepared.run_any_plan(&args, ctx, seed) };
         let mut found = printed(all(rows.expect("it starts")).expect("it runs"));
         found.sort();

@@ -2,10 +2,10 @@
 
 use annals_db::{Db, T};
 use annals_edn::{Code, Edn, Error};
-use annals_query::{Argument, Datum, Prepared, QueryCtx, QueryLimits};
+use annals_query::{Argument, Datum, Prepared, QueryCtx};
 
 use crate::random::Random;
-use crate::support::{all, answer, apply, arguments, counted, people, prepared};
+use crate::support::{all, answer, apply, arguments, counted, memory_budget, people, prepared, row_budget};
 
 /// Clauses that bind what the nested query is given.
 const GIVEN: &[&str] = &[
@@ -109,8 +109,7 @@ fn what_is_asked_at_once_is_answered_as_one_by_one() {
         let what = || format!("{whole} on {:?}", asked.view());
         // Little memory means that fewer are asked at a time.
         for bytes in [1 << 30, 100_000] {
-            let limits = QueryLimits { bytes, ..QueryLimits::default() };
-            match run(&whole, &dbs, QueryCtx { limits, ..QueryCtx::default() }) {
+            match run(&whole, &dbs, memory_budget(bytes)) {
                 Ok(found) => assert!(errors.is_empty() && shown(found) == rows, "{}", what()),
                 Err(error) if error.code() == Code::MemoryBudgetExceeded && bytes < 1 << 30 => {}
                 Err(error) => assert!(errors.contains(&error.code()), "{error:?}: {}", what()),
@@ -211,8 +210,7 @@ fn two_grouped_subqueries_are_joined_by_key() {
                   [(q [:find ?k (count ?f) :where [?k :p/nick ?f]] $) [[?k ?m]]]]";
     let args = arguments(&people(3000), "");
     // All pairs would exceed this limit.
-    let limits = QueryLimits { rows: 50_000, ..QueryLimits::default() };
-    let rows = run(query, &args, QueryCtx { limits, ..QueryCtx::default() });
+    let rows = run(query, &args, row_budget(50_000));
     assert_eq!(rows.expect("it runs"), [[Datum::long(3000), Datum::long(2000)]]);
 }
 
@@ -220,8 +218,7 @@ fn two_grouped_subqueries_are_joined_by_key() {
 fn an_offset_does_not_hide_that_a_subquery_ran_out_of_memory() {
     let query =
         "[:find ?k ?n :where [(q [:find ?k (count ?f) :where [?k :p/friend ?f]] $) [[?k ?n]]] :offset 3]";
-    let limits = QueryLimits { bytes: 20_000, ..QueryLimits::default() };
-    let rows = run(query, &arguments(&people(2000), ""), QueryCtx { limits, ..QueryCtx::default() });
+    let rows = run(query, &arguments(&people(2000), ""), memory_budget(20_000));
     assert_eq!(rows.map_err(|error| error.code()), Err(Code::MemoryBudgetExceeded));
 }
 
@@ -268,8 +265,7 @@ fn answers_take_no_more_memory_than_a_query_has() {
             "[:find (count ?m) . :where [_ :p/email ?m]
               [(q [:find {found} :in $ ?m :where [_ :p/email ?o] [(!= ?o ?m)]] $ ?m) ?all]]"
         );
-        let limits = QueryLimits { bytes, ..QueryLimits::default() };
-        let rows = run(&query, &args, QueryCtx { limits, ..QueryCtx::default() });
+        let rows = run(&query, &args, memory_budget(bytes));
         rows.map(|rows| rows[0][0].clone()).map_err(|error| error.code())
     };
     assert_eq!(counted("[?o ...]", 1 << 30), Ok(Datum::long(1000)));
@@ -327,12 +323,7 @@ fn nested_queries_share_the_budget_of_rows() {
     let args = arguments(&people(1000), "");
     let query = "[:find ?a ?m :where [_ :p/age ?a]
                   [(q [:find (count ?x) . :with ?y :in $ ?a :where [?x :p/age ?a] [?y :p/size _]] $ ?a) ?m]]";
-    let limited = |rows| {
-        let limits = QueryLimits { rows, ..QueryLimits::default() };
-        run(query, &args, QueryCtx { limits, ..QueryCtx::default() })
-            .map(|rows| rows.len())
-            .map_err(|e| e.code())
-    };
+    let limited = |rows| run(query, &args, row_budget(rows)).map(|rows| rows.len()).map_err(|e| e.code());
     assert_eq!(limited(2_000_000), Ok(90));
     assert_eq!(limited(500_000), Err(Code::RowsBudgetExceeded));
 }

@@ -4,7 +4,7 @@ use annals_db::Db;
 use annals_query::{Argument, Datum, QueryCtx};
 
 use crate::random::Random;
-use crate::support::{arguments, people, prepared};
+use crate::support::{arguments, people, prepared, rest};
 
 /// Orders tried of a query whose orders are too many to try all.
 const SHUFFLES: usize = 200;
@@ -156,10 +156,7 @@ fn run(db: &Db, case: &Case, order: &[usize]) -> (Vec<Vec<Datum>>, u64) {
     let args: Vec<Argument> = arguments(db, &args.replace("RULES", RULES));
     let prepared = prepared(&query, &args);
     let mut rows = prepared.run(&args, QueryCtx::default()).expect("it starts");
-    let mut found = Vec::new();
-    while let Some(batch) = rows.next().unwrap_or_else(|error| panic!("{error}: {query}")) {
-        found.extend((0..batch.rows).map(|i| batch.columns.iter().map(|col| col.get(i)).collect()));
-    }
+    let found = rest(&mut rows).unwrap_or_else(|error| panic!("{error}: {query}"));
     let counters = rows.counters();
     (found, counters.datoms + counters.produced)
 }

@@ -4,7 +4,7 @@ use annals_db::{Db, Incarnation, Options};
 use annals_query::{Datum, QueryCtx, QueryLimits, Resources};
 
 use crate::disk::Disk;
-use crate::support::{all, answer, apply, arguments, by_every_plan, counted, index, prepared};
+use crate::support::{all, answer, apply, arguments, by_every_plan, counted, index, memory_budget, prepared};
 
 const SCHEMA: &str = "[
  {:db/ident :user/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
@@ -107,8 +107,7 @@ fn a_tie_that_exceeds_the_memory_limit_is_left_to_the_fallback() {
         "[:find ?era ?n ?title ?name :where [?p :post/era ?era] {SHOWN} :order-by ?era ?n :desc :limit 3]"
     );
     let page = prepared(&query, &args).using(Resources::new(1).with_spill(Disk::default()).into());
-    let ctx =
-        QueryCtx { limits: QueryLimits { bytes: 1 << 19, ..QueryLimits::default() }, ..QueryCtx::default() };
+    let ctx = memory_budget(1 << 19);
     let found = all(page.run(&args, ctx).expect("it starts")).expect("it runs");
     let numbers: Vec<Datum> = found.iter().map(|row| row[1].clone()).collect();
     assert_eq!(numbers, [11_999, 11_998, 11_997].map(|n| Datum::Value(annals_db::Value::Long(n))));

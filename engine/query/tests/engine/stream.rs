@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use annals_edn::Code;
 use annals_query::{Position, QueryCtx, QueryLimits};
 
-use crate::support::{all, answer, apply, arguments, by_every_plan, counted, people, prepared};
+use crate::support::{
+    all, answer, apply, arguments, by_every_plan, counted, memory_budget, people, prepared,
+};
 
 #[test]
 fn the_first_rows_leave_before_the_scan_ends() {
@@ -211,7 +213,6 @@ fn views_of_the_past_answer_as_the_past() {
 #[test]
 fn rows_that_repeat_others_are_not_held() {
     let db = people(20_000);
-    let limits = QueryLimits { bytes: 256 << 10, ..QueryLimits::default() };
     // By value, by entity, and of two variables: 20,000 rows take more than the budget, and the answer little of it.
     for (query, found) in [
         ("[:find [?n ...] :where [_ :p/name ?n]]", 5),
@@ -219,7 +220,7 @@ fn rows_that_repeat_others_are_not_held() {
         ("[:find ?n ?k :where [?e :p/name ?n] [?e :p/nick ?k]]", 15),
     ] {
         let args = arguments(&db, "");
-        let rows = prepared(query, &args).run(&args, QueryCtx { limits, ..QueryCtx::default() });
+        let rows = prepared(query, &args).run(&args, memory_budget(256 << 10));
         let rows = all(rows.expect("it starts")).unwrap_or_else(|error| panic!("{error}: {query}"));
         assert_eq!(rows.len(), found, "{query}");
     }

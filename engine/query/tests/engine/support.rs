@@ -5,7 +5,7 @@ use std::sync::Arc;
 use annals_db::segment::port::MemoryPort;
 use annals_db::{Context, Db, Functions, Incarnation, Limits, NoFunctions, Options, transact};
 use annals_edn::{Edn, Error, Forms, read_one};
-use annals_query::{Argument, Counters, Datum, Prepared, QueryCtx, Rows};
+use annals_query::{Argument, Counters, Datum, Prepared, QueryCtx, QueryLimits, Rows};
 
 use crate::segments::write_index;
 
@@ -101,11 +101,26 @@ pub(crate) fn prepared(query: &str, args: &[Argument]) -> Prepared {
 
 /// All rows that are left.
 pub(crate) fn all(mut rows: Rows<'_>) -> Result<Vec<Vec<Datum>>, Error> {
+    rest(&mut rows)
+}
+
+/// As [`all`], for a run that is inspected afterwards.
+pub(crate) fn rest(rows: &mut Rows<'_>) -> Result<Vec<Vec<Datum>>, Error> {
     let mut found = Vec::new();
     while let Some(batch) = rows.next()? {
         found.extend((0..batch.rows).map(|i| batch.columns.iter().map(|col| col.get(i)).collect()));
     }
     Ok(found)
+}
+
+/// The default context of a query, with a memory budget of `bytes`.
+pub(crate) fn memory_budget<'a>(bytes: usize) -> QueryCtx<'a> {
+    QueryCtx { limits: QueryLimits { bytes, ..QueryLimits::default() }, ..QueryCtx::default() }
+}
+
+/// The default context of a query, with a budget of `rows`.
+pub(crate) fn row_budget<'a>(rows: u64) -> QueryCtx<'a> {
+    QueryCtx { limits: QueryLimits { rows, ..QueryLimits::default() }, ..QueryCtx::default() }
 }
 
 /// The rows of a query.
