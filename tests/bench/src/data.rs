@@ -55,33 +55,3 @@ pub fn shared(name: &str) -> Option<PathBuf> {
 pub fn text(path: &Path) -> Result<String> {
     std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
-
-/// A folder for files of this process, gone when dropped.
-pub struct Scratch(PathBuf);
-
-impl Scratch {
-    /// Makes an empty folder under the folder for temporary files.
-    pub fn new(name: &str) -> Result<Scratch> {
-        Scratch::new_in(&std::env::temp_dir(), name)
-    }
-
-    /// Makes an empty folder in `parent`.
-    pub fn new_in(parent: &Path, name: &str) -> Result<Scratch> {
-        static COUNT: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
-        let number = COUNT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        let path = parent.join(format!("annals-bench-{name}-{}-{number}", std::process::id()));
-        std::fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
-        Ok(Scratch(path))
-    }
-
-    /// Where it is.
-    pub fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}

@@ -12,7 +12,6 @@ use annals_wire::v1::DatabaseOptions;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::data::Scratch;
 use crate::generate;
 use crate::measure::Figure;
 use crate::node::Node;
@@ -58,7 +57,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 async fn measure(report: &mut Report, node: &Node, client: &Client, datoms: u64) -> Result<f64> {
     let mut figure = |row: &str, value, unit| report.figure(SUITE, row, Figure::of(vec![value]), unit);
     client.create_database(DATABASE, DatabaseOptions::default(), false).await?;
-    let data = Scratch::new_in(node.folder(), "import")?;
+    let data = tempfile::tempdir_in(node.folder())?;
     let files: Vec<PathBuf> = generate::write(data.path(), datoms, generate::SEED)?;
     let started = Instant::now();
     node.annals(&["import", DATABASE], &files)?;

@@ -2,26 +2,26 @@
 
 use annals_client::Bearer;
 use anyhow::{Result, anyhow};
+use tempfile::TempDir;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::json;
 
-use crate::data::Scratch;
 
 /// A signing key. Its public half is in a file that exists until this is dropped.
 pub struct Issuer {
     key: Ed25519KeyPair,
     /// The peer server's settings, as `KEY=VALUE`.
     pub settings: [String; 3],
-    _directory: Scratch,
+    _directory: TempDir,
 }
 
 impl Issuer {
     /// Writes the key set to a temporary directory.
     pub fn new() -> Result<Issuer> {
         let key = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).map_err(|error| anyhow!("{error}"))?;
-        let directory = Scratch::new("issuer")?;
+        let directory = tempfile::tempdir()?;
         let (public, file) = (URL_SAFE_NO_PAD.encode(key.public_key()), directory.path().join("jwks.json"));
         std::fs::write(&file, json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": public}]}).to_string())?;
         let keys = format!("jwt.jwks_file={}", file.display());

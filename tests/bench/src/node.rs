@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, Profile};
 use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
 
-use crate::data::Scratch;
 use crate::process::{PATIENCE, Process, Signal, is_running, signal};
 
 /// Lines of the node's log that an error shows.
@@ -23,7 +23,7 @@ pub struct Node {
     _dev: Process,
     /// The inputs of the servers that were restarted. Each stops when its input closes.
     inputs: Mutex<Vec<ChildStdin>>,
-    folder: Scratch,
+    folder: TempDir,
 }
 
 /// A transactor of a group, or a peer server.
@@ -49,7 +49,7 @@ impl Node {
         let annals = annals()?;
         let program = program.unwrap_or(&annals);
         let beside = annals.parent().context("an executable is in a folder")?;
-        let folder = Scratch::new_in(beside, "node")?;
+        let folder = tempfile::tempdir_in(beside)?;
         let log = folder.path().join("node.log");
         let mut dev = Command::new(program);
         dev.args(["dev", "--listen", "127.0.0.1:0", "--data"]).arg(folder.path().join("data")).args(options);

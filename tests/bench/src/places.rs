@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -17,9 +16,9 @@ use annals_db::{
 };
 use annals_edn::{Edn, Node, read_one};
 use anyhow::{Context, Result};
+use tempfile::TempDir;
 use clap::ValueEnum;
 
-use crate::data::Scratch;
 use crate::measure::Figure;
 use crate::report::Report;
 use crate::store::{BATCH, Store};
@@ -55,14 +54,13 @@ struct Ground {
     root: Hash,
     base: Base,
     /// removes the directory of a temporary store
-    _scratch: Option<Scratch>,
+    _scratch: Option<TempDir>,
 }
 
 impl Ground {
     /// Indexes all of `db` into a new store; the same value on it.
     fn of(db: &Db) -> Result<(Ground, Db)> {
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        let scratch = Scratch::new(&format!("store-{}", NUMBER.fetch_add(1, Ordering::Relaxed)))?;
+        let scratch = tempfile::tempdir()?;
         let store = open_store(scratch.path(), None)?;
         let job = Build { incarnation: db.incarnation(), raft_index: 1 };
         let root = build(db, job, Lineage::default(), &mut store.sink())?;

@@ -97,7 +97,7 @@ impl Target {
         let Profile { endpoints, ca, .. } = Profile::load(&self.node.profile())?;
         let authority = Authority::open(ca.parent().context("the CA is in a directory")?)?;
         let identity = Identity::client("annals-dev", name, &[Role::Reader])?;
-        let directory = crate::data::Scratch::new_in(self.node.folder(), name)?;
+        let directory = tempfile::tempdir_in(self.node.folder())?;
         let identity = TlsIdentity::load(authority.issue(&identity, &[], directory.path(), name)?)?;
         Connection::open(&endpoints[0], &identity, None)
     }

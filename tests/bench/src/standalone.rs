@@ -13,7 +13,6 @@ use annalsdb::Client;
 use anyhow::{Context, Result, ensure};
 use tokio::runtime::Runtime;
 
-use crate::data::Scratch;
 use crate::measure::Figure;
 use crate::node::Node;
 use crate::process::memory_mib;
@@ -47,7 +46,8 @@ pub fn standalone(report: &mut Report, work: &Path) -> Result<()> {
 
 /// Measures commits to a new database, and checks that a new client finds all of them.
 fn commit_rate(work: &Path, threads: usize) -> Result<Figure> {
-    let directory = Scratch::new_in(work, SUITE)?;
+    std::fs::create_dir_all(work)?;
+    let directory = tempfile::tempdir_in(work)?;
     let target = directory.path().to_str().context("the work directory is not UTF-8")?;
     let runtime = Runtime::new()?;
     let client = runtime.block_on(async {

@@ -7,7 +7,6 @@ use annals_edn::{Edn, Forms, Keyword, Node};
 use anyhow::{Context, Result};
 
 use super::{Data, Origin, shared, text};
-use crate::data::Scratch;
 use crate::generate;
 
 /// The shared files, in the order of import.
@@ -70,7 +69,7 @@ pub fn catalogue() -> Result<Data<Catalogue>> {
 }
 
 fn generated() -> Result<Data<Catalogue>> {
-    let scratch = Scratch::new("catalogue")?;
+    let scratch = tempfile::tempdir()?;
     let paths = generate::write(scratch.path(), DATOMS, generate::SEED)?;
     let read = |path: &Path| -> Result<(String, String)> {
         let name = path.file_stem().context("a file has a name")?.to_string_lossy();

@@ -8,7 +8,7 @@ use annals_edn::{Edn, Forms, Node};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value as Json;
 
-use super::{Data, Origin, Scratch, shared, text};
+use super::{Data, Origin, shared, text};
 use crate::random::Random;
 
 /// The graphs of the suite `rules`.
@@ -83,7 +83,7 @@ pub struct Dependencies {
 /// Output of the script that is not as expected.
 pub fn dependencies() -> Result<Data<Dependencies>> {
     if let Some(script) = shared("debian-graph.py") {
-        let scratch = Scratch::new("debian")?;
+        let scratch = tempfile::tempdir()?;
         let ran = Command::new("python3").arg(script).arg(scratch.path()).output();
         if ran.is_ok_and(|ran| ran.status.success())
             && let Some(set) = packages(scratch.path())?

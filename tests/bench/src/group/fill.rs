@@ -8,7 +8,6 @@ use annals_wire::v1::DatabaseOptions;
 use anyhow::{Context, Result};
 
 use super::DATABASE;
-use crate::data::Scratch;
 use crate::generate;
 use crate::measure::Figure;
 use crate::node::Node;
@@ -20,7 +19,7 @@ const SUITE: &str = "operation";
 /// Imports about so many datoms, empties the disk of a follower and waits until it follows again.
 pub async fn fill(report: &mut Report, node: &Node, client: &Client, datoms: u64) -> Result<()> {
     client.create_database(DATABASE, DatabaseOptions::default(), false).await?;
-    let data = Scratch::new_in(node.folder(), "import")?;
+    let data = tempfile::tempdir_in(node.folder())?;
     let files: Vec<PathBuf> = generate::write(data.path(), datoms, generate::SEED)?;
     let started = Instant::now();
     node.annals(&["import", DATABASE], &files)?;

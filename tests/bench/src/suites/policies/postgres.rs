@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
 
 use super::{LISTS, MEMBERS, Read, TODOS};
-use crate::data::Scratch;
 use crate::measure::Figure;
 
 /// The roles for the columns of the table: the owner, to whom no policy applies, and those with a policy.
@@ -17,7 +17,7 @@ const ROLES: [Option<&str>; 5] = [Some("bench"), None, Some("by_tenant"), Some("
 /// A running server, which is stopped when this is dropped.
 pub(super) struct Postgres {
     programs: PathBuf,
-    scratch: Scratch,
+    scratch: TempDir,
 }
 
 impl Postgres {
@@ -26,7 +26,7 @@ impl Postgres {
         let mut find = Command::new("bash");
         find.args(["-c", ". \"$0\" && postgres_programs", systems]).env("WORK", ".");
         let postgres =
-            Postgres { programs: output(&mut find)?.trim().into(), scratch: Scratch::new("postgres")? };
+            Postgres { programs: output(&mut find)?.trim().into(), scratch: tempfile::tempdir()? };
         let folder = postgres.scratch.path();
         if rustix::process::geteuid().is_root() {
             output(Command::new("chown").arg("nobody").arg(folder))?;
