@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 
 use crate::data::application::{Cell, DataSet, Row};
 use crate::data::tracker::Tracker;
-use crate::measure::{Figure, percentile};
+use crate::measure::percentile;
 use crate::node::Node;
 use crate::point_queries::{DATABASE, runtime};
 use crate::random::Random;
@@ -133,8 +133,7 @@ impl Session {
 
 fn record(report: &mut Report, phase: &str, latencies: &[f64]) {
     for (name, share) in [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)] {
-        let figure = Figure::of(vec![percentile(latencies.to_vec(), share)]);
-        report.figure(SUITE, &format!("{phase}-{name}"), figure, "ms");
+        report.value(SUITE, &format!("{phase}-{name}"), percentile(latencies.to_vec(), share), "ms");
     }
-    report.figure(SUITE, &format!("{phase}-reads"), Figure::of(vec![latencies.len() as f64]), "reads");
+    report.value(SUITE, &format!("{phase}-reads"), latencies.len() as f64, "reads");
 }

@@ -7,7 +7,7 @@ use annals_edn::{Edn, Forms, Keyword, Node, Symbol};
 use annals_query::{Argument, Prepared, QueryCtx};
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::measure::{Figure, Timing, measure};
+use crate::measure::{Timing, measure};
 use crate::orders::orders;
 use crate::places::Places;
 use crate::report::Report;
@@ -143,7 +143,7 @@ impl Bench<'_> {
         })?;
         let Some(cold) = cold else { return Ok(()) };
         let mut one = |what: &str, figure: f64, unit: &str| {
-            report.figure(suite, &format!("{}-cold{what}", case.row), Figure::of(vec![figure]), unit);
+            report.value(suite, &format!("{}-cold{what}", case.row), figure, unit);
         };
         one("", cold.query, "ms");
         one("-opening", cold.opening, "ms");

@@ -75,8 +75,7 @@ async fn measure<T>(
     let opened = stream::iter(0..count).map(|_| open(&target)).buffer_unordered(OPENING);
     let _held: Vec<T> = opened.try_collect().await.with_context(|| node.last_words())?;
     let after = target.report(report, name).await?;
-    let each = Figure::of(vec![(after - before) * 1024.0 / count as f64]);
-    report.figure(SUITE, &format!("{name}-memory-each"), each, "KiB");
+    report.value(SUITE, &format!("{name}-memory-each"), (after - before) * 1024.0 / count as f64, "KiB");
     Ok(())
 }
 

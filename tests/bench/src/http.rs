@@ -144,7 +144,7 @@ async fn streams(report: &mut Report, target: &Target) -> Result<()> {
         report.figure(SUITE, &format!("rows-{name}"), Figure::of(rates), "rows/s");
         report.figure(SUITE, &format!("rows-first-byte-{name}"), Figure::of(first_bytes), "ms");
     }
-    report.figure(SUITE, "rows-json-added-peak-memory", Figure::of(vec![peaks[1] - peaks[0]]), "MiB");
+    report.value(SUITE, "rows-json-added-peak-memory", peaks[1] - peaks[0], "MiB");
     Ok(())
 }
 

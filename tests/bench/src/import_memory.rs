@@ -13,7 +13,6 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::generate;
-use crate::measure::Figure;
 use crate::node::Node;
 use crate::process::memory_mib;
 use crate::report::Report;
@@ -55,7 +54,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 
 /// Returns the highest peak, in MiB.
 async fn measure(report: &mut Report, node: &Node, client: &Client, datoms: u64) -> Result<f64> {
-    let mut figure = |row: &str, value, unit| report.figure(SUITE, row, Figure::of(vec![value]), unit);
+    let mut figure = |row: &str, value, unit| report.value(SUITE, row, value, unit);
     client.create_database(DATABASE, DatabaseOptions::default(), false).await?;
     let data = tempfile::tempdir_in(node.folder())?;
     let files: Vec<PathBuf> = generate::write(data.path(), datoms, generate::SEED)?;

@@ -17,7 +17,6 @@ use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use serde_json::json;
 
-use crate::measure::Figure;
 use crate::opponents::Opponents;
 use crate::point_queries::runtime;
 use crate::report::Report;
@@ -133,15 +132,20 @@ async fn many(report: &mut Report, server: &Server, options: &Options) -> Result
     for projects in projects.chunks(count.div_ceil(options.streams)) {
         loading += subscribers.add(server, None, projects).await?;
     }
-    single(report, &format!("{row}-load"), loading.as_secs_f64(), "s");
+    report.value(SUITE, &format!("{row}-load"), loading.as_secs_f64(), "s");
     tokio::time::sleep(SETTLE).await;
     let (after, each) = (server.metrics().await?, |bytes: f64| bytes / 1024.0 / count as f64);
-    single(report, &format!("{row}-resident-each"), each(after.resident_bytes - before), "KiB");
-    single(report, &format!("{row}-accounted-each"), each(after.live_bytes), "KiB");
+    report.value(SUITE, &format!("{row}-resident-each"), each(after.resident_bytes - before), "KiB");
+    report.value(SUITE, &format!("{row}-accounted-each"), each(after.live_bytes), "KiB");
     let writer = Writer::backend(server)?;
     let mut load = Load { server, tasks: &mut tasks, subscribers: &mut subscribers, writer };
     load.measure_each(report, &row, &options.in_flight, options.duration()).await?;
-    single(report, &format!("{row}-accounted-each-after"), each(server.metrics().await?.live_bytes), "KiB");
+    report.value(
+        SUITE,
+        &format!("{row}-accounted-each-after"),
+        each(server.metrics().await?.live_bytes),
+        "KiB",
+    );
     subscribers.verify(server, &tasks).await
 }
 
@@ -154,7 +158,7 @@ async fn sizes(report: &mut Report, server: &Server, options: &Options) -> Resul
         for (project, size) in sizes.into_iter().enumerate() {
             let (row, mut subscribers) = (format!("{name}-{size}"), Subscribers::new(subject));
             let loading = subscribers.add(server, None, &[project]).await?;
-            single(report, &format!("{row}-load"), loading.as_secs_f64() * 1e3, "ms");
+            report.value(SUITE, &format!("{row}-load"), loading.as_secs_f64() * 1e3, "ms");
             let writer = Writer::backend(server)?;
             let mut load = Load { server, tasks: &mut tasks, subscribers: &mut subscribers, writer };
             load.measure(report, &row, 1, options.duration()).await?;
@@ -174,7 +178,7 @@ async fn shared(report: &mut Report, server: &Server, options: &Options) -> Resu
         subscribers.add(server, None, projects).await?;
     }
     let evaluations = server.metrics().await?.evaluations - before.evaluations;
-    single(report, &format!("{row}-load-evaluations"), evaluations, "in total");
+    report.value(SUITE, &format!("{row}-load-evaluations"), evaluations, "in total");
     let writer = Writer::backend(server)?;
     let mut load = Load { server, tasks: &mut tasks, subscribers: &mut subscribers, writer };
     load.measure_each(report, &row, &options.in_flight, options.duration()).await?;
@@ -202,8 +206,4 @@ impl Options {
 
 fn positive() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..)
-}
-
-fn single(report: &mut Report, row: &str, value: f64, unit: &str) {
-    report.figure(SUITE, row, Figure::of(vec![value]), unit);
 }

@@ -9,7 +9,6 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use crate::measure::Figure;
 use crate::point_queries::{Connection, Target, runtime};
 use crate::report::Report;
 
@@ -29,8 +28,4 @@ pub fn overload(report: &mut Report, before: Option<&Path>) -> Result<()> {
         }
         Ok(())
     })
-}
-
-fn single(report: &mut Report, row: &str, value: f64, unit: &str) {
-    report.figure(SUITE, row, Figure::of(vec![value]), unit);
 }

@@ -53,6 +53,11 @@ impl Report {
         self.system(suite, row, ANNALS, figure, unit);
     }
 
+    /// One of our figures that was measured once.
+    pub fn value(&mut self, suite: &str, row: &str, value: f64, unit: &str) {
+        self.figure(suite, row, Figure::of(vec![value]), unit);
+    }
+
     /// A figure of another system, taken in the same run.
     pub fn system(&mut self, suite: &str, row: &str, system: &str, figure: Figure, unit: &str) {
         let [suite, row, system, unit] = [suite, row, system, unit].map(str::to_string);

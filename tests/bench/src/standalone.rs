@@ -111,7 +111,7 @@ fn thin_client_memory(report: &mut Report) -> Result<()> {
     node.annals(&["db", "create", DATABASE], &[])?;
     for rows in [1_000_000, 10_000_000] {
         for ((_, kind), mib) in MEMORY.iter().zip(peaks_while_streaming(&node, rows)?) {
-            report.figure(SUITE, &format!("{rows} rows, {kind}"), Figure::of(vec![mib * MB_PER_MIB]), "MB");
+            report.value(SUITE, &format!("{rows} rows, {kind}"), mib * MB_PER_MIB, "MB");
         }
     }
     Ok(())

@@ -23,7 +23,7 @@ pub fn storage(report: &mut Report) -> Result<()> {
     let store = node.folder().join("backup");
     let url = annals_store::url_of(&store);
     node.annals(&["backup", DATABASE, &url], &[])?;
-    report.figure(SUITE, "at rest", Figure::of(vec![bytes(&store)? as f64 / datoms]), "bytes a datom");
+    report.value(SUITE, "at rest", bytes(&store)? as f64 / datoms, "bytes a datom");
 
     let expected = node.annals(&["query", DATABASE, QUERY], &[])?;
     let (mut answers, mut copies) = (Vec::new(), Vec::new());

@@ -8,7 +8,7 @@ use annals_wire::v1::DatabaseOptions;
 use anyhow::{Context, Result};
 
 use super::{DATABASE, SCHEMA, put};
-use crate::measure::{Figure, percentile};
+use crate::measure::percentile;
 use crate::node::Node;
 use crate::process::Signal;
 use crate::report::Report;
@@ -46,13 +46,8 @@ pub async fn failover(report: &mut Report, node: &Node, client: &Client) -> Resu
             for _ in 0..TIMES {
                 gaps.push(lose(node, client, signal, &acknowledged).await?);
             }
-            report.figure(
-                SUITE,
-                &format!("{row}, p50"),
-                Figure::of(vec![percentile(gaps.clone(), 0.5)]),
-                "ms",
-            );
-            report.figure(SUITE, &format!("{row}, longest"), Figure::of(vec![percentile(gaps, 1.0)]), "ms");
+            report.value(SUITE, &format!("{row}, p50"), percentile(gaps.clone(), 0.5), "ms");
+            report.value(SUITE, &format!("{row}, longest"), percentile(gaps, 1.0), "ms");
         }
         anyhow::Ok(())
     };

@@ -9,7 +9,6 @@ use anyhow::{Context, Result};
 
 use super::DATABASE;
 use crate::generate;
-use crate::measure::Figure;
 use crate::node::Node;
 use crate::process::Signal;
 use crate::report::Report;
@@ -24,7 +23,7 @@ pub async fn fill(report: &mut Report, node: &Node, client: &Client, datoms: u64
     let started = Instant::now();
     node.annals(&["import", DATABASE], &files)?;
     let rate = datoms as f64 / started.elapsed().as_secs_f64();
-    report.figure(SUITE, "import", Figure::of(vec![rate]), "datoms/s");
+    report.value(SUITE, "import", rate, "datoms/s");
     let members = node.transactors(client).await?;
     let follower = members.into_iter().find(|member| !member.leads).context("no follower")?;
     node.end(&follower, Signal::KILL).await?;
@@ -32,6 +31,6 @@ pub async fn fill(report: &mut Report, node: &Node, client: &Client, datoms: u64
     let started = Instant::now();
     node.run(&follower).await?;
     let seconds = started.elapsed().as_secs_f64();
-    report.figure(SUITE, &format!("filling a member, {datoms} datoms"), Figure::of(vec![seconds]), "s");
+    report.value(SUITE, &format!("filling a member, {datoms} datoms"), seconds, "s");
     Ok(())
 }

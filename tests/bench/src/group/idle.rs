@@ -7,7 +7,7 @@ use annals_wire::v1::DatabaseOptions;
 use anyhow::Result;
 
 use super::{DATABASE, PUTS, SCHEMA, put};
-use crate::measure::{Figure, percentile};
+use crate::measure::percentile;
 use crate::node::Node;
 use crate::process::cpu_seconds;
 use crate::report::Report;
@@ -25,16 +25,16 @@ pub async fn idle(report: &mut Report, node: &Node, client: &Client) -> Result<(
     client.transact(DATABASE, SCHEMA).await?;
     let before = puts(client).await?;
     let idle = busiest(node, client).await?;
-    report.figure(SUITE, "idle, busiest process", Figure::of(vec![idle]), "% of a core");
+    report.value(SUITE, "idle, busiest process", idle, "% of a core");
     let started = Instant::now();
     create(client).await?;
     let rate = DATABASES as f64 / started.elapsed().as_secs_f64();
     let after = puts(client).await?;
-    report.figure(SUITE, "creating databases", Figure::of(vec![rate]), "databases/s");
-    report.figure(SUITE, "put beside none, p50", Figure::of(vec![before]), "us");
-    report.figure(SUITE, "put beside 10,000, p50", Figure::of(vec![after]), "us");
+    report.value(SUITE, "creating databases", rate, "databases/s");
+    report.value(SUITE, "put beside none, p50", before, "us");
+    report.value(SUITE, "put beside 10,000, p50", after, "us");
     let idle = busiest(node, client).await?;
-    report.figure(SUITE, "idle beside 10,000, busiest process", Figure::of(vec![idle]), "% of a core");
+    report.value(SUITE, "idle beside 10,000, busiest process", idle, "% of a core");
     Ok(())
 }
 

@@ -44,8 +44,7 @@ pub async fn indexing(report: &mut Report, client: &Client) -> Result<()> {
     for (times, when) in [(quiet, "without an index job"), (beside, "beside an index job")] {
         for (times, what) in [(times.puts, "put"), (times.queries, "query")] {
             for (part, name) in [(0.5, "p50"), (0.99, "p99")] {
-                let figure = Figure::of(vec![percentile(times.clone(), part)]);
-                report.figure(SUITE, &format!("{what} {when}, {name}"), figure, "us");
+                report.value(SUITE, &format!("{what} {when}, {name}"), percentile(times.clone(), part), "us");
             }
         }
     }

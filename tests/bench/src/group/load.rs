@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::{DATABASE, Puts, SCHEMA};
-use crate::measure::{Figure, percentile};
+use crate::measure::percentile;
 use crate::report::Report;
 
 const SUITE: &str = "operation";
@@ -73,7 +73,7 @@ impl Load {
             let (p99, longest) = (percentile(times.clone(), 0.99), percentile(times, 1.0));
             for (what, figure, unit) in [("rate", rate, "/s"), ("p99", p99, "ms"), ("longest", longest, "ms")]
             {
-                report.figure(SUITE, &format!("{phase}, {kind}, {what}"), Figure::of(vec![figure]), unit);
+                report.value(SUITE, &format!("{phase}, {kind}, {what}"), figure, unit);
             }
         }
         Ok(())

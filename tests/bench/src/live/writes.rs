@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::server::{LiveCall, Server};
 use super::subscriber::{Subscribers, Update};
 use super::tasks::Tasks;
-use super::{DATABASE, SUITE, single};
+use super::{DATABASE, SUITE};
 use crate::measure::percentile;
 use crate::process::cpu_seconds;
 use crate::random::Random;
@@ -135,7 +135,7 @@ impl Load<'_> {
         }
         report.note(SUITE, &format!("{row}: {writes} writes"));
         if in_flight > 1 {
-            single(report, &format!("{row}-rate"), writes / seconds, "tx/s");
+            report.value(SUITE, &format!("{row}-rate"), writes / seconds, "tx/s");
         }
         for (name, value, unit) in [
             ("p50", percentile(latencies.clone(), 0.5), "ms"),
@@ -145,7 +145,7 @@ impl Load<'_> {
             ("server-cpu", (after.cpu_seconds - before.cpu_seconds) * 1e6 / writes, "us"),
             ("client-cpu", own * 1e6 / writes, "us"),
         ] {
-            single(report, &format!("{row}-{name}"), value, unit);
+            report.value(SUITE, &format!("{row}-{name}"), value, unit);
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use anyhow::Result;
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{Connection, SUITE, Target, single};
+use super::{Connection, SUITE, Target};
 use crate::measure::percentile;
 use crate::report::Report;
 
@@ -31,12 +31,12 @@ pub async fn measure(report: &mut Report) -> Result<()> {
     let connections: Vec<Connection> =
         (0..CONNECTIONS).map(|_| target.connect("shop")).collect::<Result<_>>()?;
     closed_loop(&connections).await?;
-    single(report, "query-alone", 1e3 / closed_loop(&connections[..1]).await?, "ms");
+    report.value(SUITE, "query-alone", 1e3 / closed_loop(&connections[..1]).await?, "ms");
     let mut peak = 0.0_f64;
     for clients in [2, 4, 16] {
         peak = peak.max(closed_loop(&connections[..clients]).await?);
     }
-    single(report, "goodput-peak", peak, "1/s");
+    report.value(SUITE, "goodput-peak", peak, "1/s");
     let (mut times, mut errors) = (Vec::new(), BTreeMap::<&str, usize>::new());
     for outcome in open_loop(&connections, peak * FACTOR).await? {
         match outcome {
@@ -45,12 +45,12 @@ pub async fn measure(report: &mut Report) -> Result<()> {
         }
     }
     let goodput = times.len() as f64 / OPEN_LOOP.as_secs_f64();
-    single(report, "goodput-at-10x", goodput, "1/s");
-    single(report, "goodput-share-of-peak", 100.0 * goodput / peak, "%");
+    report.value(SUITE, "goodput-at-10x", goodput, "1/s");
+    report.value(SUITE, "goodput-share-of-peak", 100.0 * goodput / peak, "%");
     if !times.is_empty() {
-        single(report, "success-p99-at-10x", percentile(times, 0.99), "ms");
+        report.value(SUITE, "success-p99-at-10x", percentile(times, 0.99), "ms");
     }
-    single(report, "memory-peak-at-10x", target.memory_mib("VmHWM")?, "MiB");
+    report.value(SUITE, "memory-peak-at-10x", target.memory_mib("VmHWM")?, "MiB");
     errors.iter().for_each(|(code, count)| report.note(SUITE, &format!("{count} x {code}")));
     Ok(())
 }

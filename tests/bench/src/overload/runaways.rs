@@ -10,7 +10,7 @@ use annals_edn::{Code, Error};
 use anyhow::{Result, anyhow, ensure};
 use futures_util::future::join_all;
 
-use super::{Connection, SUITE, Target, runtime, single};
+use super::{Connection, SUITE, Target, runtime};
 use crate::measure::percentile;
 use crate::report::Report;
 
@@ -46,7 +46,7 @@ pub async fn measure(report: &mut Report) -> Result<()> {
     let target = Arc::new(Target::start(None, &[&format!("memory.limit={LIMIT_MIB}MiB")]).await?);
     let mut shop = target.connect("shop")?;
     let mut idle = points_for(&mut shop, IDLE).await?;
-    single(report, "memory-before", target.memory_mib("VmRSS")?, "MiB");
+    report.value(SUITE, "memory-before", target.memory_mib("VmRSS")?, "MiB");
     // The runaway client has its own thread, so that decoding its results does not count as point-query latency.
     let client = std::thread::spawn({
         let target = target.clone();
@@ -56,11 +56,11 @@ pub async fn measure(report: &mut Report) -> Result<()> {
     let outcomes = client.join().map_err(|_| anyhow!("the runaway client panicked"))??;
     let peak_mib = target.memory_mib("VmHWM")?;
     idle.extend(points_for(&mut shop, IDLE).await?);
-    single(report, "memory-peak", peak_mib, "MiB");
-    single(report, "memory-after", target.memory_mib("VmRSS")?, "MiB");
+    report.value(SUITE, "memory-peak", peak_mib, "MiB");
+    report.value(SUITE, "memory-after", target.memory_mib("VmRSS")?, "MiB");
     for (name, share) in [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)] {
-        single(report, &format!("point-{name}-idle"), percentile(idle.clone(), share), "us");
-        single(report, &format!("point-{name}-beside-runaways"), percentile(busy.clone(), share), "us");
+        report.value(SUITE, &format!("point-{name}-idle"), percentile(idle.clone(), share), "us");
+        report.value(SUITE, &format!("point-{name}-beside-runaways"), percentile(busy.clone(), share), "us");
     }
     let mut counts = BTreeMap::<String, usize>::new();
     for (kind, outcome) in &outcomes {

@@ -126,7 +126,7 @@ impl Run<'_> {
                 [("reads", misses.reads), ("distinct", misses.distinct), ("most", misses.most)]
             {
                 let row = format!("{}-small-cache-{name}", query.row);
-                self.report.figure(SUITE, &row, Figure::of(vec![number as f64]), "segments");
+                self.report.value(SUITE, &row, number as f64, "segments");
             }
         }
         Ok(())

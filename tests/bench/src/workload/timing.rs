@@ -136,7 +136,7 @@ pub fn run_within(
 /// Reports the timeout as the time of `row`.
 pub fn report_timeout(report: &mut Report, suite: &str, row: &str, timeout: Duration) {
     report.note(suite, &format!("{row} timed out; its time is a lower bound"));
-    report.figure(suite, row, Figure::of(vec![timeout.as_secs_f64() * 1e3]), "ms");
+    report.value(suite, row, timeout.as_secs_f64() * 1e3, "ms");
 }
 
 /// The mean of batches instead of their median, which would hide the stalls that writes cause.
