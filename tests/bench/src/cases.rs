@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use annals_db::Db;
-use annals_edn::{Edn, Forms, Keyword, Node, Symbol};
+use annals_edn::{Edn, Forms, Node, Symbol};
 use annals_query::{Argument, Prepared, QueryCtx};
 use anyhow::{Context, Result, bail, ensure};
 
@@ -56,15 +56,14 @@ impl Case {
 
     /// The case as a line of EDN for the runners of other systems.
     pub fn line(&self, suite: &str, data: &str) -> Edn {
-        let key = |name: &str| Edn::new(Node::Keyword(Keyword::new(name)));
         let rows = self.rows.map_or_else(Edn::nil, |rows| Edn::new(Node::Long(rows as i64)));
         Edn::map(vec![
-            (key("suite"), Edn::string(suite)),
-            (key("data"), Edn::string(data)),
-            (key("row"), Edn::string(self.row.as_str())),
-            (key("query"), self.query.clone()),
-            (key("args"), Edn::vector(self.args.clone())),
-            (key("rows"), rows),
+            (Edn::keyword("suite"), Edn::string(suite)),
+            (Edn::keyword("data"), Edn::string(data)),
+            (Edn::keyword("row"), Edn::string(self.row.as_str())),
+            (Edn::keyword("query"), self.query.clone()),
+            (Edn::keyword("args"), Edn::vector(self.args.clone())),
+            (Edn::keyword("rows"), rows),
         ])
     }
 }
@@ -78,24 +77,12 @@ pub fn read(text: &str) -> Result<Vec<Case>> {
 }
 
 fn case(form: &Edn) -> Result<Case> {
-    let Node::Map(entries) = &form.node else { bail!("a case is a map") };
-    let get = |name: &str| {
-        let is_it = |key: &Edn| matches!(&key.node, Node::Keyword(key) if key.as_str() == name);
-        entries.iter().find(|(key, _)| is_it(key)).map(|(_, value)| value)
-    };
-    let row = match get("row").map(|row| &row.node) {
-        Some(Node::Str(row)) => row.to_string(),
-        _ => bail!("a case has a :row"),
-    };
-    let args = match get("args").map(|args| &args.node) {
-        Some(Node::Vector(args)) => args.clone(),
-        _ => Vec::new(),
-    };
-    let rows = match get("rows").map(|rows| &rows.node) {
-        Some(Node::Long(rows)) => Some(usize::try_from(*rows)?),
-        _ => None,
-    };
-    Ok(Case { row, query: get("query").context("a case has a :query")?.clone(), args, rows })
+    Ok(Case {
+        row: form.get("row").and_then(Edn::as_str).context("a case has a :row")?.to_owned(),
+        query: form.get("query").context("a case has a :query")?.clone(),
+        args: form.get("args").and_then(Edn::as_vector).unwrap_or_default().to_vec(),
+        rows: form.get("rows").and_then(Edn::as_long).map(usize::try_from).transpose()?,
+    })
 }
 
 /// A database in several places, the entities of its nodes, and what is asked of it.

@@ -48,6 +48,11 @@ impl Store {
         Ok(body)
     }
 
+    /// Commits `forms`, which are EDN, as one transaction.
+    pub fn commit(&mut self, forms: impl Iterator<Item = String>) -> Result<Arc<TxBody>> {
+        self.transact(&read_one(&format!("[{}]", forms.collect::<String>()))?)
+    }
+
     /// Commits the forms of `text` in transactions of [`BATCH`]; datoms committed, those of the transactions included.
     pub fn load(&mut self, text: &str) -> Result<usize> {
         let mut datoms = 0;
@@ -68,15 +73,11 @@ impl Store {
         names.dedup();
         let mut ids = HashMap::new();
         for some in names.chunks(5 * BATCH) {
-            let maps: Vec<String> =
-                some.iter().map(|name| format!("{{:db/id {name:?} :node {name:?}}}")).collect();
-            let body = self.transact(&read_one(&format!("[{}]", maps.join(" ")))?)?;
+            let body = self.commit(some.iter().map(|name| format!("{{:db/id {name:?} :node {name:?}}}")))?;
             ids.extend(body.tempids.iter().map(|(name, id)| (name.to_string(), id.0)));
         }
         for some in edges.chunks(5 * BATCH) {
-            let forms: Vec<String> =
-                some.iter().map(|(x, y)| format!("[:db/add {} :{attribute} {}]", ids[x], ids[y])).collect();
-            self.transact(&read_one(&format!("[{}]", forms.join(" ")))?)?;
+            self.commit(some.iter().map(|(x, y)| format!("[:db/add {} :{attribute} {}]", ids[x], ids[y])))?;
         }
         Ok(ids)
     }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
-use annals_edn::{Edn, Forms, Keyword, Node};
+use annals_edn::{Edn, Forms, Node};
 use anyhow::{Context, Result};
 
 use super::{Data, Origin, shared, text};
@@ -85,10 +85,7 @@ fn generated() -> Result<Data<Catalogue>> {
 fn first(files: &[(String, String)], file: &str, attribute: &str) -> Result<Option<String>> {
     let (_, text) = files.iter().find(|(name, _)| name == file).context("a file is missing")?;
     let form = Forms::new(text).next().transpose()?.context("a file is empty")?;
-    Ok(match get(&form, attribute).map(|value| &value.node) {
-        Some(Node::Str(text)) => Some(text.to_string()),
-        _ => None,
-    })
+    Ok(form.get(attribute).and_then(Edn::as_str).map(str::to_owned))
 }
 
 /// How many values of `attribute` the maps of `text` have; an entity may be told of in several maps.
@@ -98,15 +95,9 @@ fn first(files: &[(String, String)], file: &str, attribute: &str) -> Result<Opti
 pub fn distinct(text: &str, attribute: &str) -> Result<usize> {
     let mut values = HashSet::new();
     for form in Forms::new(text) {
-        values.extend(get(&form?, attribute).map(Edn::to_string));
+        values.extend(form?.get(attribute).map(Edn::to_string));
     }
     Ok(values.len())
-}
-
-fn get<'a>(form: &'a Edn, name: &str) -> Option<&'a Edn> {
-    let Node::Map(entries) = &form.node else { return None };
-    let is_it = |key: &Edn| matches!(&key.node, Node::Keyword(key) if key.as_str() == name);
-    entries.iter().find(|(key, _)| is_it(key)).map(|(_, value)| value)
 }
 
 /// Adds `:db/index true` to the schema's lines, as the other systems are given it.
@@ -123,14 +114,11 @@ fn indexed(mut catalogue: Catalogue) -> Result<Catalogue> {
 }
 
 fn with_index(form: Edn) -> Edn {
-    let ident = match get(&form, "db/ident").map(|ident| &ident.node) {
-        Some(Node::Keyword(ident)) => ident.as_str().to_string(),
-        _ => String::new(),
-    };
-    if !INDEXED.contains(&ident.as_str()) || get(&form, "db/index").is_some() {
+    let ident = form.get("db/ident").and_then(Edn::as_keyword);
+    if !ident.is_some_and(|ident| INDEXED.contains(&ident.as_str())) || form.get("db/index").is_some() {
         return form;
     }
     let Node::Map(mut entries) = form.node else { return form };
-    entries.push((Edn::new(Node::Keyword(Keyword::new("db/index"))), Edn::new(Node::Bool(true))));
+    entries.push((Edn::keyword("db/index"), Edn::bool(true)));
     Edn::new(Node::Map(entries))
 }

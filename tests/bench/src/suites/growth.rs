@@ -86,8 +86,7 @@ fn load(store: &mut Store, entities: &mut u64, until: u64) -> Result<()> {
                 key % 1000
             )
         };
-        let maps: Vec<String> = (*entities..end).map(map).collect();
-        store.transact(&read_one(&format!("[{}]", maps.join(" ")))?)?;
+        store.commit((*entities..end).map(map))?;
         *entities = end;
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use annals_edn::{Edn, Node, read_one};
+use annals_edn::{Edn, read_one};
 use annals_query::{Pattern, pull_many};
 use anyhow::{Context, Result};
 
@@ -39,8 +39,7 @@ pub fn people(report: &mut Report, timing: Timing, places: &[Place]) -> Result<(
     report.note(SUITE, data.origin.note());
     let mut store = Store::new(SCHEMA)?;
     for some in data.set.chunks(BATCH) {
-        let maps: Vec<String> = some.iter().map(|person| person.map()).collect();
-        store.transact(&read_one(&format!("[{}]", maps.join(" ")))?)?;
+        store.commit(some.iter().map(|person| person.map()))?;
     }
     let cases = cases_of(cases::PEOPLE, data.origin == crate::data::Origin::Shared)?;
     let places = Places::of(&store, places)?;
@@ -125,7 +124,7 @@ pub fn mbrainz(report: &mut Report, timing: Timing, places: &[Place]) -> Result<
     let pattern = Pattern::parse(&read_one(PULL)?)?;
     let entity = [artist_id(&store, artist)?];
     for (place, db) in places.warm() {
-        let figure = measure(timing, rows, || pulled(&pull_many(db, &pattern, &entity)?))?;
+        let figure = measure(timing, rows, || Ok(pulled(&pull_many(db, &pattern, &entity)?)))?;
         report.figure(SUITE, &format!("pull{place}"), figure, "ms");
     }
     Ok(())
@@ -163,18 +162,10 @@ fn artist_id(store: &Store, name: &str) -> Result<Edn> {
 
 fn releases(store: &Store, name: &str) -> Result<usize> {
     let query = "[:find (count ?r) . :in $ ?n :where [?a :artist/name ?n] [?r :release/artists ?a]]";
-    match scalar(store, query, name)?.node {
-        Node::Long(count) => Ok(usize::try_from(count)?),
-        other => anyhow::bail!("a count is a number, not {}", Edn::new(other)),
-    }
+    Ok(scalar(store, query, name)?.as_long().context("a count is a number")?.try_into()?)
 }
 
 /// How many releases were pulled.
-fn pulled(trees: &[Edn]) -> Result<usize> {
-    let Some(Node::Map(entries)) = trees.first().map(|tree| &tree.node) else { return Ok(0) };
-    let releases = entries.iter().find_map(|(key, value)| match (&key.node, &value.node) {
-        (Node::Keyword(key), Node::Vector(items)) if key.as_str() == "release/_artists" => Some(items.len()),
-        _ => None,
-    });
-    Ok(releases.unwrap_or(0))
+fn pulled(trees: &[Edn]) -> usize {
+    trees.first().and_then(|tree| tree.get("release/_artists")?.as_vector()).map_or(0, <[Edn]>::len)
 }

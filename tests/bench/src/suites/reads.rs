@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use annals_db::Db;
 use annals_edn::{Edn, Node, read_one};
-use annals_query::{Argument, Pattern, Prepared, Pull, QueryCtx};
+use annals_query::{Argument, Pattern, Prepared, Pull};
 use anyhow::{Context, Result, ensure};
 
 use super::queries::SCHEMA;
@@ -30,8 +30,7 @@ pub fn reads(report: &mut Report, timing: Timing, places: &[Place]) -> Result<()
     let mut store = Store::new(SCHEMA)?;
     let mut entities: Vec<u64> = Vec::new();
     for some in data.set.chunks(BATCH) {
-        let maps: Vec<String> = some.iter().map(Person::map).collect();
-        let body = store.transact(&read_one(&format!("[{}]", maps.join(" ")))?)?;
+        let body = store.commit(some.iter().map(Person::map))?;
         entities.extend(body.datoms.iter().filter(|datom| datom.e.as_t().is_none()).map(|datom| datom.e.0));
     }
     entities.sort_unstable();
@@ -73,12 +72,7 @@ fn points(report: &mut Report, timing: Timing, place: &str, db: &Db, entities: &
         let one = |id: &Edn| {
             let args = arguments(id);
             ensure!(prepared.fits(&args), "the plan fits");
-            let mut rows = prepared.run(&args, QueryCtx::default())?;
-            let mut count = 0;
-            while let Some(batch) = rows.next()? {
-                count += batch.rows;
-            }
-            Ok(count)
+            cases::count(&prepared, &args)
         };
         ids.iter().map(one).sum::<Result<usize>>()
     })?;
@@ -91,8 +85,7 @@ fn tree(report: &mut Report, timing: Timing, places: &[Place]) -> Result<()> {
     let edges = graphs::graph(TREE)?.set;
     let mut store = Store::new(SCHEMA)?;
     let nodes = store.load_graph("follows", &edges)?;
-    let names: Vec<String> = nodes.values().map(|id| format!("[:db/add {id} :name \"Ivan\"]")).collect();
-    store.transact(&read_one(&format!("[{}]", names.join(" ")))?)?;
+    store.commit(nodes.values().map(|id| format!("[:db/add {id} :name \"Ivan\"]")))?;
     let targets: HashMap<&str, ()> = edges.iter().map(|(_, to)| (to.as_str(), ())).collect();
     let root = edges.iter().map(|(from, _)| from).find(|from| !targets.contains_key(from.as_str()));
     let root = nodes[root.context("a tree has a root")?];
@@ -121,7 +114,7 @@ fn change(store: &mut Store, entities: &[u64]) -> Result<()> {
     let salaries = entities.iter().map(|e| format!("[:db/add {e} :salary 1]"));
     let all: Vec<String> = ages.chain(names).chain(salaries).collect();
     for some in all.chunks(BATCH) {
-        store.transact(&read_one(&format!("[{}]", some.join(" ")))?)?;
+        store.commit(some.iter().cloned())?;
     }
     Ok(())
 }
