@@ -13,11 +13,12 @@ use annals_wire::v1::DatabaseOptions;
 use anyhow::{Result, anyhow, ensure};
 use tokio::runtime::Runtime;
 
+use crate::calls::DATABASE;
 use crate::data::application::{Cell, DataSet, Row};
 use crate::data::tracker::Tracker;
 use crate::measure::percentile;
 use crate::node::Node;
-use crate::point_queries::{DATABASE, runtime};
+use crate::point_queries::runtime;
 use crate::random::Random;
 use crate::report::Report;
 

@@ -1,7 +1,6 @@
 //! The `connections` suite: what idle connections and stalled readers cost a peer server, and its other clients.
 
-use std::fmt::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use annals_client::{Client, Profile, Read};
 use annals_transport::{Channel, ConnectOptions, TlsFiles, TlsIdentity, connect};
@@ -13,12 +12,12 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tonic::Streaming;
 
+use crate::calls::{self, DATABASE};
 use crate::measure::{Figure, percentile};
 use crate::node::Node;
 use crate::report::Report;
 
 const SUITE: &str = "connections";
-const DATABASE: &str = "bench";
 /// Together with the connection that measures latency, these are the 10,000 that a server accepts.
 const IDLE: usize = 9_999;
 const STALLED: usize = 200;
@@ -31,10 +30,6 @@ const SETTLE: Duration = Duration::from_secs(5);
 const BATCHES: usize = 5;
 const CALLS: usize = 2_000;
 
-const SCHEMA: &str = "[
- {:db/ident :item/key :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
- {:db/ident :item/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]";
-const POINT: &str = "[:find ?n :in $ ?k :where [?e :item/key ?k] [?e :item/name ?n]]";
 const LARGE: &str = "[:find ?e ?n :where [?e :item/name ?n]]";
 
 /// A peer server and the ways to reach it.
@@ -83,14 +78,7 @@ impl Target {
     /// Loads the items, and reads them once so that caches are warm.
     async fn prepare(node: &Node) -> Result<Self> {
         let client = node.client()?;
-        client.create_database(DATABASE, v1::DatabaseOptions::default(), false).await?;
-        client.transact(DATABASE, SCHEMA).await?;
-        for from in (0..ITEMS).step_by(5_000) {
-            let mut items = String::new();
-            (from..from + 5_000)
-                .try_for_each(|key| write!(items, "{{:item/key {key} :item/name \"{key:0200}\"}}"))?;
-            client.transact(DATABASE, &format!("[{items}]")).await?;
-        }
+        calls::create_items(&client, ITEMS, |key| format!("{key:0200}")).await?;
         client.checkpoint(DATABASE, Duration::from_secs(60)).await?;
         let mut rows = client.query(DATABASE, LARGE, &[], &Read::default()).await?;
         while rows.next_chunk().await?.is_some() {}
@@ -134,7 +122,8 @@ impl Target {
         tokio::time::sleep(SETTLE).await;
         let (mut p50, mut p99, mut memory) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..BATCHES {
-            let times = self.point_queries().await?;
+            let point = async |n| calls::point_query(&self.client, n * 7919 % ITEMS).await;
+            let times = calls::latencies(CALLS, point).await?;
             p50.push(percentile(times.clone(), 0.5));
             p99.push(percentile(times, 0.99));
             memory.push(self.resident_mib()?);
@@ -144,18 +133,6 @@ impl Target {
         report.figure(SUITE, &format!("{state}-point-p50"), Figure::of(p50), "us");
         report.figure(SUITE, &format!("{state}-point-p99"), Figure::of(p99), "us");
         Ok(memory.median)
-    }
-
-    /// The latency of each of [`CALLS`] point queries, in microseconds.
-    async fn point_queries(&self) -> Result<Vec<f64>> {
-        let mut times = Vec::new();
-        for n in 0..CALLS {
-            let (key, started) = ([(n * 7919 % ITEMS).to_string()], Instant::now());
-            let mut rows = self.client.query(DATABASE, POINT, &key, &Read::default()).await?;
-            ensure!(rows.next().await?.is_some() && rows.next().await?.is_none(), "not one row for {key:?}");
-            times.push(started.elapsed().as_secs_f64() * 1e6);
-        }
-        Ok(times)
     }
 
     fn resident_mib(&self) -> Result<f64> {

@@ -14,20 +14,17 @@ mod load;
 mod rolling;
 
 use std::path::Path;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use annals_client::Client;
-use annals_wire::v1::DatabaseOptions;
-use anyhow::{Context, Result};
+use anyhow::Result;
 
+use crate::calls::{self, DATABASE};
 use crate::measure::{Figure, percentile};
 use crate::node::Node;
 use crate::report::{ANNALS, Report};
 use etcd::Etcd;
 
 const SUITE: &str = "group";
-const DATABASE: &str = "bench";
 /// The same without the peer server: as `etcd` is called.
 const AT_LEADER: &str = "annals-leader";
 /// Turns that each side gets, after one that warms up.
@@ -36,8 +33,6 @@ const TURNS: usize = 7;
 const PUTS: usize = 400;
 /// Puts under way at once.
 const IN_FLIGHT: [usize; 3] = [16, 64, 256];
-/// How long their rate is measured in a turn.
-const RATE: Duration = Duration::from_secs(1);
 /// Puts under way on one connection.
 const ON_A_CONNECTION: usize = 64;
 /// Keys that are written again and again.
@@ -71,8 +66,7 @@ struct Side {
 /// Puts one after another and many at once, beside `etcd` (the programs' folder) where it is installed.
 pub fn group(report: &mut Report, etcd: Option<&Path>) -> Result<()> {
     on_a_group(async |node, client| {
-        client.create_database(DATABASE, DatabaseOptions::default(), false).await?;
-        client.transact(DATABASE, SCHEMA).await?;
+        calls::create(client, SCHEMA).await?;
         let ours = connections(|| node.client())?;
         let etcd = match etcd {
             Some(programs) => Some(Etcd::start(programs, node.folder()).await?),
@@ -115,14 +109,13 @@ pub fn operation(report: &mut Report, datoms: u64, before: Option<&Path>) -> Res
     }
     if report.wants("balancing") {
         for way in balancing::WAYS {
-            on_a_cluster(&Node::start(&["--nodes", "3", "--peers", "4"])?, async |node, client| {
-                balancing::balancing(report, node, client, way).await
-            })?;
+            Node::start(&["--nodes", "3", "--peers", "4"])?
+                .measure(async |node, client| balancing::balancing(report, node, client, way).await)?;
         }
     }
     if report.wants("rolling") {
         let node = Node::start_with(before, &["--nodes", "3", "--peers", "2"])?;
-        on_a_cluster(&node, async |node, client| rolling::rolling(report, node, client).await)?;
+        node.measure(async |node, client| rolling::rolling(report, node, client).await)?;
     }
     if report.wants("filling") {
         on_a_group(async |node, client| fill::fill(report, node, client, datoms).await)?;
@@ -131,16 +124,7 @@ pub fn operation(report: &mut Report, datoms: u64, before: Option<&Path>) -> Res
 }
 
 fn on_a_group(measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {
-    on_a_cluster(&Node::start(&["--nodes", "3"])?, measure)
-}
-
-/// Runs `measure` with a client of `node`. An error includes the end of the node's log.
-pub fn on_a_cluster(node: &Node, measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    runtime.block_on(async {
-        let client = node.client()?;
-        measure(node, &client).await.with_context(|| format!("the group says:\n{}", node.last_words()))
-    })
+    Node::start(&["--nodes", "3"])?.measure(measure)
 }
 
 fn connections<P>(connect: impl Fn() -> Result<P>) -> Result<Vec<P>> {
@@ -151,15 +135,11 @@ fn connections<P>(connect: impl Fn() -> Result<P>) -> Result<Vec<P>> {
 impl Side {
     /// The first turn warms up.
     async fn turn<P: Puts>(&mut self, connections: &[P], turn: usize) -> Result<()> {
-        let mut times = Vec::new();
-        for n in 0..PUTS {
-            let started = Instant::now();
-            put(&connections[0], turn * PUTS + n).await?;
-            times.push(started.elapsed().as_secs_f64() * 1e6);
-        }
+        let times = calls::latencies(PUTS, async |n| put(&connections[0], turn * PUTS + n).await).await?;
         let mut rates = [0.0; IN_FLIGHT.len()];
         for (rate, in_flight) in rates.iter_mut().zip(IN_FLIGHT) {
-            *rate = at_once(connections, in_flight).await?;
+            let lanes = (0..in_flight).map(|lane| connections[lane / ON_A_CONNECTION].clone());
+            *rate = calls::rate(lanes, |connection, n| async move { put(&connection, n).await }).await?;
         }
         if turn > 0 {
             self.middles.push(percentile(times.clone(), 0.5));
@@ -182,26 +162,4 @@ impl Side {
 async fn put<P: Puts>(connection: &P, n: usize) -> Result<()> {
     let key = format!("{:016}", n * 7919 % KEYS);
     connection.put(key, format!("{n:0VALUE_BYTES$}")).await
-}
-
-/// Puts a second with so many under way.
-async fn at_once<P: Puts>(connections: &[P], in_flight: usize) -> Result<f64> {
-    let started = Instant::now();
-    let next = Arc::new(std::sync::atomic::AtomicUsize::new(0));
-    let tasks: Vec<_> = (0..in_flight)
-        .map(|task| {
-            let (connection, next) = (connections[task / ON_A_CONNECTION].clone(), next.clone());
-            tokio::spawn(async move {
-                while started.elapsed() < RATE {
-                    put(&connection, next.fetch_add(1, std::sync::atomic::Ordering::Relaxed)).await?;
-                }
-                anyhow::Ok(())
-            })
-        })
-        .collect();
-    for task in tasks {
-        task.await??;
-    }
-    let done = next.load(std::sync::atomic::Ordering::Relaxed);
-    Ok(done as f64 / started.elapsed().as_secs_f64())
 }

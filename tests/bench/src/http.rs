@@ -5,7 +5,6 @@
 mod connection;
 mod datomic;
 
-use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use annals_client::Bearer;
@@ -17,8 +16,9 @@ use serde_json::json;
 
 pub use self::connection::HttpConnection;
 use self::datomic::DatomicClient;
+use crate::calls::{self, DATABASE, POINT};
 use crate::measure::Figure;
-use crate::point_queries::{self, DATABASE, POINT, Target, point_key, runtime};
+use crate::point_queries::{self, Target, point_key, runtime};
 use crate::report::Report;
 
 const SUITE: &str = "http";
@@ -101,11 +101,7 @@ async fn points(report: &mut Report, target: &Target) -> Result<()> {
 async fn load_rows(target: &Target) -> Result<()> {
     let client = target.node.client()?;
     client.transact(DATABASE, ROW_SCHEMA).await?;
-    for from in (0..ROWS).step_by(10_000) {
-        let mut rows = String::new();
-        (from..from + 10_000).try_for_each(|n| write!(rows, "{{:row/number {n} :row/name \"row {n}\"}}"))?;
-        client.transact(DATABASE, &format!("[{rows}]")).await?;
-    }
+    calls::load(&client, ROWS, |n| format!("{{:row/number {n} :row/name \"row {n}\"}}")).await?;
     client.checkpoint(DATABASE, Duration::from_secs(120)).await?;
     Ok(())
 }

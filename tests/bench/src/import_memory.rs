@@ -45,7 +45,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         ["transactor", "peer-server"].map(|kind| format!("{kind}.memory.limit={}", arguments.limit));
     let node = Node::start(&["--nodes", "3", "--set", &transactors, "--set", &peers])?;
     let mut report = Report::new(arguments.tsv, Vec::new());
-    crate::group::on_a_cluster(&node, async |node, client| {
+    node.measure(async |node, client| {
         let peak_mib = measure(&mut report, node, client, arguments.datoms).await?;
         ensure!(peak_mib <= limit_mib, "a server reached {peak_mib:.0} MiB, above its limit");
         Ok(())

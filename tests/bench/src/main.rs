@@ -6,6 +6,7 @@
 #![allow(clippy::print_stdout)]
 
 mod bursts;
+mod calls;
 mod cases;
 mod connections;
 mod credentials;

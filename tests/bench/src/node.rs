@@ -72,6 +72,13 @@ impl Node {
         Ok(Client::new(&Profile::load(&self.profile())?)?)
     }
 
+    /// Runs `measure` with a client. An error includes the end of the log.
+    pub fn measure(&self, measure: impl AsyncFnOnce(&Node, &Client) -> Result<()>) -> Result<()> {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+        let result = runtime.block_on(async { measure(self, &self.client()?).await });
+        result.with_context(|| format!("the log ends with:\n{}", self.last_words()))
+    }
+
     /// What a client of the transactor that writes needs, without a peer server between.
     pub async fn profile_of_leader(&self, client: &Client) -> Result<Profile> {
         let status = client.status().await?;

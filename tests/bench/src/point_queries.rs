@@ -2,7 +2,6 @@
 //!
 //! Requests go straight to the gRPC service, so nothing is retried or resumed.
 
-use std::fmt::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -16,22 +15,17 @@ use annals_wire::v1::query_service_client::QueryServiceClient;
 use anyhow::{Context, Result, ensure};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::calls::{self, DATABASE, POINT};
 use crate::measure::{Figure, percentile};
 use crate::node::Node;
 use crate::report::Report;
 
-/// The database of the items.
-pub const DATABASE: &str = "bench";
 const ITEMS: usize = 50_000;
 /// The first items form this many layers of four, and each links to all items of the next layer.
 const LAYERS: usize = 24;
 
-const SCHEMA: &str = "[
- {:db/ident :item/key :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
- {:db/ident :item/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
- {:db/ident :item/link :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}]";
-/// The name of the item with a key.
-pub const POINT: &str = "[:find ?n :in $ ?k :where [?e :item/key ?k] [?e :item/name ?n]]";
+const LINK_SCHEMA: &str =
+    "[{:db/ident :item/link :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}]";
 
 /// A cluster that holds the items. Only its first peer server is queried.
 pub struct Target {
@@ -75,14 +69,8 @@ impl Target {
         let options = ["--peers", "2"].into_iter().chain(flags.iter().map(String::as_str));
         let node = Node::start_with(program, &options.collect::<Vec<_>>())?;
         let client = node.client()?;
-        client.create_database(DATABASE, v1::DatabaseOptions::default(), false).await?;
-        client.transact(DATABASE, SCHEMA).await?;
-        for from in (0..ITEMS).step_by(5_000) {
-            let mut items = String::new();
-            (from..from + 5_000)
-                .try_for_each(|key| write!(items, "{{:item/key {key} :item/name \"item {key}\"}}"))?;
-            client.transact(DATABASE, &format!("[{items}]")).await?;
-        }
+        calls::create_items(&client, ITEMS, |key| format!("item {key}")).await?;
+        client.transact(DATABASE, LINK_SCHEMA).await?;
         let links = (0..4 * LAYERS).flat_map(|from| (4..8).map(move |to| (from, from / 4 * 4 + to)));
         let links =
             links.map(|(from, to)| format!("[:db/add [:item/key {from}] :item/link [:item/key {to}]]"));

@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use annals_client::Client;
-use annals_wire::v1::DatabaseOptions;
 use anyhow::{Context, Result};
 
-use super::{DATABASE, SCHEMA, put};
+use super::{SCHEMA, put};
+use crate::calls;
 use crate::measure::percentile;
 use crate::node::Node;
 use crate::process::Signal;
@@ -26,8 +26,7 @@ type Acknowledged = Arc<Mutex<Vec<Instant>>>;
 
 /// Loses the leader again and again while clients write; a call that fails, fails the run.
 pub async fn failover(report: &mut Report, node: &Node, client: &Client) -> Result<()> {
-    client.create_database(DATABASE, DatabaseOptions::default(), false).await?;
-    client.transact(DATABASE, SCHEMA).await?;
+    calls::create(client, SCHEMA).await?;
     let acknowledged = Acknowledged::default();
     let mut writers = tokio::task::JoinSet::new();
     for writer in 0..WRITERS {

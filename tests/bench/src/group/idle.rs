@@ -6,7 +6,8 @@ use annals_client::Client;
 use annals_wire::v1::DatabaseOptions;
 use anyhow::Result;
 
-use super::{DATABASE, PUTS, SCHEMA, put};
+use super::{PUTS, SCHEMA, put};
+use crate::calls;
 use crate::measure::percentile;
 use crate::node::Node;
 use crate::process::cpu_seconds;
@@ -21,8 +22,7 @@ const WATCHED: Duration = Duration::from_secs(20);
 
 /// Commits before and right after ten thousand databases are created, then the processes' time while nothing happens.
 pub async fn idle(report: &mut Report, node: &Node, client: &Client) -> Result<()> {
-    client.create_database(DATABASE, DatabaseOptions::default(), false).await?;
-    client.transact(DATABASE, SCHEMA).await?;
+    calls::create(client, SCHEMA).await?;
     let before = puts(client).await?;
     let idle = busiest(node, client).await?;
     report.value(SUITE, "idle, busiest process", idle, "% of a core");
@@ -69,11 +69,5 @@ async fn create(client: &Client) -> Result<()> {
 }
 
 async fn puts(client: &Client) -> Result<f64> {
-    let mut times = Vec::new();
-    for n in 0..PUTS {
-        let started = Instant::now();
-        put(client, n).await?;
-        times.push(started.elapsed().as_secs_f64() * 1e6);
-    }
-    Ok(percentile(times, 0.5))
+    Ok(percentile(calls::latencies(PUTS, async |n| put(client, n).await).await?, 0.5))
 }

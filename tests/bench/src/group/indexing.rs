@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Read};
-use annals_wire::v1::DatabaseOptions;
 use anyhow::Result;
 
 use super::{DATABASE, KEYS, SCHEMA, put};
+use crate::calls;
 use crate::measure::{Figure, percentile};
 use crate::report::Report;
 
@@ -27,8 +27,7 @@ struct Times {
 }
 
 pub async fn indexing(report: &mut Report, client: &Client) -> Result<()> {
-    client.create_database(DATABASE, DatabaseOptions::default(), false).await?;
-    client.transact(DATABASE, SCHEMA).await?;
+    calls::create(client, SCHEMA).await?;
     let (mut quiet, mut beside, mut jobs) = (Times::default(), Times::default(), Vec::new());
     for job in 0..JOBS {
         news(client, job).await?;
@@ -56,9 +55,8 @@ impl Times {
     async fn call(&mut self, client: &Client, goes_on: impl Fn() -> bool) -> Result<()> {
         let query = "[:find ?value . :in $ ?key :where [?e :pair/key ?key] [?e :pair/value ?value]]";
         while goes_on() {
-            let (started, n) = (Instant::now(), self.puts.len());
-            put(client, n).await?;
-            self.puts.push(started.elapsed().as_secs_f64() * 1e6);
+            let n = self.puts.len();
+            self.puts.push(calls::timed(put(client, n)).await?);
             let (started, key) = (Instant::now(), format!("{:?}", format!("{:016}", n * 7919 % KEYS)));
             client.query(DATABASE, query, &[key], &Read::default()).await?.answer().await?;
             self.queries.push(started.elapsed().as_secs_f64() * 1e6);

@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use annals_client::{Client, Profile, Read};
-use annals_wire::v1::DatabaseOptions;
 use anyhow::{Context, Result, ensure};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::{DATABASE, Puts, SCHEMA};
+use crate::calls;
 use crate::measure::percentile;
 use crate::report::Report;
 
@@ -46,8 +46,7 @@ struct Calls {
 impl Load {
     /// `client` makes the database, which those of `profile` may not be allowed to.
     pub async fn start(client: &Client, profile: &Profile) -> Result<Load> {
-        client.create_database(DATABASE, DatabaseOptions::default(), false).await?;
-        client.transact(DATABASE, SCHEMA).await?;
+        calls::create(client, SCHEMA).await?;
         for row in 0..ROWS {
             client.put(format!("{row:02}"), "fixed".into()).await?;
         }

@@ -14,7 +14,8 @@ use ring::hmac;
 
 use super::connection::{HttpConnection, LOOPBACK};
 use super::{KEY, SECRET};
-use crate::point_queries::{DATABASE, Target};
+use crate::calls::DATABASE;
+use crate::point_queries::Target;
 
 const MEDIA_TYPE: &str = "application/transit+msgpack";
 const SIGNED_HEADERS: &str = "content-type;host;x-amz-content-sha256;x-amz-date;x-amz-target";

@@ -8,7 +8,8 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::SUITE;
-use crate::point_queries::{DATABASE, Target, alternate, compare, point_key, round};
+use crate::calls::DATABASE;
+use crate::point_queries::{Target, alternate, compare, point_key, round};
 use crate::report::Report;
 
 const NAMES: [&str; 2] = ["before", "now"];

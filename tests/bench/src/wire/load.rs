@@ -1,56 +1,42 @@
 //! Throughput: loading a database, importing a catalogue and streaming a million rows.
 
-use std::fmt::Write;
 use std::path::PathBuf;
 use std::time::Instant;
 
 use annals_client::{Client, Read};
 use annals_edn::Node as Form;
-use annals_wire::v1::DatabaseOptions;
 use anyhow::{Context, Result, ensure};
 
-use super::{DATABASE, SUITE, figure};
+use super::SUITE;
+use crate::calls::{self, DATABASE};
 use crate::data::catalogue::{catalogue, distinct};
+use crate::measure::Figure;
 use crate::node::Node;
 use crate::report::Report;
 
 /// Items that point queries look up.
-pub const ITEMS: u64 = 10_000;
+pub const ITEMS: usize = 10_000;
 /// Rows of the large result.
-const ROWS: u64 = 1_000_000;
-/// Forms of a transaction.
-const BATCH: u64 = 10_000;
+const ROWS: usize = 1_000_000;
 /// How often the catalogue is imported, each time into a new database.
 const IMPORTS: usize = 3;
 /// How often the large result is read.
 const READS: usize = 5;
 
 const SCHEMA: &str = "[
- {:db/ident :item/key :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
- {:db/ident :item/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
  {:db/ident :note/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
  {:db/ident :row/value :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]";
 
 /// The name of an item.
-pub fn name(key: u64) -> String {
+pub fn name(key: usize) -> String {
     format!("item number {key}")
 }
 
 /// Makes the database of items.
 pub async fn prepare(client: &Client) -> Result<()> {
-    client.create_database(DATABASE, options(), false).await?;
+    calls::create_items(client, ITEMS, name).await?;
     client.transact(DATABASE, SCHEMA).await?;
-    let mut items = String::from("[");
-    for key in 0..ITEMS {
-        write!(items, "{{:item/key {key} :item/name {:?}}}", name(key))?;
-    }
-    items.push(']');
-    client.transact(DATABASE, &items).await?;
     Ok(())
-}
-
-fn options() -> DatabaseOptions {
-    DatabaseOptions::default()
 }
 
 /// Imports the catalogue by the command line, as users do, and counts what arrived.
@@ -63,12 +49,12 @@ pub async fn import(report: &mut Report, node: &Node, client: &Client) -> Result
     let mut rates = Vec::new();
     for n in 0..IMPORTS {
         let database = format!("import-{n}");
-        client.create_database(&database, options(), false).await?;
+        client.create_database(&database, Default::default(), false).await?;
         rates.push(timed_import(node, &database, &files)?);
         let found = releases_of(client, &database).await?;
         ensure!(found == expected, "{found} releases imported instead of {expected}");
     }
-    report.figure(SUITE, "import", figure(rates), "datoms/s");
+    report.figure(SUITE, "import", Figure::of(rates), "datoms/s");
     Ok(())
 }
 
@@ -89,16 +75,7 @@ async fn releases_of(client: &Client, database: &str) -> Result<u64> {
 
 /// Streams a million rows of two columns and reads every chunk's cells.
 pub async fn rows(report: &mut Report, client: &Client) -> Result<()> {
-    let mut next = 0;
-    while next < ROWS {
-        let mut forms = String::from("[");
-        for n in next..next + BATCH {
-            write!(forms, "[:db/add \"{n}\" :row/value {n}]")?;
-        }
-        forms.push(']');
-        client.transact(DATABASE, &forms).await?;
-        next += BATCH;
-    }
+    calls::load(client, ROWS, |n| format!("[:db/add \"{n}\" :row/value {n}]")).await?;
     let mut rates = Vec::new();
     let mut firsts = Vec::new();
     for _ in 0..READS {
@@ -106,8 +83,8 @@ pub async fn rows(report: &mut Report, client: &Client) -> Result<()> {
         rates.push(rate);
         firsts.push(first);
     }
-    report.figure(SUITE, "stream-1m", figure(rates), "rows/s");
-    report.figure(SUITE, "stream-1m-first-chunk", figure(firsts), "ms");
+    report.figure(SUITE, "stream-1m", Figure::of(rates), "rows/s");
+    report.figure(SUITE, "stream-1m-first-chunk", Figure::of(firsts), "ms");
     Ok(())
 }
 
@@ -116,12 +93,12 @@ async fn streamed(client: &Client) -> Result<(f64, f64)> {
     let started = Instant::now();
     let query = "[:find ?e ?v :where [?e :row/value ?v]]";
     let mut results = client.query(DATABASE, query, &[], &Read::default()).await?;
-    let (mut first, mut count) = (0.0, 0u64);
+    let (mut first, mut count) = (0.0, 0);
     while let Some(chunk) = results.next_chunk().await? {
         if count == 0 {
             first = started.elapsed().as_secs_f64() * 1e3;
         }
-        count += annals_wire::Rows::new(&chunk)?.len() as u64;
+        count += annals_wire::Rows::new(&chunk)?.len();
     }
     ensure!(count == ROWS, "{count} rows instead of {ROWS}");
     Ok((ROWS as f64 / started.elapsed().as_secs_f64(), first))

@@ -3,18 +3,17 @@
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Read};
 use anyhow::{Context, Result, ensure};
 
 use super::floor::Floor;
-use super::{DATABASE, SUITE, figure, load, p50};
+use super::{SUITE, load, p50};
+use crate::calls::{self, DATABASE, POINT, point_query, timed};
 use crate::cases;
 use crate::data::business;
-use crate::measure::percentile;
+use crate::measure::{Figure, percentile};
 use crate::node::Node;
 use crate::report::Report;
 
@@ -26,14 +25,10 @@ const CALLS: usize = 1000;
 const COMMITS: usize = 200;
 /// Transactions under way at once.
 const IN_FLIGHT: usize = 64;
-/// How long the rate of those is measured in a turn.
-const RATE: Duration = Duration::from_secs(1);
 /// Bytes of one synced append.
 const PAGE: usize = 4096;
 /// Of the business that large questions are about.
 const SHOP_DATOMS: u64 = 3_000_000;
-
-const POINT: &str = "[:find ?n :in $ ?k :where [?e :item/key ?k] [?e :item/name ?n]]";
 
 /// A point query by a unique value, a pull by lookup ref, and the floor, in turns.
 pub async fn queries(report: &mut Report, node: &Node, client: &Client) -> Result<()> {
@@ -42,9 +37,9 @@ pub async fn queries(report: &mut Report, node: &Node, client: &Client) -> Resul
     for turn in 0..=TURNS {
         let (mut bares, mut points, mut pulls) = (Vec::new(), Vec::new(), Vec::new());
         for n in 0..CALLS {
-            let key = (turn * CALLS + n) as u64 * 7919 % load::ITEMS;
+            let key = (turn * CALLS + n) * 7919 % load::ITEMS;
             bares.push(timed(floor.call(POINT.len() + 32)).await?);
-            points.push(timed(query(client, key)).await?);
+            points.push(timed(point_query(client, key)).await?);
             pulls.push(timed(pulled(client, key)).await?);
         }
         // The first turn warms up.
@@ -54,7 +49,7 @@ pub async fn queries(report: &mut Report, node: &Node, client: &Client) -> Resul
             pull.push(p50(pulls));
         }
     }
-    let (bare, point, pull) = (figure(bare), figure(point), figure(pull));
+    let (bare, point, pull) = (Figure::of(bare), Figure::of(point), Figure::of(pull));
     report.system(SUITE, "unary-call", "bare tonic", bare, "us");
     report.figure(SUITE, "point-query", point, "us");
     report.figure(SUITE, "point-pull", pull, "us");
@@ -75,10 +70,8 @@ pub async fn beside_large(report: &mut Report, client: &Client) -> Result<()> {
     let large = cases::read(cases::ANALYTICS)?.into_iter().find(|case| case.row == "a18-summary");
     let large = large.context("it is a case")?.query.to_string();
     let p99 = async || {
-        let mut times = Vec::new();
-        for n in 0..3 * CALLS as u64 {
-            times.push(timed(query(client, n * 7919 % load::ITEMS)).await?);
-        }
+        let times =
+            calls::latencies(3 * CALLS, async |n| point_query(client, n * 7919 % load::ITEMS).await).await?;
         anyhow::Ok(percentile(times, 0.99))
     };
     let keep_busy = async || -> Result<f64> {
@@ -91,39 +84,21 @@ pub async fn beside_large(report: &mut Report, client: &Client) -> Result<()> {
         alone.push(p99().await?);
         beside.push(tokio::select! { time = p99() => time?, failure = keep_busy() => failure? });
     }
-    report.figure(SUITE, "point-query-p99", figure(alone), "us");
-    report.figure(SUITE, "point-query-p99-beside-large", figure(beside), "us");
+    report.figure(SUITE, "point-query-p99", Figure::of(alone), "us");
+    report.figure(SUITE, "point-query-p99-beside-large", Figure::of(beside), "us");
     Ok(())
 }
 
-async fn query(client: &Client, key: u64) -> Result<()> {
-    let mut rows = client.query(DATABASE, POINT, &[key.to_string()], &Read::default()).await?;
-    let mut count = 0;
-    while rows.next().await?.is_some() {
-        count += 1;
-    }
-    ensure!(count == 1, "{count} rows for item {key}");
-    Ok(())
-}
-
-async fn pulled(client: &Client, key: u64) -> Result<()> {
+async fn pulled(client: &Client, key: usize) -> Result<()> {
     let entity = [format!("[:item/key {key}]")];
     let found = client.pull(DATABASE, "[:item/name]", &entity, &Read::default()).await?;
     ensure!(found.len() == 1 && found[0].to_string().contains(&load::name(key)), "item {key} is not pulled");
     Ok(())
 }
 
-/// Microseconds.
-async fn timed(call: impl Future<Output = Result<()>>) -> Result<f64> {
-    let started = Instant::now();
-    call.await?;
-    Ok(started.elapsed().as_secs_f64() * 1e6)
-}
-
 /// Transactions of one datom: one after another beside synced appends, then many in flight.
 pub async fn transactions(report: &mut Report, node: &Node, client: &Client) -> Result<()> {
     let mut log = Log::create(&node.folder().join("fdatasync"))?;
-    let next = Arc::new(AtomicU64::new(0));
     let (mut syncs, mut commits, mut sequential, mut rates) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for turn in 0..=TURNS {
@@ -133,9 +108,9 @@ pub async fn transactions(report: &mut Report, node: &Node, client: &Client) -> 
             let started = Instant::now();
             log.append()?;
             synced.push(started.elapsed().as_secs_f64() * 1e6);
-            committed.push(timed(commit(client, &next)).await?);
+            committed.push(timed(commit(client.clone(), committed.len())).await?);
         }
-        let rate = rate(client, &next).await?;
+        let rate = calls::rate(std::iter::repeat_n(client.clone(), IN_FLIGHT), commit).await?;
         if turn > 0 {
             sequential.push(1e6 * COMMITS as f64 / committed.iter().sum::<f64>());
             syncs.push(p50(synced));
@@ -143,8 +118,8 @@ pub async fn transactions(report: &mut Report, node: &Node, client: &Client) -> 
             rates.push(rate);
         }
     }
-    let (sync, commit) = (figure(syncs), figure(commits));
-    let (sequential, rate) = (figure(sequential), figure(rates));
+    let (sync, commit) = (Figure::of(syncs), Figure::of(commits));
+    let (sequential, rate) = (Figure::of(sequential), Figure::of(rates));
     report.system(SUITE, "append-4k", "fdatasync", sync, "us");
     report.figure(SUITE, "commit", commit, "us");
     report.figure(SUITE, "commit-rate-1", sequential, "tx/s");
@@ -156,33 +131,10 @@ pub async fn transactions(report: &mut Report, node: &Node, client: &Client) -> 
     Ok(())
 }
 
-async fn commit(client: &Client, next: &AtomicU64) -> Result<()> {
-    let n = next.fetch_add(1, Ordering::Relaxed);
+async fn commit(client: Client, n: usize) -> Result<()> {
     let report = client.transact(DATABASE, &format!("[[:db/add \"new\" :note/number {n}]]")).await?;
     ensure!(!report.datoms.is_empty(), "a commit of one datom reports none");
     Ok(())
-}
-
-async fn rate(client: &Client, next: &Arc<AtomicU64>) -> Result<f64> {
-    let started = Instant::now();
-    let tasks: Vec<_> = (0..IN_FLIGHT)
-        .map(|_| {
-            let (client, next) = (client.clone(), next.clone());
-            tokio::spawn(async move {
-                let mut done = 0u32;
-                while started.elapsed() < RATE {
-                    commit(&client, &next).await?;
-                    done += 1;
-                }
-                anyhow::Ok(done)
-            })
-        })
-        .collect();
-    let mut done = 0;
-    for task in tasks {
-        done += task.await??;
-    }
-    Ok(f64::from(done) / started.elapsed().as_secs_f64())
 }
 
 /// A file that grows by synced pages, as a log does.
