@@ -6,7 +6,6 @@
 pub mod floor;
 mod load;
 mod points;
-mod socket;
 
 use annals_client::Client;
 use anyhow::Result;

@@ -15,16 +15,18 @@ use annals_wire::v1::{
 };
 use anyhow::Result;
 use futures_util::stream;
+use hyper::server::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::service::TowerToHyperService;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::version::TLS13;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
-use tonic::transport::{Channel, Server};
+use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::socket::Socket;
 use crate::process::Process;
 
 const CLUSTER: &str = "floor";
@@ -79,16 +81,15 @@ pub fn serve(pki: &Path) -> Result<()> {
     runtime.spawn(async move {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         println!("{}", listener.local_addr()?);
-        // One client connects once, so the next connection is not awaited before the handshake of this one is done.
-        let sockets = stream::unfold((listener, acceptor), |(listener, acceptor)| async {
-            let socket = accept(&listener, &acceptor).await;
-            Some((socket, (listener, acceptor)))
-        });
-        Server::builder()
+        // There is only one client, and it connects once.
+        let (socket, _) = listener.accept().await?;
+        socket.set_nodelay(true)?;
+        let io = TokioIo::new(acceptor.accept(socket).await?);
+        // tonic's own TLS feature must stay disabled: it would reject the product's channels, which do their own TLS.
+        http2::Builder::new(TokioExecutor::new())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .add_service(TransactServiceServer::new(Nothing))
-            .serve_with_incoming(sockets)
+            .serve_connection(io, TowerToHyperService::new(TransactServiceServer::new(Nothing)))
             .await?;
         anyhow::Ok(())
     });
@@ -105,12 +106,6 @@ fn tls(pki: &Path) -> Result<ServerConfig> {
     let mut config = builder.with_no_client_auth().with_single_cert(chain, key)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(config)
-}
-
-async fn accept(listener: &TcpListener, acceptor: &TlsAcceptor) -> std::io::Result<Socket> {
-    let (plain, _) = listener.accept().await?;
-    plain.set_nodelay(true)?;
-    Ok(Socket(acceptor.accept(plain).await?))
 }
 
 /// Answers at once.
