@@ -8,11 +8,10 @@ use annals_wire::v1::access_service_client::AccessServiceClient;
 use annals_wire::v1::access_service_server::AccessService;
 use annals_wire::{to_status, v1};
 use bytes::Bytes;
-use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::leader_forward::{Origin, on_leader};
-use super::{DEFAULT_TIMEOUT, caller, timeout};
+use super::caller;
+use super::leader_forward::Origin;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 
@@ -47,29 +46,22 @@ impl<E: Engine> AccessService for Service<E> {
         request: Request<v1::UpdateAccessRequest>,
     ) -> Result<Response<v1::UpdateAccessResponse>, Status> {
         note_changes(&request.get_ref().changes);
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::of(&request)?;
         let call = timed(request, |call| &mut call.timeout_ms);
-        let deadline = Instant::now() + timeout(call.timeout_ms);
         let local = || self.group.update_access(&call.changes);
-        let answer = on_leader(&self.group, deadline, origin.may_forward, local, |channel| {
-            let call = origin.forward(call.clone(), "", deadline);
-            async move { AccessServiceClient::new(channel).update_access(call).await }
-        });
-        answer.await.inspect(note_effects).map(Response::new).map_err(|error| to_status(&error))
+        let remote = |channel, call| async { AccessServiceClient::new(channel).update_access(call).await };
+        let response = origin.serve(&self.group, &call, call.timeout_ms, local, remote).await?;
+        note_effects(response.get_ref());
+        Ok(response)
     }
 
     async fn list_access(
         &self,
         request: Request<v1::ListAccessRequest>,
     ) -> Result<Response<v1::ListAccessResponse>, Status> {
-        let origin = &Origin::of(&request)?;
-        let deadline = Instant::now() + DEFAULT_TIMEOUT;
-        let local = || self.list();
-        let answer = on_leader(&self.group, deadline, origin.may_forward, local, |channel| {
-            let call = origin.forward(v1::ListAccessRequest {}, "", deadline);
-            async move { AccessServiceClient::new(channel).list_access(call).await }
-        });
-        answer.await.map(Response::new).map_err(|error| to_status(&error))
+        let origin = Origin::of(&request)?;
+        let remote = |channel, call| async { AccessServiceClient::new(channel).list_access(call).await };
+        origin.serve(&self.group, &v1::ListAccessRequest {}, 0, || self.list(), remote).await
     }
 
     async fn check_access(

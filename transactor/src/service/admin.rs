@@ -12,13 +12,11 @@ use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::admin_service_server::AdminService;
 use annals_wire::{fill_lag, to_status, v1};
 use futures_util::future::join_all;
-use tokio::time::Instant;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::garbage;
-use super::leader_forward::{Origin, on_leader};
-use super::{caller, check_scope, incarnation_of, timeout};
+use super::leader_forward::Origin;
+use super::{caller, incarnation_of, timeout};
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::machine::RootHash;
@@ -115,25 +113,6 @@ impl<E: Engine> Service<E> {
         }
     }
 
-    /// Serves a request that only the leader can serve, locally or by forwarding it.
-    async fn as_leader<T, L, R>(
-        &self,
-        origin: &Origin,
-        timeout_ms: u32,
-        local: impl Fn() -> L,
-        remote: impl Fn(AdminServiceClient<Channel>, Instant) -> R,
-    ) -> Result<Response<T>, Status>
-    where
-        L: Future<Output = Result<T, Error>>,
-        R: Future<Output = Result<Response<T>, Status>>,
-    {
-        let deadline = Instant::now() + timeout(timeout_ms);
-        let answer = on_leader(&self.group, deadline, origin.may_forward, local, |channel| {
-            remote(AdminServiceClient::new(channel), deadline)
-        });
-        answer.await.map(Response::new).map_err(|error| to_status(&error))
-    }
-
     async fn whole(&self) -> v1::StatusResponse {
         let mut status = self.own();
         let me = self.group.parts().raft.node_id();
@@ -190,98 +169,84 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::FinalizeUpgradeRequest>,
     ) -> Result<Response<v1::FinalizeUpgradeResponse>, Status> {
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::of(&request)?;
         let call = request.into_inner();
         let local = || self.group.finalize_upgrade(self.whole());
-        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| async move {
-            let answer = client.finalize_upgrade(origin.forward(call, "", deadline)).await;
-            answer.map_err(explain_old_leader)
-        })
-        .await
+        let remote = |channel, call| async {
+            AdminServiceClient::new(channel).finalize_upgrade(call).await.map_err(explain_old_leader)
+        };
+        origin.serve(&self.group, &call, call.timeout_ms, local, remote).await
     }
 
     async fn transfer_leader(
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::of(&request)?;
         let call = request.into_inner();
         let local = || self.hand_over(call.to_node_id);
-        self.as_leader(origin, 0, local, |mut client, deadline| async move {
-            client.transfer_leader(origin.forward(call, "", deadline)).await
-        })
-        .await
+        let remote = |channel, call| async { AdminServiceClient::new(channel).transfer_leader(call).await };
+        origin.serve(&self.group, &call, 0, local, remote).await
     }
 
     async fn add_member(
         &self,
         request: Request<v1::AddMemberRequest>,
     ) -> Result<Response<v1::AddMemberResponse>, Status> {
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::of(&request)?;
         let call = request.into_inner();
         let local = || async {
             self.group.add_member(call.node_id, &call.addr).await.map(|()| v1::AddMemberResponse {})
         };
-        self.as_leader(origin, ADD_TIMEOUT_MS, local, |mut client, deadline| {
-            let call = call.clone();
-            async move { client.add_member(origin.forward(call, "", deadline)).await }
-        })
-        .await
+        let remote = |channel, call| async { AdminServiceClient::new(channel).add_member(call).await };
+        origin.serve(&self.group, &call, ADD_TIMEOUT_MS, local, remote).await
     }
 
     async fn promote_member(
         &self,
         request: Request<v1::PromoteMemberRequest>,
     ) -> Result<Response<v1::PromoteMemberResponse>, Status> {
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::of(&request)?;
         let call = request.into_inner();
         let local = || async {
             let done = self.group.promote_member(call.node_id, time_for(call.timeout_ms)).await;
             done.map(|()| v1::PromoteMemberResponse {})
         };
-        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| async move {
-            client.promote_member(origin.forward(call, "", deadline)).await
-        })
-        .await
+        let remote = |channel, call| async { AdminServiceClient::new(channel).promote_member(call).await };
+        origin.serve(&self.group, &call, call.timeout_ms, local, remote).await
     }
 
     async fn remove_member(
         &self,
         request: Request<v1::RemoveMemberRequest>,
     ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::of(&request)?;
         let call = request.into_inner();
         let local =
             || async { self.group.remove_member(call.node_id).await.map(|()| v1::RemoveMemberResponse {}) };
-        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| async move {
-            client.remove_member(origin.forward(call, "", deadline)).await
-        })
-        .await
+        let remote = |channel, call| async { AdminServiceClient::new(channel).remove_member(call).await };
+        origin.serve(&self.group, &call, call.timeout_ms, local, remote).await
     }
 
     async fn checkpoint(
         &self,
         request: Request<v1::CheckpointRequest>,
     ) -> Result<Response<v1::CheckpointResponse>, Status> {
-        check_scope(&request, &request.get_ref().database)?;
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::for_database(&request, &request.get_ref().database)?;
         let call = request.into_inner();
         let local = || async {
             let slot = self.group.checkpoint(&call.database).await?;
             Ok(v1::CheckpointResponse { database: Some(slot.info()) })
         };
-        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| {
-            let call = origin.forward(call.clone(), &call.database, deadline);
-            async move { client.checkpoint(call).await }
-        })
-        .await
+        let remote = |channel, call| async { AdminServiceClient::new(channel).checkpoint(call).await };
+        origin.serve(&self.group, &call, call.timeout_ms, local, remote).await
     }
 
     async fn restore_database(
         &self,
         request: Request<v1::RestoreDatabaseRequest>,
     ) -> Result<Response<v1::RestoreDatabaseResponse>, Status> {
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::of(&request)?;
         let mut call = request.into_inner();
         note_database(&call.name);
         let malformed = |_| to_status(&Error::new(Code::InvalidArgument, "a hash must be 32 bytes long"));
@@ -294,48 +259,40 @@ impl<E: Engine> AdminService for Service<E> {
             let slot = self.group.restore(&call.name, root, incarnation).await?;
             Ok(v1::RestoreDatabaseResponse { database: Some(slot.info()) })
         };
-        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| {
-            let call = call.clone();
-            async move { client.restore_database(origin.forward(call, "", deadline)).await }
-        })
-        .await
+        let remote = |channel, call| async { AdminServiceClient::new(channel).restore_database(call).await };
+        origin.serve(&self.group, &call, call.timeout_ms, local, remote).await
     }
 
     async fn collect_garbage(
         &self,
         request: Request<v1::CollectGarbageRequest>,
     ) -> Result<Response<v1::CollectGarbageResponse>, Status> {
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::of(&request)?;
         let call = request.into_inner();
         if self.group.store().is_local() {
-            let places = garbage::everywhere(&self.group, call, origin).await;
+            let places = garbage::everywhere(&self.group, call, &origin).await;
             return Ok(Response::new(v1::CollectGarbageResponse { places }));
         }
         let local = || async {
             let places = vec![garbage::here(&self.group, call.dry_run).await];
             Ok(v1::CollectGarbageResponse { places })
         };
-        self.as_leader(origin, garbage::TIMEOUT_MS, local, |mut client, deadline| async move {
-            client.collect_garbage(origin.forward(call, "", deadline)).await
-        })
-        .await
+        let remote = |channel, call| async { AdminServiceClient::new(channel).collect_garbage(call).await };
+        origin.serve(&self.group, &call, garbage::TIMEOUT_MS, local, remote).await
     }
 
     async fn replace_member(
         &self,
         request: Request<v1::ReplaceMemberRequest>,
     ) -> Result<Response<v1::ReplaceMemberResponse>, Status> {
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::of(&request)?;
         let call = request.into_inner();
         let local = || async {
             let done = self.group.replace_member(call.node_id, &call.addr, time_for(call.timeout_ms)).await;
             done.map(|()| v1::ReplaceMemberResponse {})
         };
-        self.as_leader(origin, call.timeout_ms, local, |mut client, deadline| {
-            let call = call.clone();
-            async move { client.replace_member(origin.forward(call, "", deadline)).await }
-        })
-        .await
+        let remote = |channel, call| async { AdminServiceClient::new(channel).replace_member(call).await };
+        origin.serve(&self.group, &call, call.timeout_ms, local, remote).await
     }
 }
 

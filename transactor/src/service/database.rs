@@ -9,10 +9,9 @@ use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::database_service_server::DatabaseService;
 use annals_wire::{to_status, v1};
 use bytes::Bytes;
-use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::leader_forward::{Origin, on_leader, outside};
+use super::leader_forward::{Origin, outside};
 use super::{caller, check_scope, timeout};
 use crate::engine::Engine;
 use crate::group::{GroupMember, check_name};
@@ -65,49 +64,31 @@ impl<E: Engine> DatabaseService for Service<E> {
         &self,
         request: Request<v1::CreateDatabaseRequest>,
     ) -> Result<Response<v1::CreateDatabaseResponse>, Status> {
-        check_scope(&request, &request.get_ref().name)?;
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::for_database(&request, &request.get_ref().name)?;
         let call = timed(request, |call| &mut call.timeout_ms);
-        let deadline = Instant::now() + timeout(call.timeout_ms);
         let options = options_of(call.options.as_ref());
         check_name(&call.name).map_err(|error| to_status(&error))?;
         // Generated once per request, so that a retry recognizes the database that it created.
         let incarnation = Incarnation(uuid::Uuid::now_v7().as_u128());
-        let answer = on_leader(
-            &self.group,
-            deadline,
-            origin.may_forward,
-            || self.create(&call, options, incarnation),
-            |channel| {
-                let call = origin.forward(call.clone(), &call.name, deadline);
-                async move { DatabaseServiceClient::new(channel).create_database(call).await }
-            },
-        );
-        answer.await.map(Response::new).map_err(|error| to_status(&error))
+        let local = || self.create(&call, options, incarnation);
+        let remote =
+            |channel, call| async { DatabaseServiceClient::new(channel).create_database(call).await };
+        origin.serve(&self.group, &call, call.timeout_ms, local, remote).await
     }
 
     async fn delete_database(
         &self,
         request: Request<v1::DeleteDatabaseRequest>,
     ) -> Result<Response<v1::DeleteDatabaseResponse>, Status> {
-        check_scope(&request, &request.get_ref().name)?;
-        let origin = &Origin::of(&request)?;
+        let origin = Origin::for_database(&request, &request.get_ref().name)?;
         let call = timed(request, |call| &mut call.timeout_ms);
-        let deadline = Instant::now() + timeout(call.timeout_ms);
-        let answer = on_leader(
-            &self.group,
-            deadline,
-            origin.may_forward,
-            || async {
-                let incarnation = self.group.drop_database(&call.name).await?;
-                Ok(v1::DeleteDatabaseResponse { incarnation: incarnation_to_wire(incarnation) })
-            },
-            |channel| {
-                let call = origin.forward(call.clone(), &call.name, deadline);
-                async move { DatabaseServiceClient::new(channel).delete_database(call).await }
-            },
-        );
-        answer.await.map(Response::new).map_err(|error| to_status(&error))
+        let local = || async {
+            let incarnation = self.group.drop_database(&call.name).await?;
+            Ok(v1::DeleteDatabaseResponse { incarnation: incarnation_to_wire(incarnation) })
+        };
+        let remote =
+            |channel, call| async { DatabaseServiceClient::new(channel).delete_database(call).await };
+        origin.serve(&self.group, &call, call.timeout_ms, local, remote).await
     }
 
     async fn list_databases(

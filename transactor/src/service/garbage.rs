@@ -62,7 +62,7 @@ async fn at<E: Engine>(
 ) -> Vec<v1::CollectedGarbage> {
     let mut client = AdminServiceClient::new(group.parts().channels.get(id, &member, Purpose::Forward));
     let deadline = Instant::now() + Duration::from_millis(TIMEOUT_MS.into());
-    match client.collect_garbage(origin.forward(call, "", deadline)).await {
+    match client.collect_garbage(origin.forward(call, deadline)).await {
         Ok(answer) => answer.into_inner().places,
         Err(status) => vec![v1::CollectedGarbage {
             id: number_of(id).to_string(),

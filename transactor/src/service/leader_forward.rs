@@ -6,13 +6,13 @@ use std::time::Duration;
 use annals_edn::{Code, Error, Kind};
 use annals_transport::auth::{is_denial, unknown_outcome};
 use annals_transport::{Caller, RequestContext, child_span};
-use annals_wire::{from_status, may_have_acted};
+use annals_wire::{from_status, may_have_acted, to_status};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
-use super::caller;
+use super::{caller, check_scope, timeout};
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::intake::Phase;
@@ -29,16 +29,47 @@ pub(super) struct Origin {
     pub(super) caller: Caller,
     /// False if another member has already forwarded the request.
     pub(super) may_forward: bool,
+    /// The database whose policy is forwarded with the caller. Empty for a request on the cluster.
+    database: String,
 }
 
 impl Origin {
     pub(super) fn of<T>(request: &Request<T>) -> Result<Self, Status> {
-        Ok(Self { caller: caller(request)?, may_forward: !request.metadata().contains_key(FORWARDED) })
+        let may_forward = !request.metadata().contains_key(FORWARDED);
+        Ok(Self { caller: caller(request)?, may_forward, database: String::new() })
     }
 
-    /// The request that forwards `message` for this caller. `database` is empty for a request on the cluster.
-    pub(super) fn forward<T>(&self, message: T, database: &str, deadline: Instant) -> Request<T> {
-        self.caller.attach(forwarded(message, deadline), database)
+    /// The origin of a request on `database`. Fails if the caller cannot access it.
+    pub(super) fn for_database<T>(request: &Request<T>, database: &str) -> Result<Self, Status> {
+        check_scope(request, database)?;
+        Ok(Self { database: database.to_owned(), ..Self::of(request)? })
+    }
+
+    /// The request that forwards `message` for this caller.
+    pub(super) fn forward<T>(&self, message: T, deadline: Instant) -> Request<T> {
+        self.caller.attach(forwarded(message, deadline), &self.database)
+    }
+
+    /// Serves a unary request with [`on_leader`]. `remote` sends the forwarded `message` to the leader.
+    pub(super) async fn serve<E, M, T, L, R>(
+        &self,
+        group: &GroupMember<E>,
+        message: &M,
+        timeout_ms: u32,
+        local: impl Fn() -> L,
+        remote: impl Fn(Channel, Request<M>) -> R,
+    ) -> Result<Response<T>, Status>
+    where
+        E: Engine,
+        M: Clone,
+        L: Future<Output = Result<T, Error>>,
+        R: Future<Output = Result<Response<T>, Status>>,
+    {
+        let deadline = Instant::now() + timeout(timeout_ms);
+        let answer = on_leader(group, deadline, self.may_forward, local, |channel| {
+            remote(channel, self.forward(message.clone(), deadline))
+        });
+        answer.await.map(Response::new).map_err(|error| to_status(&error))
     }
 }
 
