@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use annals_db::Options;
 use annals_wire::Message as _;
+use fastrand::Rng;
 
 use super::*;
 use crate::engine::testing::Sums;
@@ -14,18 +15,6 @@ use crate::machine::{BuildStart, Command, CommandResult, CreateDb, LogPosition, 
 use crate::machine::{PublishRoot, Section};
 use crate::raft::Replicated;
 use crate::replica::Replica;
-
-/// Chance, repeatable.
-struct Dice(u64);
-
-impl Dice {
-    fn roll(&mut self, sides: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        usize::try_from(self.0.wrapping_mul(0x2545_F491_4F6C_DD1D) >> 33).unwrap() % sides
-    }
-}
 
 struct Member {
     replica: Replica<Sums>,
@@ -144,18 +133,18 @@ impl Group {
         }
     }
 
-    fn act(&mut self, dice: &mut Dice) {
+    fn act(&mut self, rng: &mut Rng) {
         let slots = self.truth().all();
-        let member = 1 + dice.roll(2);
-        match (dice.roll(20), slots.len()) {
+        let member = 1 + rng.usize(..2);
+        match (rng.usize(..20), slots.len()) {
             (0, _) | (_, 0) => self.create(),
-            (1, _) => drop(self.enter(&Command::DropDb(slots[dice.roll(slots.len())].incarnation))),
-            (2..5, many) => self.publish(&slots[dice.roll(many)]),
+            (1, _) => drop(self.enter(&Command::DropDb(slots[rng.usize(..slots.len())].incarnation))),
+            (2..5, many) => self.publish(&slots[rng.usize(..many)]),
             (5, _) => self.disturb(member, true),
             (6, _) => self.disturb(member, false),
-            (7, _) => self.members[dice.roll(3)].adopt(),
-            (8..12, _) => drop(self.members[member].apply(&self.log, dice.roll(40))),
-            (_, many) => self.commit(&slots[dice.roll(many)]),
+            (7, _) => self.members[rng.usize(..3)].adopt(),
+            (8..12, _) => drop(self.members[member].apply(&self.log, rng.usize(..40))),
+            (_, many) => self.commit(&slots[rng.usize(..many)]),
         }
     }
 }
@@ -229,19 +218,19 @@ impl Subscriber {
         self.sent.len() > before
     }
 
-    fn read(&mut self, group: &Group, dice: &mut Dice) {
+    fn read(&mut self, group: &Group, rng: &mut Rng) {
         match self.sent.pop_front() {
             Some(FeedItem::Frames(frames)) => {
                 let batch = v1::FrameBatch::decode(Bytes::from(frames.concat())).unwrap();
                 batch.frames.iter().for_each(|frame| self.apply(frame));
             }
             Some(FeedItem::Message(v1::SubscribeResponse { message: Some(message) })) => match message {
-                Message::Catalog(update) => self.learn(group, &update, dice),
+                Message::Catalog(update) => self.learn(group, &update, rng),
                 Message::Behind(behind) => {
                     let id = id_of(&behind.incarnation);
                     let at = (behind.root_t, Lineage(behind.lineage[..].try_into().unwrap()));
-                    self.open(id, at, dice);
-                    if !self.closed.contains_key(&id) && (!self.old || dice.roll(2) == 0) {
+                    self.open(id, at, rng);
+                    if !self.closed.contains_key(&id) && (!self.old || rng.usize(..2) == 0) {
                         self.said.push_back(id);
                     }
                 }
@@ -251,7 +240,7 @@ impl Subscriber {
         }
     }
 
-    fn learn(&mut self, group: &Group, update: &v1::CatalogUpdate, dice: &mut Dice) {
+    fn learn(&mut self, group: &Group, update: &v1::CatalogUpdate, rng: &mut Rng) {
         let listed: HashSet<_> = update.databases.iter().map(|info| id_of(&info.incarnation)).collect();
         let dropped: HashSet<_> = update.dropped.iter().map(|id| id_of(id)).collect();
         self.held.retain(|id, _| !dropped.contains(id) && (!update.snapshot || listed.contains(id)));
@@ -263,13 +252,13 @@ impl Subscriber {
             }
             match info.root_hash.is_empty() {
                 true => drop(self.held.insert(id, DatabasePosition::default())),
-                false => self.open(id, group.roots[&info.root_hash], dice),
+                false => self.open(id, group.roots[&info.root_hash], rng),
             }
         }
     }
 
-    fn open(&mut self, id: Incarnation, at: DatabasePosition, dice: &mut Dice) {
-        if !self.old && dice.roll(4) == 0 {
+    fn open(&mut self, id: Incarnation, at: DatabasePosition, rng: &mut Rng) {
+        if !self.old && rng.usize(..4) == 0 {
             self.closed.insert(id, at);
         } else if self.held.get(&id).is_none_or(|held| held.0 < at.0) {
             self.closed.remove(&id);
@@ -317,18 +306,18 @@ fn id_of(bytes: &[u8]) -> Incarnation {
 }
 
 fn run(seed: u64) {
-    let mut dice = Dice(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
+    let mut rng = Rng::with_seed(seed);
     let mut group = Group::new();
     let mut subscribers: Vec<_> = (0..4).map(|number| Subscriber::new(&group, number == 0)).collect();
     for _ in 0..600 {
-        group.act(&mut dice);
-        let subscriber = &mut subscribers[dice.roll(4)];
-        match dice.roll(12) {
-            0 => subscriber.connect(&group, dice.roll(3)),
+        group.act(&mut rng);
+        let subscriber = &mut subscribers[rng.usize(..4)];
+        match rng.usize(..12) {
+            0 => subscriber.connect(&group, rng.usize(..3)),
             1 => subscriber.reopen(),
             2..4 => subscriber.hear(),
             4..8 => drop(subscriber.feed(3)),
-            _ => subscriber.read(&group, &mut dice),
+            _ => subscriber.read(&group, &mut rng),
         }
         // A member that starts again takes its subscribers' connections with it.
         for subscriber in &mut subscribers {
@@ -349,7 +338,7 @@ fn run(seed: u64) {
                 break;
             }
             while !subscriber.sent.is_empty() {
-                subscriber.read(&group, &mut dice);
+                subscriber.read(&group, &mut rng);
             }
         }
         assert_eq!(subscriber.held, truth, "subscriber {number} at member {}", subscriber.member);
@@ -373,13 +362,13 @@ fn a_subscriber_of_another_history_reads_this_one_anew() {
     group.create();
     let slot = group.truth().all().remove(0);
     (0..3).for_each(|_| group.commit(&slot));
-    let mut dice = Dice(1);
+    let mut rng = Rng::with_seed(1);
     for foreign in [(2, Lineage([7; 16])), (3, Lineage([7; 16])), (9, Lineage([7; 16]))] {
         let mut subscriber = Subscriber::new(&group, true);
         subscriber.held.insert(slot.incarnation, foreign);
         subscriber.connect(&group, 0);
         while subscriber.feed(usize::MAX) || !subscriber.sent.is_empty() {
-            subscriber.read(&group, &mut dice);
+            subscriber.read(&group, &mut rng);
         }
         assert_eq!(subscriber.held[&slot.incarnation], (3, slot.tip().lineage), "it was at {foreign:?}");
     }
