@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::engine::{Engine, Request, SegmentStore, store_of};
 use crate::intake::{Answer, Intake};
 use crate::machine::{Command, CommandResult, CreateDb, Refusal};
-use crate::raft::{Channels, Member, NodeId, Outcome, RaftHandle, unknown_outcome};
+use crate::raft::{Channels, Member, NodeId, Outcome, RaftHandle, not_leader, unknown_outcome};
 use crate::replica::Replica;
 use crate::replica::committed::{Committed, DatabaseSlot};
 use crate::replica::subscribers::Subscribers;
@@ -163,10 +163,7 @@ impl<E: Engine> GroupMember<E> {
     /// Returns the leader, or `None` if this member is the leader or there is none.
     #[must_use]
     pub fn leader_elsewhere(&self) -> Option<(NodeId, Member)> {
-        let status = self.inner.raft.status();
-        let status = status.borrow();
-        let leader = status.leader.filter(|leader| *leader != self.inner.raft.node_id())?;
-        Some((leader, status.members.get(&leader)?.0.clone()))
+        self.inner.raft.leading_elsewhere()
     }
 
     /// Like [`GroupMember::database`], but catches up with the cluster before reporting that a database does not exist,
@@ -273,11 +270,11 @@ impl<E: Engine> GroupMember<E> {
         self.sound()?;
         let term = *self.inner.raft.leadership().borrow();
         let Some(term) = term else {
-            return Err(Error::new(Code::NotLeader, "this member is not the leader"));
+            return Err(not_leader(None));
         };
         match self.inner.raft.propose(command.encode(), term).await.await {
             Outcome::Applied { result, .. } => Ok(result),
-            Outcome::NotAppended { .. } => Err(Error::new(Code::NotLeader, "this member is not the leader")),
+            Outcome::NotAppended { .. } => Err(not_leader(None)),
             Outcome::Unknown => Err(unknown_outcome()),
         }
     }

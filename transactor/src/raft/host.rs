@@ -402,7 +402,7 @@ impl RaftHandle {
         drop(self.inner.data_dir.lock().ok().and_then(|mut data_dir| data_dir.take()));
     }
 
-    fn leading_elsewhere(&self) -> Option<(NodeId, Member)> {
+    pub(crate) fn leading_elsewhere(&self) -> Option<(NodeId, Member)> {
         let status = self.inner.status.borrow();
         let leader = status.leader.filter(|leader| *leader != self.node_id())?;
         Some((leader, status.members.get(&leader)?.0.clone()))
