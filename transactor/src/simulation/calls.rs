@@ -28,7 +28,7 @@ impl Calls {
     async fn ask<T, F>(
         &self,
         to: Id,
-        serve: impl Fn(Arc<Node>) -> F + Send + Sync + 'static,
+        serve: impl FnOnce(Arc<Node>) -> F + Clone + Send + Sync + 'static,
     ) -> Result<T, Error>
     where
         T: Send + 'static,

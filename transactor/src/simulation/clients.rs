@@ -115,10 +115,9 @@ impl Clients {
         loop {
             self.history.tries(place);
             let request = request.clone();
-            let call = self.net.call(CLIENTS, self.any(rng), move |node| {
-                let request = request.clone();
-                async move { node.transact(db, request).await }
-            });
+            let call = self
+                .net
+                .call(CLIENTS, self.any(rng), move |node| async move { node.transact(db, request).await });
             match timeout(ANSWER_TIMEOUT, call).await {
                 Ok(Some(Ok(t))) => return self.history.committed(place, t),
                 Ok(Some(Err(error))) if error.code() == Code::CasFailed => {
@@ -138,10 +137,9 @@ impl Clients {
         let changes = [v1::AccessChange { change: Some(Change::RevokeCertificate(revoked)) }];
         loop {
             let changes = changes.clone();
-            let call = self.net.call(CLIENTS, self.any(rng), move |node| {
-                let changes = changes.clone();
-                async move { node.update_access(&changes).await }
-            });
+            let call = self
+                .net
+                .call(CLIENTS, self.any(rng), move |node| async move { node.update_access(&changes).await });
             if let Ok(Some(Ok(()))) = timeout(ANSWER_TIMEOUT, call).await {
                 self.history.book().revoked.insert(serial);
                 return;

@@ -53,7 +53,7 @@ impl Link {
     async fn ask<T, E, F>(
         &self,
         limit: Duration,
-        serve: impl Fn(Raft) -> F + Send + Sync + 'static,
+        serve: impl FnOnce(Raft) -> F + Clone + Send + Sync + 'static,
     ) -> RpcResult<T>
     where
         T: Send + 'static,
@@ -115,11 +115,7 @@ impl RaftNetworkV2<Types> for Link {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> RpcResult<VoteResponse<Types>> {
-        self.ask(option.hard_ttl(), move |raft| {
-            let rpc = rpc.clone();
-            async move { raft.vote(rpc).await }
-        })
-        .await
+        self.ask(option.hard_ttl(), move |raft| async move { raft.vote(rpc).await }).await
     }
 
     async fn pre_vote(
@@ -127,11 +123,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<Types>> {
-        self.ask(option.hard_ttl(), move |raft| {
-            let rpc = rpc.clone();
-            async move { raft.pre_vote(rpc).await }
-        })
-        .await
+        self.ask(option.hard_ttl(), move |raft| async move { raft.pre_vote(rpc).await }).await
     }
 
     async fn full_snapshot(
@@ -141,9 +133,8 @@ impl RaftNetworkV2<Types> for Link {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let call = self.ask(SNAPSHOT_TIMEOUT, move |raft| {
-            let snapshot = snapshot.clone();
-            async move { raft.install_full_snapshot(vote, snapshot).await }
+        let call = self.ask(SNAPSHOT_TIMEOUT, move |raft| async move {
+            raft.install_full_snapshot(vote, snapshot).await
         });
         tokio::select! {
             biased;
@@ -157,11 +148,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<Types>> {
-        self.ask(option.hard_ttl(), move |raft| {
-            let rpc = rpc.clone();
-            async move { raft.handle_transfer_leader(rpc).await }
-        })
-        .await
+        self.ask(option.hard_ttl(), move |raft| async move { raft.handle_transfer_leader(rpc).await }).await
     }
 }
 

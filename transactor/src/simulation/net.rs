@@ -118,7 +118,7 @@ impl Net {
         &self,
         from: Id,
         to: Id,
-        serve: impl Fn(Arc<Node>) -> F + Send + Sync + 'static,
+        serve: impl FnOnce(Arc<Node>) -> F + Clone + Send + Sync + 'static,
     ) -> Option<T>
     where
         T: Send + 'static,
@@ -127,9 +127,8 @@ impl Net {
         let (caller, answered) = oneshot::channel();
         let (net, number, caller) = (self.clone(), self.number(), Mutex::new(Some(caller)));
         let promise = Arc::new(Promise { net, from: to, to: from, number, caller });
-        let serve = Arc::new(serve);
         let request = || -> Deliver {
-            let (promise, serve) = (Arc::clone(&promise), Arc::clone(&serve));
+            let (promise, serve) = (Arc::clone(&promise), serve.clone());
             Box::new(move |node| {
                 let Some(node) = node.cloned() else { return };
                 tokio::spawn(async move {
