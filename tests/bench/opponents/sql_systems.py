@@ -5,6 +5,9 @@
 
 import os
 import subprocess
+from pathlib import Path
+
+LAUNCHER = Path(__file__).with_name("postgres")
 
 
 class Database:
@@ -148,18 +151,9 @@ class Postgres(Database):
     def __init__(self):
         import psycopg
 
-        programs, self.folder = os.environ["POSTGRES"], os.environ["SCRATCH"]
-        self.as_user = []
-        if os.geteuid() == 0:
-            # The server refuses to run as root.
-            self.as_user = ["runuser", "-u", "nobody", "--"]
-            subprocess.run(["chown", "nobody", self.folder], check=True)
-        self.control = [*self.as_user, f"{programs}/pg_ctl", "-D", f"{self.folder}/d", "-w", "-s"]
-        quiet = {"check": True, "stdout": subprocess.DEVNULL, "cwd": self.folder}
-        subprocess.run([*self.as_user, f"{programs}/initdb", "-D", f"{self.folder}/d", "-A", "trust", "-U", "bench",
-                        "-E", "UTF8"], **quiet)
-        options = f"-c listen_addresses= -c unix_socket_directories={self.folder} -c fsync=off -c shared_buffers=512MB"
-        subprocess.run([*self.control, "-l", f"{self.folder}/log", "-o", options, "start"], **quiet)
+        self.folder = os.environ["SCRATCH"]
+        settings = ["fsync=off", "shared_buffers=512MB"]
+        subprocess.run([LAUNCHER, "start", f"{self.folder}/data", self.folder, *settings], check=True)
         self.connection = psycopg.connect(
             host=self.folder, user="bench", dbname="postgres", autocommit=True, prepare_threshold=0
         )
@@ -189,7 +183,7 @@ class Postgres(Database):
 
     def close(self):
         self.connection.close()
-        subprocess.run([*self.control, "-m", "immediate", "stop"], check=False, stdout=subprocess.DEVNULL)
+        subprocess.run([LAUNCHER, "stop", f"{self.folder}/data"], check=False)
 
 
 SYSTEMS = {"sqlite": Sqlite, "duckdb": Duckdb, "postgres": Postgres}

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     import psycopg
 
+LAUNCHER = Path(__file__).with_name("postgres")
 Rows = Sequence[Sequence[object]]
 
 
@@ -152,7 +153,7 @@ class Postgres:
     """A private server on a Unix socket in $SCRATCH, without fsync."""
 
     SETTINGS = (
-        "listen_addresses= fsync=off full_page_writes=off wal_level=minimal max_wal_senders=0 shared_buffers=4GB"
+        "fsync=off full_page_writes=off wal_level=minimal max_wal_senders=0 shared_buffers=4GB"
         " work_mem=64MB maintenance_work_mem=512MB random_page_cost=1.1 jit=off"
     )
     # Times a query inside the server: from the plan cache to the last row, without the protocol.
@@ -165,7 +166,6 @@ class Postgres:
 
     def __init__(self, job: Job) -> None:
         self.job, self.socket, self.statements = job, os.environ["SCRATCH"], 0
-        self.give_to_server(Path(self.socket))
         self.directory = load_once(job.directory / "postgres", self.load)
         self.start(self.directory)
         try:
@@ -175,8 +175,6 @@ class Postgres:
             raise
 
     def load(self, directory: Path) -> None:
-        self.give_to_server(directory)
-        self.program("initdb", "-D", str(directory), "-N", "-A", "trust", "-U", "bench", "-E", "UTF8", "--locale=C")
         self.start(directory)
         try:
             with self.connect("postgres") as connection:
@@ -268,22 +266,12 @@ class Postgres:
         return psycopg.connect(host=self.socket, user="bench", dbname=database, autocommit=True, prepare_threshold=None)
 
     def start(self, directory: Path) -> None:
-        options = " ".join(f"-c {setting}" for setting in self.SETTINGS.split()) + f" -k {self.socket}"
-        self.program("pg_ctl", "-D", str(directory), "-w", "-l", f"{self.socket}/log", "-o", options, "start")
+        # The locale makes strings sort by their bytes, as in the other systems.
+        command = [str(LAUNCHER), "start", str(directory.resolve()), self.socket, *self.SETTINGS.split()]
+        subprocess.run(command, check=True, env={**os.environ, "LC_ALL": "C"})
 
     def stop(self, directory: Path) -> None:
-        self.program("pg_ctl", "-D", str(directory), "-w", "-t", "600", "-m", "fast", "stop")
-
-    def program(self, name: str, *arguments: str) -> None:
-        # The server does not run as root.
-        as_user = ["runuser", "-u", "nobody", "--"] if os.geteuid() == 0 else []
-        command = [*as_user, f"{os.environ['POSTGRES']}/{name}", *arguments]
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL, cwd=self.socket)
-
-    @staticmethod
-    def give_to_server(directory: Path) -> None:
-        if os.geteuid() == 0:
-            shutil.chown(directory, "nobody")
+        subprocess.run([LAUNCHER, "stop", directory.resolve()], check=True)
 
 
 class Kuzu:

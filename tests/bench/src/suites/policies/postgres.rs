@@ -1,7 +1,6 @@
 //! The same data and policies in a PostgreSQL server of its own, measured by pgbench with prepared statements over a
 //! Unix socket. Its figures include the round trip, which the in-process figures do not.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -14,6 +13,10 @@ use crate::measure::Figure;
 /// The roles for the columns of the table: the owner, to whom no policy applies, and those with a policy.
 const ROLES: [Option<&str>; 5] = [Some("bench"), None, Some("by_tenant"), Some("by_member"), None];
 
+const LAUNCHER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/opponents/postgres");
+const SETTINGS: [&str; 4] =
+    ["fsync=off", "shared_buffers=512MB", "max_parallel_workers_per_gather=0", "jit=off"];
+
 /// A running server, which is stopped when this is dropped.
 pub(super) struct Postgres {
     programs: PathBuf,
@@ -22,24 +25,12 @@ pub(super) struct Postgres {
 
 impl Postgres {
     pub(super) fn start() -> Result<Postgres> {
-        let systems = concat!(env!("CARGO_MANIFEST_DIR"), "/opponents/systems");
-        let mut find = Command::new("bash");
-        find.args(["-c", ". \"$0\" && postgres_programs", systems]).env("WORK", ".");
-        let postgres =
-            Postgres { programs: output(&mut find)?.trim().into(), scratch: tempfile::tempdir()? };
-        let folder = postgres.scratch.path();
-        if rustix::process::geteuid().is_root() {
-            output(Command::new("chown").arg("nobody").arg(folder))?;
-        }
-        // Connections are trusted, so only the owner may reach the socket.
-        std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o700))?;
-        output(postgres.server("initdb").args(["-A", "trust", "-U", "bench", "-E", "UTF8", "--no-sync"]))?;
-        let options = format!(
-            "-c listen_addresses= -c unix_socket_directories={} -c fsync=off -c shared_buffers=512MB \
-             -c max_parallel_workers_per_gather=0 -c jit=off",
-            folder.display()
-        );
-        output(postgres.server("pg_ctl").args(["-w", "-s", "-l", "log", "-o", &options, "start"]))?;
+        let programs = output(Command::new(LAUNCHER).arg("programs"))?.trim().into();
+        let postgres = Postgres { programs, scratch: tempfile::tempdir()? };
+        let directory = postgres.scratch.path();
+        output(
+            Command::new(LAUNCHER).arg("start").arg(directory.join("data")).arg(directory).args(SETTINGS),
+        )?;
         postgres.sql("bench", "create role by_tenant login; create role by_member login")?;
         Ok(postgres)
     }
@@ -106,22 +97,11 @@ impl Postgres {
         command.env("PGOPTIONS", "-c app.tenant=t0 -c app.sub=u0-0");
         command
     }
-
-    /// A command on the data directory. The server refuses to run as root.
-    fn server(&self, program: &str) -> Command {
-        let mut command = Command::new(self.programs.join(program));
-        if rustix::process::geteuid().is_root() {
-            command = Command::new("runuser");
-            command.args(["-u", "nobody", "--"]).arg(self.programs.join(program));
-        }
-        command.current_dir(self.scratch.path()).env_remove("PGPORT").args(["-D", "data"]);
-        command
-    }
 }
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        let _ = self.server("pg_ctl").args(["-w", "-s", "-m", "immediate", "stop"]).output();
+        let _ = Command::new(LAUNCHER).arg("stop").arg(self.scratch.path().join("data")).output();
     }
 }
 
