@@ -298,7 +298,7 @@ impl Job {
                 details.fold(reason.clone(), |reason, (name, value)| reason.with(name.clone(), value));
             return error.span().into_iter().fold(reason, Error::at);
         }
-        let has = |detail: &str| error.details().iter().any(|(name, _)| name == detail);
+        let has = |detail: &str| error.detail(detail).is_some();
         let Some((scheduler, quota)) = self.scheduled.get().filter(|_| has("limit") && !has(SETTING)) else {
             return error;
         };

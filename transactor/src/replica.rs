@@ -429,7 +429,7 @@ impl<E: Engine> Replicated for Replica<E> {
 
 /// Whether every node that could have a segment has responded that it does not.
 fn is_gone(error: &Error) -> bool {
-    error.code() == Code::SegmentUnavailable && error.details().iter().any(|(name, _)| name == "segment")
+    error.code() == Code::SegmentUnavailable && error.detail("segment").is_some()
 }
 
 /// The error for data with a valid checksum but an unknown format, which a newer version wrote.

@@ -351,7 +351,7 @@ impl Attempts<'_> {
             && self.failed >= SEGMENT_ATTEMPTS
             && self.unknown_outcome.is_none()
             && error.code() == Code::SegmentUnavailable
-            && error.details().iter().any(|(name, _)| name == "segment")
+            && error.detail("segment").is_some()
     }
 
     /// The pause after a round: the backoff, or the servers' retry delay if that is longer.

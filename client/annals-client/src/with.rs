@@ -54,9 +54,8 @@ impl With {
     /// [`Error::span`], which would refer to the query.
     #[must_use]
     pub fn locate(&self, error: &Error) -> Option<(&str, Span)> {
-        let detail = |key: &str| error.details().iter().find(|(name, _)| name == key).map(|(_, value)| value);
-        let text = self.tx_data.get(detail("with")?.parse::<usize>().ok()?)?;
-        let (start, end) = detail("bytes")?.split_once("..")?;
+        let text = self.tx_data.get(error.detail("with")?.parse::<usize>().ok()?)?;
+        let (start, end) = error.detail("bytes")?.split_once("..")?;
         Some((text.as_str(), Span { start: start.parse().ok()?, end: end.parse().ok()? }))
     }
 }

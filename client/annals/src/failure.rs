@@ -41,8 +41,7 @@ impl Failure {
 
     /// The error detail `name` is a 1-based index into `texts`.
     fn in_one_of(error: Error, name: &str, texts: &[String], other: &str) -> Failure {
-        let number = error.details().iter().find(|(detail, _)| detail == name);
-        let at = number.and_then(|(_, number)| number.parse::<usize>().ok());
+        let at = error.detail(name).and_then(|number| number.parse::<usize>().ok());
         let text = at.and_then(|at| texts.get(at.checked_sub(1)?));
         Failure::in_source(error, text.map_or(other, String::as_str))
     }
@@ -56,8 +55,8 @@ impl Failure {
     pub fn rendered(&self) -> String {
         let columns = stderr_width().map_or(usize::MAX, usize::from);
         let text = render_within(columns, self.origin, &self.error, &self.source);
-        match self.error.details().iter().find(|(name, _)| name == annals_wire::error::REQUEST_ID) {
-            Some((_, id)) => format!("{text}\n  request id: {id}"),
+        match self.error.detail(annals_wire::error::REQUEST_ID) {
+            Some(id) => format!("{text}\n  request id: {id}"),
             None => text,
         }
     }

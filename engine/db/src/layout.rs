@@ -119,7 +119,7 @@ pub fn listed(text: &str) -> Result<impl Iterator<Item = &str>> {
 /// Whether an error is permanent: the data is corrupt, or no source has the missing segment.
 #[must_use]
 pub fn is_lost(error: &Error) -> bool {
-    let names_segment = error.details().iter().any(|(name, _)| name == "segment");
+    let names_segment = error.detail("segment").is_some();
     error.code() == Code::DataLoss || (error.code() == Code::SegmentUnavailable && names_segment)
 }
 

@@ -200,6 +200,12 @@ impl Error {
     pub fn details(&self) -> &[(Cow<'static, str>, String)] {
         &self.0.details
     }
+
+    /// The value of the first detail with this name.
+    #[must_use]
+    pub fn detail(&self, name: &str) -> Option<&str> {
+        self.0.details.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
 }
 
 impl fmt::Display for Error {

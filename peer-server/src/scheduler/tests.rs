@@ -40,8 +40,7 @@ fn running(scheduler: &Arc<Scheduler>, name: &str) -> (Job, Slot) {
 }
 
 fn code_and_setting(error: &Error) -> (Code, &str) {
-    let setting = error.details().iter().find(|(name, _)| name == SETTING);
-    (error.code(), setting.map_or("", |(_, value)| value))
+    (error.code(), error.detail(SETTING).unwrap_or(""))
 }
 
 fn until(condition: impl Fn() -> bool) {
@@ -81,7 +80,7 @@ async fn a_full_queue_and_a_long_wait_are_rejected_with_a_retry_delay() {
     assert!(waits.as_mut().now_or_never().is_none());
     let full = scheduler.admit(&job("ann")).await.err().unwrap();
     assert_eq!(code_and_setting(&full), (Code::Overloaded, "quotas.queue"));
-    assert!(full.details().iter().any(|(name, _)| name == RETRY_AFTER_MS));
+    assert!(full.detail(RETRY_AFTER_MS).is_some());
     assert_eq!(code_and_setting(&waits.await.err().unwrap()), (Code::Overloaded, "quotas.concurrency"));
     assert_eq!(scheduler.load(), (1, 0, 4));
     assert_eq!(Rejection::ALL.map(|(reason, _)| scheduler.rejected(reason)), [1, 1, 0, 0]);

@@ -130,7 +130,7 @@ fn tx_data(value: &Db, request: &Request) -> Result<Edn, Error> {
 
 /// Adds the request field that caused the error.
 fn locate(error: Error, request: &Request) -> Error {
-    let form = error.details().iter().find(|(name, _)| name == "form").map(|(_, form)| form.clone());
+    let form = error.detail("form").map(str::to_owned);
     match (request.format, form) {
         (DataFormat::Text, _) => in_field(error, "tx_data", std::str::from_utf8(&request.tx_data).ok()),
         (DataFormat::Values, Some(form)) => in_field(error, format_args!("data.forms.values[{form}]"), None),

@@ -134,8 +134,7 @@ fn rpc_code(code: Code) -> RpcCode {
 
 /// The gRPC code for an error. The server does not wait for a future point in time, so that error must not be retried.
 fn rpc_code_of(error: &Error) -> RpcCode {
-    let lies_ahead =
-        error.code() == Code::BasisNotReached && error.details().iter().any(|(name, _)| name == AS_OF);
+    let lies_ahead = error.code() == Code::BasisNotReached && error.detail(AS_OF).is_some();
     if lies_ahead { RpcCode::OutOfRange } else { rpc_code(error.code()) }
 }
 
@@ -171,7 +170,7 @@ pub fn is_too_demanding(error: &Error) -> bool {
 /// Whether the error has the detail [`RECONNECT`].
 #[must_use]
 pub fn asks_to_reconnect(error: &Error) -> bool {
-    error.details().iter().any(|(name, _)| name == RECONNECT)
+    error.detail(RECONNECT).is_some()
 }
 
 fn retry_after_ms(error: &Error) -> Option<u32> {

@@ -19,7 +19,7 @@ const COLUMN: &str = "column";
 /// that already has a field is returned unchanged.
 #[must_use]
 pub fn in_field(error: Error, field: impl Display, text: Option<&str>) -> Error {
-    if fact(&error, FIELD).is_some() {
+    if error.detail(FIELD).is_some() {
         return error;
     }
     let place = error.span().zip(text);
@@ -38,10 +38,10 @@ pub(crate) fn is_location(name: &str) -> bool {
 
 /// The location of an error, if it has one.
 pub(crate) fn of(error: &Error) -> Option<v1::SourcePlace> {
-    let number = |name| fact(error, name).and_then(|text| text.parse().ok()).unwrap_or_default();
-    let bytes = fact(error, BYTES).and_then(parse_span).unwrap_or(Span::NONE);
+    let number = |name| error.detail(name).and_then(|text| text.parse().ok()).unwrap_or_default();
+    let bytes = error.detail(BYTES).and_then(parse_span).unwrap_or(Span::NONE);
     Some(v1::SourcePlace {
-        field: fact(error, FIELD)?.to_owned(),
+        field: error.detail(FIELD)?.to_owned(),
         start_byte: bytes.start,
         end_byte: bytes.end,
         line: number(LINE),
@@ -59,10 +59,6 @@ pub(crate) fn with(error: Error, place: &v1::SourcePlace) -> Error {
             .with(LINE, place.line)
             .with(COLUMN, place.column),
     }
-}
-
-fn fact<'a>(error: &'a Error, name: &str) -> Option<&'a str> {
-    error.details().iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }
 
 /// `start..end`

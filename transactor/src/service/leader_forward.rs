@@ -147,7 +147,7 @@ fn undecided(error: &Error) -> bool {
     // These errors already followed a wait, and waiting longer does not recover a lost segment.
     let tried = matches!(error.code(), Code::BasisNotReached | Code::SegmentUnavailable);
     // The client retries this one itself, and can show what it is waiting for.
-    let of_new_member = error.details().iter().any(|(name, _)| name == NEW_MEMBER);
+    let of_new_member = error.detail(NEW_MEMBER).is_some();
     error.kind() == Kind::Unavailable && !tried && !of_new_member
 }
 

@@ -121,8 +121,7 @@ impl Clients {
             match timeout(ANSWER_TIMEOUT, call).await {
                 Ok(Some(Ok(t))) => return self.history.committed(place, t),
                 Ok(Some(Err(error))) if error.code() == Code::CasFailed => {
-                    let sum =
-                        error.details().iter().find(|(name, _)| name == "sum").unwrap().1.parse().unwrap();
+                    let sum = error.detail("sum").unwrap().parse().unwrap();
                     return self.history.refused(place, sum);
                 }
                 _ => sleep(Duration::from_millis(rng.u64(1..20))).await,

@@ -295,7 +295,7 @@ fn copy_tail(
 
 /// Whether a copy failed because its database has no transactions, or was deleted after it was listed.
 pub fn is_empty_or_deleted(error: &Error) -> bool {
-    let names_database = error.details().iter().any(|(name, _)| name == "database");
+    let names_database = error.detail("database").is_some();
     error.code() == Code::DbNotFound || (error.code() == Code::InvalidArgument && names_database)
 }
 

@@ -53,8 +53,7 @@ impl Rejections {
         if self.records.insert(at, is_made).is_some() {
             return false;
         }
-        let attribute = error.details().iter().find(|(name, _)| name == "attribute");
-        let about = attribute.map_or_else(|| error.message().to_owned(), |(_, attribute)| attribute.clone());
+        let about = error.detail("attribute").unwrap_or(error.message()).to_owned();
         let kind = *self.indexes.entry((error.code().as_str(), about)).or_insert_with(|| {
             self.kinds.push(Kind { code: error.code(), message: error.message().to_owned(), count: 0 });
             self.kinds.len() - 1

@@ -423,13 +423,12 @@ fn hinted(error: Error, format: Format) -> Error {
         Some((_, name)) => format!("the record refers to {name}, but no imported record has that db/id"),
         None => "the record refers to an entity that has no attributes".to_owned(),
     };
-    let attribute = error.details().iter().find(|(detail, _)| detail == "attribute");
     let rewritten = Error::new(error.code(), message).hint(
         "give that db/id to the intended record, or identify it by a unique attribute: \
          {\"person/email\": \"…\"}",
     );
-    match attribute {
-        Some((_, attribute)) => rewritten.with("attribute", attribute),
+    match error.detail("attribute") {
+        Some(attribute) => rewritten.with("attribute", attribute),
         None => rewritten,
     }
 }

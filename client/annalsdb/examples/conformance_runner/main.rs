@@ -207,7 +207,7 @@ fn report(report: &Report) -> Value {
 
 fn describe(error: &Error, request: &Value) -> Value {
     let (kind, code) = (error.kind().name(), error.code().as_str());
-    let request_id = error.details().iter().find(|(name, _)| name == "request_id").map(|(_, id)| id);
+    let request_id = error.detail("request_id");
     json!({
         "kind": kind,
         "code": code,
@@ -221,7 +221,7 @@ fn describe(error: &Error, request: &Value) -> Value {
 /// The line of the request that the span of an error refers to, with carets under the span.
 fn marked_line(error: &Error, request: &Value) -> Option<String> {
     let numbered = |detail: &str, field: &str| {
-        let (_, number) = error.details().iter().find(|(name, _)| name == detail)?;
+        let number = error.detail(detail)?;
         items(&request[field]).get(number.parse::<usize>().ok()?.checked_sub(1)?).map(edn_text)
     };
     let source = numbered("argument", "args")

@@ -80,7 +80,7 @@ impl Paths {
         a: Option<AttrId>,
         name: &dyn Fn(AttrId) -> String,
     ) -> Error {
-        let known = |error: &Error, detail: &str| error.details().iter().any(|(key, _)| *key == detail);
+        let known = |error: &Error, detail: &str| error.detail(detail).is_some();
         if known(&error, "form") {
             return error;
         }

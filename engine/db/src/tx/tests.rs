@@ -170,7 +170,3 @@ pub(super) fn refused(world: &World, text: &str, code: Code) {
     let error = world.refuse(text);
     assert_eq!(error.code(), code, "{text}: {error:?}");
 }
-
-pub(super) fn detail(error: &Error, name: &str) -> Option<String> {
-    error.details().iter().find(|(key, _)| *key == name).map(|(_, value)| value.clone())
-}

@@ -198,7 +198,7 @@ impl<'a> Rows<'a> {
 
     /// Adds the running operator and its clause to a budget or cancellation error.
     fn blamed(&self, error: Error) -> Error {
-        let step = error.details().iter().find(|(name, _)| name == STEP).and_then(|(_, id)| id.parse().ok());
+        let step = error.detail(STEP).and_then(|id| id.parse().ok());
         let blamed = step.and_then(|id| explain::blamed(&self.checked, &self.logic, &self.plan, id));
         let Some(FailedStep { operator, clause, at }) = blamed else { return error };
         let error = clause

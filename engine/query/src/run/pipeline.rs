@@ -340,9 +340,7 @@ fn blame(error: Error, step: Option<usize>) -> Error {
     let stopped =
         [Code::Cancelled, Code::DeadlineExceeded, Code::RowsBudgetExceeded, Code::MemoryBudgetExceeded];
     match step {
-        Some(step)
-            if stopped.contains(&error.code()) && !error.details().iter().any(|(name, _)| name == STEP) =>
-        {
+        Some(step) if stopped.contains(&error.code()) && error.detail(STEP).is_none() => {
             error.with(STEP, step)
         }
         _ => error,

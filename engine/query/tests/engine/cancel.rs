@@ -155,9 +155,7 @@ fn time_that_has_passed_names_limit_and_step() {
         crate::support::all(prepared.run(&args, ctx).expect("it starts")).expect_err("it takes longer");
     assert_eq!(error.code(), Code::DeadlineExceeded);
     assert!(error.message().contains("2 ms"), "{error:?}");
-    let detail =
-        |name: &str| error.details().iter().find(|(known, _)| *known == name).map(|(_, v)| v.clone());
-    assert!(detail("operator").is_some_and(|operator| !operator.is_empty()), "{error:?}");
-    assert!(detail("clause").is_some_and(|clause| clause.contains(":p/")), "{error:?}");
+    assert!(error.detail("operator").is_some_and(|operator| !operator.is_empty()), "{error:?}");
+    assert!(error.detail("clause").is_some_and(|clause| clause.contains(":p/")), "{error:?}");
     assert!(error.span().is_some() && error.hint_text().is_some(), "{error:?}");
 }

@@ -171,7 +171,6 @@ fn bodies_that_stand_for_nothing_are_refused_with_their_part() {
     for (body, part) in refusals {
         let error = functions.check(&db, &read_one(body).expect("EDN")).expect_err(body);
         assert_eq!(error.code(), Code::InvalidFunction, "{body}");
-        let told = error.details().iter().find(|(name, _)| name == "part").map(|(_, value)| value.as_str());
-        assert_eq!(told, Some(part), "{body}: {error:?}");
+        assert_eq!(error.detail("part"), Some(part), "{body}: {error:?}");
     }
 }

@@ -181,8 +181,7 @@ fn budgets_name_the_limit() {
     let prepared = prepared("[:find ?a ?b :where [?x :p/age ?a] [?y :p/size ?b]]", &args);
     let refused = |ctx| all(prepared.run(&args, ctx).expect("it starts")).expect_err("it is too much");
     let names = |error: &annals_edn::Error, operator: &str| {
-        let named = error.details().iter().find(|(name, _)| *name == "operator");
-        assert!(named.is_some_and(|(_, value)| value.contains(operator)), "{error:?}");
+        assert!(error.detail("operator").is_some_and(|value| value.contains(operator)), "{error:?}");
     };
     let error = refused(small(1_000, 1 << 30));
     assert_eq!(error.code(), Code::RowsBudgetExceeded);

@@ -177,7 +177,7 @@ impl Runner {
 
 /// Whether `error` is the result of `annals cancel`.
 pub(super) fn is_cancellation(error: &Error) -> bool {
-    error.details().iter().any(|(name, _)| name == CANCELLED_BY)
+    error.detail(CANCELLED_BY).is_some()
 }
 
 fn is_transient(error: &Error) -> bool {

@@ -50,7 +50,7 @@ fn category(head: &Head, error: &Error) -> Kind {
         // A retry cannot succeed.
         Code::MessageTooLarge => Kind::Incorrect,
         // A retry would undo `annals cancel`.
-        _ if error.details().iter().any(|(name, _)| name == CANCELLED_BY) => Kind::Forbidden,
+        _ if error.detail(CANCELLED_BY).is_some() => Kind::Forbidden,
         _ => error.kind(),
     }
 }

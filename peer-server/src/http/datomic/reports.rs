@@ -109,9 +109,7 @@ fn with_operands(error: Error, swaps: &[(usize, Edn)]) -> Error {
     if error.code() != Code::CasFailed {
         return error;
     }
-    let detail = |wanted: &str| {
-        error.details().iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone())
-    };
+    let detail = |name| error.detail(name).map(str::to_owned);
     let index = detail("form").and_then(|index| index.parse::<usize>().ok());
     let form = swaps.iter().find(|(at, _)| Some(*at) == index).and_then(|(_, form)| form.as_seq());
     let [e, a, old] = match form {

@@ -97,18 +97,16 @@ async fn points(connection: &mut Connection, is_done: impl Fn() -> bool) -> Resu
     Ok(times)
 }
 
-fn setting(error: &Error) -> Option<&str> {
-    error.details().iter().find(|(name, _)| name == "setting").map(|(_, setting)| setting.as_str())
-}
-
 /// Whether the error names a setting of the server, the request's own timeout, or the fixed limit of a pull.
 fn names_limit(error: &Error) -> bool {
-    setting(error).is_some() || matches!(error.code(), Code::DeadlineExceeded | Code::PullTooDeep)
+    error.detail("setting").is_some() || matches!(error.code(), Code::DeadlineExceeded | Code::PullTooDeep)
 }
 
 fn describe(outcome: &Result<u64, Error>) -> String {
     match outcome {
         Ok(rows) => format!("{rows} rows"),
-        Err(error) => format!("{} ({})", error.code().as_str(), setting(error).unwrap_or(error.message())),
+        Err(error) => {
+            format!("{} ({})", error.code().as_str(), error.detail("setting").unwrap_or(error.message()))
+        }
     }
 }

@@ -6,7 +6,6 @@ use annals_suite::harness::{Folder, errors};
 use annals_wire::v1;
 
 use crate::load::{self, DATABASE, ITEMS};
-use crate::wire::detail;
 
 /// Makes 27 thousand million rows of 3,000 items and keeps none, so that time is what runs out.
 const PRODUCT: &str = "[:find ?a :where [?a :item/n ?x] [?b :item/n ?y] [?c :item/n ?z]
@@ -52,8 +51,8 @@ async fn the_time_of_a_query_is_a_limit_that_names_its_step() {
         };
         let error = refused.expect("27 thousand million rows take longer");
         assert_eq!(error.code(), Code::DeadlineExceeded, "{error:?}");
-        assert_eq!(detail(&error, "limit"), Some("400 ms"));
-        let [operator, clause] = ["operator", "clause"].map(|name| detail(&error, name).expect(name));
+        assert_eq!(error.detail("limit"), Some("400 ms"));
+        let [operator, clause] = ["operator", "clause"].map(|name| error.detail(name).expect(name));
         assert!(plan.text.contains(operator) && PRODUCT.contains(clause), "{error:?}\n{}", plan.text);
         assert!(error.hint_text().is_some_and(|hint| hint.contains("--timeout")), "{error:?}");
     }

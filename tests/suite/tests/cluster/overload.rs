@@ -14,7 +14,7 @@ use annals_wire::v1;
 use annals_wire::v1::query_response::Message;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 
-use crate::wire::{channel_as, detail, running_reads};
+use crate::wire::{channel_as, running_reads};
 
 const DATABASE: &str = "shop";
 /// Their texts are 4 MB, which is 60 times the cache.
@@ -81,7 +81,7 @@ impl User {
     async fn exceeds(&self, query: &str, args: &[&str], code: Code, setting: &str) -> u64 {
         let (rows, error) = self.run(query, args).await;
         let error = error.unwrap_or_else(|| panic!("{rows} rows and no error: {query}"));
-        assert_eq!((error.code(), detail(&error, "setting")), (code, Some(setting)), "{query}: {error:?}");
+        assert_eq!((error.code(), error.detail("setting")), (code, Some(setting)), "{query}: {error:?}");
         rows
     }
 }
@@ -182,7 +182,7 @@ async fn concurrency_and_queue_quotas(folder: &Folder, admin: &Client) {
     });
     reads(admin, 2).await;
     let rejected = single.run(POINT, &[]).await.1.expect("the queue is full");
-    assert_eq!((rejected.code(), detail(&rejected, "setting")), (Code::Overloaded, Some("quotas.queue")));
+    assert_eq!((rejected.code(), rejected.detail("setting")), (Code::Overloaded, Some("quotas.queue")));
     assert_eq!(retry_delay(&rejected), Some(Duration::from_millis(200)));
     assert_eq!(User::new(folder, "ann").count(POINT).await, 1);
 

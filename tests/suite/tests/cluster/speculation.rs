@@ -82,7 +82,7 @@ fn point(t: u64) -> v1::TimePoint {
 async fn refusals(client: &Client) {
     let refused = async |with: With| client.with("drafts", &reading(with)).await.expect_err("it is refused");
     let error = refused(With::new().and("[]").and(r#"[[:c/inc [:c/name "a"] -5]]"#)).await;
-    let with = crate::wire::detail(&error, "with");
+    let with = error.detail("with");
     assert_eq!((error.code(), with), (Code::EntityPred, Some("1")));
     let error = refused((0..65).fold(With::new(), |with, _| with.and("[]"))).await;
     assert_eq!(error.code(), Code::InvalidArgument);

@@ -242,7 +242,7 @@ async fn what_is_no_value_is_refused_with_its_place() {
     program.declare(SCHEMA).await;
     let place = |status: &Status| {
         let error = from_status(status);
-        let fact = |name: &str| error.details().iter().find(|fact| fact.0 == name).map(|fact| fact.1.clone());
+        let fact = |name: &str| error.detail(name).map(str::to_owned);
         (error.code(), fact("field"), fact("line").zip(fact("column")))
     };
     let good = || entity(vec![("user/name", text("Ann"))]);

@@ -54,10 +54,6 @@ pub(crate) fn http_client() -> reqwest::Client {
     reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("an HTTP client")
 }
 
-pub(crate) fn detail<'e>(error: &'e Error, name: &str) -> Option<&'e str> {
-    error.details().iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
-}
-
 /// The database `name` at `t` or later.
 pub(crate) fn at_least(name: &str, t: u64) -> v1::DatabaseValue {
     let read_level = Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(t)) });

@@ -24,8 +24,7 @@ impl IndexJobs {
 
     /// Adds the job's progress to a rejection that depends on an index job.
     pub(super) fn with_progress(&self, error: Error, incarnation: Incarnation) -> Error {
-        let waits =
-            error.code() == Code::Overloaded && error.details().iter().any(|(name, _)| name == "attribute");
+        let waits = error.code() == Code::Overloaded && error.detail("attribute").is_some();
         if !waits {
             return error;
         }

@@ -57,8 +57,7 @@ pub async fn check(client: &Client, arguments: CheckArguments) -> Result<(), Fai
 
 /// Shows an error in the text of the field that it refers to.
 fn locate(error: Error, request: &v1::CheckAccessRequest) -> Failure {
-    let field =
-        error.details().iter().find(|(name, _)| name == FIELD).map_or("", |(_, field)| field.as_str());
+    let field = error.detail(FIELD).unwrap_or("");
     let entity = field.strip_prefix("entities[").and_then(|at| at.strip_suffix(']')?.parse::<usize>().ok());
     let text =
         entity.and_then(|at| request.entities.get(at)).or((field == "tx_data").then_some(&request.tx_data));

@@ -86,8 +86,8 @@ impl Call<'_> {
 
     /// Moves the span of a server error to the query or the input that it refers to.
     pub fn locate(&self, error: Error) -> Error {
-        let number = error.details().iter().find(|(name, _)| name == "argument");
-        let input = number.and_then(|(_, n)| self.inputs.get(n.parse::<usize>().ok()?.checked_sub(1)?));
+        let input =
+            error.detail("argument").and_then(|n| self.inputs.get(n.parse::<usize>().ok()?.checked_sub(1)?));
         input.unwrap_or(&self.query).locate(error)
     }
 }

@@ -2,7 +2,7 @@
 
 use annals_edn::{Code, Error};
 
-use super::{Limits, World, detail, refused};
+use super::{Limits, World, refused};
 
 fn at<'t>(error: &Error, text: &'t str) -> &'t str {
     let span = error.span().expect("there is source text");
@@ -16,10 +16,10 @@ fn a_refusal_says_where_and_what() {
     let error = world.refuse(text);
     assert_eq!(error.code(), Code::WrongTypeForAttribute);
     assert_eq!(at(&error, text), "5");
-    assert_eq!(detail(&error, "form").as_deref(), Some("1"));
-    assert_eq!(detail(&error, "path").as_deref(), Some("[1 :p/phones 0 :p/number]"));
-    assert_eq!(detail(&error, "attribute").as_deref(), Some(":p/number"));
-    assert_eq!(detail(&error, "value").as_deref(), Some("5"));
+    assert_eq!(error.detail("form"), Some("1"));
+    assert_eq!(error.detail("path"), Some("[1 :p/phones 0 :p/number]"));
+    assert_eq!(error.detail("attribute"), Some(":p/number"));
+    assert_eq!(error.detail("value"), Some("5"));
     assert_eq!(error.message(), "wrong type for :p/number: expected string, got 5");
 }
 
@@ -88,7 +88,7 @@ fn a_path_leads_through_lists_maps_and_tuples() {
         (r#"[{:p/phones [{:p/_phones [:p/email "x"]}]}]"#, "NOT_AN_ENTITY", "[0 :p/phones 0 :p/phones]"),
     ] {
         let error = world.refuse(text);
-        let said = (error.code().as_str(), detail(&error, "path"));
+        let said = (error.code().as_str(), error.detail("path").map(str::to_owned));
         assert_eq!(said, (code, Some(path.to_owned())), "{text}: {error:?}");
     }
 }
@@ -99,7 +99,7 @@ fn an_unknown_attribute_is_named() {
     let text = "[{:p/nope 1}]";
     let error = world.refuse(text);
     assert_eq!((error.code(), at(&error, text)), (Code::NotAnEntity, ":p/nope"));
-    assert_eq!(detail(&error, "attribute").as_deref(), Some(":p/nope"));
+    assert_eq!(error.detail("attribute"), Some(":p/nope"));
 }
 
 #[test]
@@ -108,13 +108,13 @@ fn conflicts_name_both_sides() {
     world.commit(r#"[{:db/id "a" :p/ssn "1"}]"#);
     let holder = world.names["a"].to_string();
     let error = world.refuse(r#"[{:db/id "b" :p/ssn "1"}]"#);
-    assert_eq!(detail(&error, "holder"), Some(holder.clone()));
-    assert_eq!(detail(&error, "value").as_deref(), Some("\"1\""));
+    assert_eq!(error.detail("holder").map(str::to_owned), Some(holder.clone()));
+    assert_eq!(error.detail("value"), Some("\"1\""));
     let error = world.refuse(r#"[[:db/add #e "a" :p/age 1] [:db/add #e "a" :p/age 2]]"#);
-    assert_eq!(detail(&error, "d1"), Some(format!("[{holder} :p/age 1 true]")));
-    assert_eq!(detail(&error, "d2"), Some(format!("[{holder} :p/age 2 true]")));
+    assert_eq!(error.detail("d1").map(str::to_owned), Some(format!("[{holder} :p/age 1 true]")));
+    assert_eq!(error.detail("d2").map(str::to_owned), Some(format!("[{holder} :p/age 2 true]")));
     let error = world.refuse(r#"[[:db/cas #e "a" :p/age 1 2]]"#);
-    assert_eq!((error.code(), detail(&error, "value").as_deref()), (Code::CasFailed, Some("nil")));
+    assert_eq!((error.code(), error.detail("value")), (Code::CasFailed, Some("nil")));
 }
 
 #[test]
@@ -145,11 +145,11 @@ fn limits_hold_for_the_expanded_transaction() {
     world.commit(r#"[{:db/id "e" :p/nick [:a :b :c]}]"#);
     let error = world.refuse(r#"[{:p/nick [:a :b :c :d]}]"#);
     assert_eq!(error.code(), Code::TransactionTooLarge);
-    assert_eq!(detail(&error, "limit").as_deref(), Some("3 datoms"));
+    assert_eq!(error.detail("limit"), Some("3 datoms"));
     let text = format!(r#"[{{:p/name "{}"}} {{:p/nope 1}}]"#, "x".repeat(2_000));
     refused(&world, &text, Code::TransactionTooLarge);
     let error = world.refuse(&format!(r#"[{{:p/nope 1}} {{:p/name "{}"}}]"#, "x".repeat(2_000)));
-    assert_eq!(detail(&error, "limit").as_deref(), Some("1000 bytes"));
+    assert_eq!(error.detail("limit"), Some("1000 bytes"));
 }
 
 #[test]
@@ -178,9 +178,9 @@ fn every_limit_says_itself_and_the_size_seen() {
     for (text, code, limit, seen) in refusals {
         let error = world.refuse(text);
         assert_eq!(error.code(), code, "{text}");
-        assert_eq!(detail(&error, "limit").as_deref(), Some(limit), "{text}");
-        assert_eq!(detail(&error, "seen").as_deref(), Some(seen), "{text}");
-        assert_eq!(detail(&error, "form").as_deref(), Some("0"), "{text}");
+        assert_eq!(error.detail("limit"), Some(limit), "{text}");
+        assert_eq!(error.detail("seen"), Some(seen), "{text}");
+        assert_eq!(error.detail("form"), Some("0"), "{text}");
     }
     world.commit(r#"[{:p/name "12345678"} {:p/phones {:p/phones {:p/number "1"}}}]"#);
 }

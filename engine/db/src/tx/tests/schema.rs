@@ -2,7 +2,7 @@
 
 use annals_edn::Code;
 
-use super::{World, detail, refused};
+use super::{World, refused};
 use crate::datoms::id::Partition;
 use crate::schema::Cardinality;
 
@@ -86,7 +86,7 @@ fn legal_alterations_take_effect_in_the_next_transaction() {
     assert_eq!(world.facts("e"), ["+e :p/age 2", "+e :p/age 3"]);
     let error = world.refuse("[{:db/id :p/age :db/cardinality :db.cardinality/one}]");
     assert_eq!(error.code(), Code::InvalidAlterAttribute);
-    assert_eq!(detail(&error, "error").as_deref(), Some("CARDINALITY_VIOLATION"));
+    assert_eq!(error.detail("error"), Some("CARDINALITY_VIOLATION"));
     world.commit(r#"[[:db/retract #e "e" :p/age 2] {:db/id :p/age :db/cardinality :db.cardinality/one}]"#);
     let age = world.db.schema().attribute_of(&crate::Keyword::new("p/age")).expect("installed").cardinality;
     assert_eq!(age, Cardinality::One);
@@ -108,7 +108,7 @@ fn illegal_alterations_say_which_rule() {
     ] {
         let error = world.refuse(text);
         assert_eq!(error.code(), Code::InvalidAlterAttribute, "{text}: {error:?}");
-        assert_eq!(detail(&error, "error").as_deref(), Some(rule), "{text}");
+        assert_eq!(error.detail("error"), Some(rule), "{text}");
     }
     refused(
         &world,

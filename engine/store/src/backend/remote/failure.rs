@@ -145,12 +145,12 @@ impl From<reqwest::Error> for Failure {
 
 /// Whether an error is a failed request, as opposed to a segment that is known to be absent.
 pub(crate) fn is_remote(error: &Error) -> bool {
-    error.details().iter().any(|(name, _)| name == STORE)
+    error.detail(STORE).is_some()
 }
 
 /// Whether a request was retried until its deadline, so that further requests would probably only add to the wait.
 pub(crate) fn is_outage(error: &Error) -> bool {
-    error.details().iter().any(|(name, _)| name == DEADLINE)
+    error.detail(DEADLINE).is_some()
 }
 
 /// An error and its sources on one line, without repetitions.

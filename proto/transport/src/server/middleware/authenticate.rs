@@ -115,9 +115,7 @@ impl Authenticator {
     /// Counts `error` if it is a failed authentication.
     pub(super) fn count(&self, error: &Error) {
         if matches!(error.code(), Code::Unauthenticated | Code::AccessStale | Code::ClusterVersion) {
-            let reason = error.details().iter().find(|(name, _)| name == REASON);
-            let at =
-                reason.and_then(|(_, reason)| REASONS.iter().position(|known| *known == reason.as_str()));
+            let at = REASONS.iter().position(|known| error.detail(REASON) == Some(known));
             self.failures[at.unwrap_or(0)].add(1);
         }
     }

@@ -241,7 +241,7 @@ impl Call {
                 .end(status.as_ref().map_or(tonic::Code::Ok, Status::code), error.as_ref().map(Error::code));
         }
         // The rejection that ends a stream of transactions has the id of its transaction.
-        let has_id = |error: &Error| error.details().iter().any(|(name, _)| name == REQUEST_ID);
+        let has_id = |error: &Error| error.detail(REQUEST_ID).is_some();
         let is_own_outcome = !self.is_shared || error.is_some_and(|error| !has_id(&error));
         if !is_own_outcome {
             self.span.skip_audit();

@@ -137,7 +137,7 @@ fn an_invalid_value_names_its_form_and_attribute() {
         (":m/bigdec", r#"#t "1e99999999999999999999""#, Code::ValueOutOfRange),
     ] {
         let error = resolved(&db, &format!("{{}} {{{attribute} {given}}}")).expect_err(given);
-        let detail = |name: &str| error.details().iter().find(|(found, _)| found == name).unwrap().1.as_str();
+        let detail = |name: &str| error.detail(name).unwrap();
         assert_eq!((error.code(), detail("form"), detail("attribute")), (code, "1", attribute), "{given}");
     }
     assert_eq!(resolved(&db, r#"{:x #d "1e10001"}"#).unwrap_err().code(), Code::ValueOutOfRange);

@@ -10,7 +10,7 @@ use super::stream::{Caller, Stream, first_request};
 use super::transactions::message;
 use super::{Cluster, NUMBERS, SHOP, create_shop, query};
 use crate::policies::{grant, latest};
-use crate::wire::{detail, running_reads};
+use crate::wire::running_reads;
 
 const SETTINGS: [&str; 7] = [
     "live.subscriptions=8",
@@ -35,7 +35,7 @@ fn bulky(rows: u64) -> Subject {
 
 fn assert_limit(error: Option<&Error>, code: Code, setting: &str) {
     let error = error.unwrap_or_else(|| panic!("{setting} was not enforced"));
-    assert_eq!((error.code(), detail(error, "setting")), (code, Some(setting)), "{error:?}");
+    assert_eq!((error.code(), error.detail("setting")), (code, Some(setting)), "{error:?}");
 }
 
 /// Subscribes, and unsubscribes again. Returns the error of the first change.

@@ -121,7 +121,7 @@ impl Live {
     async fn error(self) -> Code {
         let last = v1::LiveResponse::decode(&self.0.last_message().await[..]).expect("a response");
         let error = decode_error(last.error);
-        assert!(error.details().iter().any(|(name, _)| name == "request_id"), "{error:?}");
+        assert!(error.detail("request_id").is_some(), "{error:?}");
         error.code()
     }
 }

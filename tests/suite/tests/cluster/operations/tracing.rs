@@ -127,7 +127,7 @@ fn attribute(span: &Span, key: &str) -> String {
 }
 
 fn request_id(error: &Error) -> u128 {
-    let id = crate::wire::detail(error, "request_id").expect("a request id");
+    let id = error.detail("request_id").expect("a request id");
     u128::from_str_radix(id, 16).expect("hex digits")
 }
 

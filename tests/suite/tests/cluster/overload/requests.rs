@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::{DATABASE, User};
-use crate::wire::{detail, http_client, running_reads};
+use crate::wire::{http_client, running_reads};
 
 const LIMIT_MIB: u64 = 256;
 const JSON: &str = "application/json";
@@ -80,7 +80,7 @@ async fn a_request_that_cannot_fit_is_rejected_before_it_is_parsed() {
     }
     // The peer server forwards text unparsed, so the transactor rejects it.
     let error = folder.client().transact(DATABASE, &nested).await.expect_err("it is too large");
-    assert_eq!((error.code(), detail(&error, "setting")), (Code::MessageTooLarge, Some("memory.limit")));
+    assert_eq!((error.code(), error.detail("setting")), (Code::MessageTooLarge, Some("memory.limit")));
     let status =
         User::new(&folder, "ann").0.query(query_with_repeated_string()).await.expect_err("it is too large");
     assert_eq!(from_status(&status).code(), Code::MessageTooLarge);
