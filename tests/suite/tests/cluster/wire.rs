@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use annals_client::activity::ServerCall;
-use annals_client::{Client, Code, Error, Profile, Row};
+use annals_client::{Client, Code, Profile, Row};
 use annals_edn::{Edn, read_one};
 use annals_suite::harness::Folder;
 use annals_transport::{Authority, Channel, ConnectOptions, Identity, Role, TlsFiles, TlsIdentity, connect};
