@@ -5,15 +5,13 @@
 
 import http.client
 import json
-import os
 import ssl
-import subprocess
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from chart import Object, Objects
-from launcher import ROOT, Process, command, wait_for
+from launcher import ROOT, TIMEOUT_SECONDS, Process, command, wait_for
 
 PROGRAMS = ROOT / "target/deploy/kubernetes/bin"
 NAMESPACE = "db"
@@ -21,8 +19,6 @@ TOKEN = "administrator"
 HOST, PORT = "127.0.0.1", 6443
 # Those for nodes and volumes would undo what the stand-in for the kubelet says.
 CONTROLLERS = "statefulset,deployment,replicaset,job,disruption,serviceaccount,garbagecollector,pvc-protection"
-# Seconds that a step of Helm's or of a controller may take on a slow machine.
-PATIENCE = 180
 
 
 class Refused(AssertionError):
@@ -58,7 +54,7 @@ class ApiServer:
                 "--endpoint-reconciler-type=none",
             ),
         ]
-        wait_for("the API server is ready", self.is_ready, PATIENCE)
+        wait_for("the API server is ready", self.is_ready)
         server = {"server": f"https://{HOST}:{PORT}", "certificate-authority": self.authority()}
         configuration = {
             "apiVersion": "v1",
@@ -94,7 +90,7 @@ class ApiServer:
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": kind}
         context = ssl.create_default_context(cafile=self.authority())
-        with closing(http.client.HTTPSConnection(HOST, PORT, timeout=PATIENCE, context=context)) as connection:
+        with closing(http.client.HTTPSConnection(HOST, PORT, timeout=TIMEOUT_SECONDS, context=context)) as connection:
             connection.request(method, f"/{path}", None if body is None else json.dumps(body), headers)
             answer = connection.getresponse()
             text = answer.read()
@@ -107,12 +103,3 @@ class ApiServer:
         found = self.ask("GET", f"{group}/namespaces/{NAMESPACE}/{plural}?labelSelector=owner!=helm")
         kind = found["kind"].removesuffix("List")
         return Objects({"kind": kind, **item} for item in found["items"])
-
-    def shell(self, line: str) -> str:
-        """What a person with Helm and kubectl gets for a line, typed in the root of the tree."""
-        own = {"KUBECONFIG": str(self.folder / "kubeconfig"), "HOME": str(self.folder)}
-        environment = own | {"PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
-        words = ["bash", "-o", "pipefail", "-ec", line]
-        done = subprocess.run(words, cwd=ROOT, env=environment, text=True, capture_output=True, timeout=PATIENCE)
-        assert done.returncode == 0, f"{line}\n{done.stdout}{done.stderr}"
-        return done.stdout

@@ -11,8 +11,8 @@ import pytest
 
 from chart import Object
 from kubelet import Kubelet
-from kubernetes import PATIENCE, PROGRAMS, ApiServer
-from launcher import ROOT, wait_for
+from kubernetes import PROGRAMS, ApiServer
+from launcher import ROOT, command, wait_for
 from pods import Cluster, image, needs_pods
 
 needs_kubernetes = [
@@ -33,7 +33,10 @@ class Release:
     kubelet: Kubelet
 
     def shell(self, line: str) -> str:
-        return self.server.shell(line)
+        """What a person with Helm and kubectl gets for a line, typed in the root of the tree."""
+        own = {"KUBECONFIG": str(self.server.folder / "kubeconfig"), "HOME": str(self.server.folder)}
+        environment = own | {"PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
+        return command("bash", "-o", "pipefail", "-ec", line, cwd=ROOT, env=environment)
 
     def typed(self, line: str, **instead: str) -> str:
         """A line of the runbooks, with words of it replaced; `annals` runs in a peer server's pod, as they say."""
@@ -47,7 +50,7 @@ class Release:
 
     def settle(self) -> None:
         """Waits until the controllers have what they want, and no other server runs."""
-        wait_for("all pods are updated and ready", self.is_settled, PATIENCE)
+        wait_for("all pods are updated and ready", self.is_settled)
 
     def is_settled(self) -> bool:
         time.sleep(0.25)
@@ -93,7 +96,7 @@ class Release:
             found: Object = self.server.listed("jobs", "apis/batch/v1").one("Job", name)["status"]
             return found
 
-        wait_for(f"job {name} ends", lambda: bool(status().get("succeeded") or status().get("failed")), PATIENCE)
+        wait_for(f"job {name} ends", lambda: bool(status().get("succeeded") or status().get("failed")))
         said = [log for pod, log in self.kubelet.logs.items() if pod.startswith(f"{name}-")][-1]
         assert status().get("succeeded"), said
         self.shell(f"kubectl delete job {name}")

@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import subprocess
 import sys
 import tarfile
 import tomllib
@@ -19,7 +18,7 @@ import pytest
 import yaml
 
 from chart import CHART, RELEASED, Object, Objects, containers, render
-from launcher import ROOT
+from launcher import ROOT, command
 
 # Otherwise the package parses a megabyte of definitions again for each object.
 kubernetes_validate.utils.schema_contents = lru_cache(64)(kubernetes_validate.utils.schema_contents)
@@ -190,7 +189,7 @@ def test_the_objects_are_those_of_the_snapshot() -> None:
 
 
 def test_the_readme_and_the_schema_are_those_of_the_values() -> None:
-    subprocess.run([sys.executable, str(ROOT / "deploy/helm/document"), "--check"], check=True)
+    command(sys.executable, ROOT / "deploy/helm/document", "--check")
 
 
 def test_members_found_themselves_on_volumes_of_their_own() -> None:

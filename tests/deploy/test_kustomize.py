@@ -1,7 +1,6 @@
 """The Kustomize base is rendered from the chart, contains no keys, and accepts overlays."""
 
 import os
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -9,24 +8,21 @@ import yaml
 
 from chart import Objects
 from kubernetes import PROGRAMS
-from launcher import ROOT
+from launcher import ENVIRONMENT, ROOT, command, run
 
 pytestmark = pytest.mark.skipif(
     not (PROGRAMS / "kubectl").exists(), reason="install micromamba, or run install-kubernetes"
 )
 
-
-def run(*words: str | Path) -> subprocess.CompletedProcess[str]:
-    environment = os.environ | {"PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
-    return subprocess.run(words, env=environment, text=True, capture_output=True)
+BASE = ROOT / "deploy/kustomize/base"
+WITH_PROGRAMS = ENVIRONMENT | {"PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
 
 
 def test_an_overlay_changes_the_base(tmp_path: Path) -> None:
-    made = run(ROOT / "deploy/kustomize/base", tmp_path / "base", "books", "--set", "peer.replicas=4")
-    assert made.returncode == 0, made.stderr
+    command(BASE, tmp_path / "base", "books", "--set", "peer.replicas=4", env=WITH_PROGRAMS)
     overlay = {"resources": ["base"], "images": [{"name": "annals", "newName": "registry.example/annals"}]}
     (tmp_path / "kustomization.yaml").write_text(yaml.safe_dump(overlay))
-    objects = Objects(yaml.safe_load_all(run("kubectl", "kustomize", tmp_path).stdout))
+    objects = Objects(yaml.safe_load_all(command(PROGRAMS / "kubectl", "kustomize", tmp_path)))
     assert objects.one("Deployment", "annals-peer")["spec"]["replicas"] == 4
     assert [pod["spec"]["containers"][0]["image"] for pod in objects.pods()] == 2 * ["registry.example/annals:0.0.1"]
     assert {item["metadata"]["namespace"] for item in objects} == {"books"}
@@ -34,5 +30,5 @@ def test_an_overlay_changes_the_base(tmp_path: Path) -> None:
 
 
 def test_a_base_with_keys_is_refused(tmp_path: Path) -> None:
-    made = run(ROOT / "deploy/kustomize/base", tmp_path / "base", "books", "--set", "tls.mode=generated")
-    assert made.returncode == 1 and "private keys" in made.stderr and not (tmp_path / "base").exists()
+    made = run(BASE, tmp_path / "base", "books", "--set", "tls.mode=generated", env=WITH_PROGRAMS)
+    assert made.returncode == 1 and b"private keys" in made.stderr and not (tmp_path / "base").exists()

@@ -1,13 +1,13 @@
 """Datomic's own client library against Annals: the programs in datomic/, and the migration script."""
 
 import re
-import subprocess
+from functools import partial
 
 import pytest
 
 from cluster import PAIR_KEY, PAIR_SECRET
 from datomic_client import round_robin
-from launcher import ROOT
+from launcher import ROOT, command, run
 from plugin import program
 
 pytestmark = pytest.mark.full
@@ -19,16 +19,10 @@ def clojure_of(pom, directory):
     """Returns a function that runs a script with its arguments, which must succeed, and returns its output."""
     java, file = program("java"), directory / "classpath"
     maven = [program("mvn"), "-B", "-q", "-f", pom, "dependency:build-classpath", f"-Dmdep.outputFile={file}"]
-    if subprocess.run(maven, capture_output=True).returncode != 0:
+    if run(*maven, seconds=None).returncode != 0:
         pytest.skip(f"Maven cannot download the dependencies of {pom}")
-    command = [java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", file.read_text(), "clojure.main"]
-
-    def run(*arguments):
-        done = subprocess.run([*command, *arguments], capture_output=True, text=True, timeout=900)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
-
-    return run
+    options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", file.read_text()]
+    return partial(command, java, *options, "clojure.main", seconds=900)
 
 
 @pytest.fixture(scope="module")

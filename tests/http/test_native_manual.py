@@ -2,9 +2,8 @@
 
 import os
 import re
-import subprocess
 
-from launcher import ROOT, TIMEOUT_SECONDS
+from launcher import ROOT, run
 from plugin import program
 
 SEPARATOR = "=== next command"
@@ -25,7 +24,7 @@ def check(pairs, endpoint):
     assert not [command for command, _ in pairs if "://" in command], "an example must use the server in $URL"
     script = "".join(f"{command}\necho '{SEPARATOR}'\n" for command, _ in pairs)
     environment = {"PATH": os.environ["PATH"], "URL": endpoint.url, "KEY": endpoint.key}
-    done = subprocess.run(["sh", "-c", script], env=environment, capture_output=True, timeout=TIMEOUT_SECONDS)
+    done = run("sh", "-c", script, env=environment)
     outputs = done.stdout.decode().replace("\r\n", "\n").split(f"{SEPARATOR}\n")[:-1]
     for (command, shown), printed in zip(pairs, outputs, strict=True):
         pattern = ".*".join(map(re.escape, shown.split("…")))

@@ -2,13 +2,12 @@
 
 import http.client
 import json
-import subprocess
 import uuid
 from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from launcher import TIMEOUT_SECONDS, wait_for
+from launcher import run, wait_for
 from native import BOOK_SCHEMA, OF_TENANT, TENANT_POLICY, Database, blocks, ok, problem
 from plugin import program
 
@@ -97,8 +96,7 @@ def test_a_failure_after_the_status_breaks_the_transfer(start):
     for version, exit_code in [("--http1.1", 18), ("--http2", 92)]:
         url, key = f"{server.main.url}{empty.path}/query", f"Authorization: Bearer {server.key}"
         options = ["-s", "-o", "/dev/null", "-w", "%{http_code}", "--cacert", server.ca, "--json", json.dumps(request)]
-        command = [program("curl"), version, url, "-H", key, *options]
-        done = subprocess.run(command, capture_output=True, timeout=TIMEOUT_SECONDS)
+        done = run(program("curl"), version, url, "-H", key, *options)
         assert done.stdout == b"200" and done.returncode in (exit_code, 56)
     problem(empty.post("query", **request, page_rows=4000), 429, "ROWS_BUDGET_EXCEEDED")
 

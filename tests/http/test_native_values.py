@@ -1,11 +1,10 @@
 """Every value type survives a round trip through the native API, also through JavaScript."""
 
 import json
-import subprocess
 
 import pytest
 
-from launcher import TIMEOUT_SECONDS
+from launcher import command
 from native import Database, attribute, ok, problem
 from plugin import program
 
@@ -48,8 +47,7 @@ COLLECTIONS = [
 
 def through_node(text):
     script = "process.stdout.write(JSON.stringify(JSON.parse(require('fs').readFileSync(0, 'utf8'))))"
-    done = subprocess.run([program("node"), "-e", script], input=text, capture_output=True, timeout=TIMEOUT_SECONDS)
-    return json.loads(done.stdout)
+    return json.loads(command(program("node"), "-e", script, input=text))
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +75,7 @@ def test_stored_values_come_back_unchanged(values, typed):
     for name, value in entity(typed).items():
         query = f"[:find ?v . :in $ ?e :where [?e :{name} ?v]]"
         assert ok(values.post("query", query=query, inputs=[e], typed=typed))["result"] == value
-    parsed = through_node(values.get("pull", pattern="[*]", entity=e, typed=typed).body)["result"]
+    parsed = through_node(values.get("pull", pattern="[*]", entity=e, typed=typed).text)["result"]
     del parsed["db/id"]
     store(parsed)
     edn = values.get("pull", pattern="[*]", entity=e, format="edn").text
@@ -124,7 +122,7 @@ def test_hints_describe_json(values):
 
 def test_a_large_id_names_the_same_entity(values):
     data = [{"db/id": "e", "v/a0": "far"}, {"db/force-partition": {"e": 2**19}}]
-    e = through_node(values.post("transact", data=data).body)["tempids"]["e"]
+    e = through_node(values.post("transact", data=data).text)["tempids"]["e"]
     assert int(e["#long"]) > 2**53
     assert values.transact([["db/add", e, "v/a0", "near"]])["tempids"] == {}
     assert values.read("pull", pattern="[:db/id :v/a0]", entity=e) == {"db/id": e, "v/a0": "near"}

@@ -3,11 +3,10 @@
 import json
 import os
 import re
-import subprocess
 
 import pytest
 
-from launcher import ENVIRONMENT, ROOT
+from launcher import ENVIRONMENT, ROOT, command
 from plugin import program
 
 FILE = ROOT / "docs/openapi.json"
@@ -128,13 +127,10 @@ def test_the_document_is_valid_and_describes_the_responses_to_its_examples(start
 
 @pytest.mark.full
 def test_schemathesis_finds_no_failure(start, tmp_path):
-    command, web = program("schemathesis"), start("--memory", "--sample").web
+    schemathesis, web = program("schemathesis"), start("--memory", "--sample").web
     (tmp_path / "schemathesis.toml").write_text(SCHEMATHESIS)
     (tmp_path / "hooks.py").write_text(HOOKS)
     arguments = ["run", f"{web.url}/v1/openapi.json", "--header", f"Authorization: Bearer {web.key}"]
     arguments += ["--max-examples", "25", "--seed", "1", "--max-redirects", "0", "--no-color"]
-    environment = ENVIRONMENT | {"no_proxy": "*"}
-    done = subprocess.run([command, *arguments], cwd=tmp_path, env=environment, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    print(command(schemathesis, *arguments, cwd=tmp_path, env=ENVIRONMENT | {"no_proxy": "*"}, seconds=None))
     assert web.get("/v1/databases/sample/query", params={"query": "[:find ?e :where [?e :label/name]]"}).json["result"]
-    print(done.stdout)

@@ -6,7 +6,6 @@ import signal
 import socket
 import ssl
 import stat
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
@@ -16,24 +15,18 @@ from pathlib import Path
 import pytest
 
 from cluster import Endpoint, Server
-from launcher import ANNALS, ENVIRONMENT, IS_LINUX, TIMEOUT_SECONDS, wait_for
+from launcher import ANNALS, ENVIRONMENT, IS_LINUX, TIMEOUT_SECONDS, command, run, wait_for
 from plugin import program
 
 Start = Callable[..., Server]
 MINIMAL = "cluster_id='c'\nlisten='127.0.0.1:0'\ntransactors=['127.0.0.1:1']\ntls={ca='a',cert='b',key='c'}\n"
-
-
-def run(*words: str | Path, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
-    environment = ENVIRONMENT | {"no_proxy": "*"}
-    return subprocess.run(
-        words, cwd=cwd, env=environment, input="", capture_output=True, text=True, timeout=TIMEOUT_SECONDS
-    )
+NO_PROXY = ENVIRONMENT | {"no_proxy": "*"}
 
 
 def command_lines() -> Iterator[str]:
     """Of all processes. A minimal Linux has no ps."""
     if not IS_LINUX:
-        yield from run("ps", "-xww", "-o", "args=").stdout.splitlines()
+        yield from command("ps", "-xww", "-o", "args=").splitlines()
     for file in Path("/proc").glob("[0-9]*/cmdline"):
         with suppress(OSError):
             yield file.read_text(errors="replace").replace("\0", " ")
@@ -43,9 +36,7 @@ def paste(server: Server) -> dict:
     """Runs the banner's curl line in a shell."""
     program("curl")
     (line,) = [line for line in server.banner.splitlines() if line.lstrip().startswith("curl ")]
-    done = run("sh", "-c", line)
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)
+    return json.loads(command("sh", "-c", line, env=NO_PROXY))
 
 
 def issue(directory: Path, name: str, issuer: str | None, *extensions: str) -> None:
@@ -54,8 +45,7 @@ def issue(directory: Path, name: str, issuer: str | None, *extensions: str) -> N
     words += ["-subj", f"/CN={name}", "-out", f"{name}.pem", "-keyout", f"{name}.key"]
     words += ["-CA", f"{issuer}.pem", "-CAkey", f"{issuer}.key"] if issuer else []
     words += [word for extension in extensions for word in ("-addext", extension)]
-    done = run(program("openssl"), *words, cwd=directory)
-    assert done.returncode == 0, done.stderr
+    command(program("openssl"), *words, cwd=directory)
 
 
 def install(pki: Path, name: str) -> None:
@@ -150,14 +140,14 @@ def test_it_serves_health_checks_but_neither_metrics_nor_grpc(server: Server, se
 
 def test_tls_has_its_own_chain_and_asks_for_no_certificate(secure: Server, pki: Path) -> None:
     def handshake(endpoint: Endpoint) -> str:
-        return run("openssl", "s_client", "-connect", endpoint.address, "-msg", "-alpn", "h2,http/1.1").stdout
+        return run("openssl", "s_client", "-connect", endpoint.address, "-msg", "-alpn", "h2,http/1.1").stdout.decode()
 
     assert secure.web.get("/v1/databases").json == {"databases": []}
     assert "CertificateRequest" in handshake(secure.main)
     assert "CertificateRequest" not in (web := handshake(secure.web)) and "ALPN protocol: h2" in web
     assert secure.web.with_certificate(secure.admin_certificate).get("/v1/databases").status == 401
     options = ["--cacert", pki / "root.pem", "--write-out", " %{http_version}", "--oauth2-bearer", secure.key]
-    assert run(program("curl"), *options, f"{secure.web.url}/v1/databases").stdout.split()[-1] == "2"
+    assert command(program("curl"), *options, f"{secure.web.url}/v1/databases", env=NO_PROXY).split()[-1] == "2"
     with closing(secure.web.connect()) as connection:
         expiry = ssl.cert_time_to_seconds(connection.sock.getpeercert()["notAfter"])
     assert secure.peers[0].metric("annals_certificate_end_seconds", certificate="web") == expiry
@@ -270,7 +260,7 @@ def test_a_drain_finishes_running_requests(cluster: Server) -> None:
 def test_settings_are_checked(tmp_path: Path, settings: str, message: str | None) -> None:
     (tmp_path / "peer.toml").write_text(MINIMAL + settings)
     done = run(ANNALS, "config", "check", tmp_path / "peer.toml")
-    assert done.returncode == (12 if message else 0) and (message or "") in done.stderr, done.stderr
+    assert done.returncode == (12 if message else 0) and (message or "") in done.stderr.decode(), done.stderr
 
 
 def test_dev_rejects_an_unusable_listener(tmp_path: Path, pki: Path, server: Server) -> None:
@@ -283,7 +273,7 @@ def test_dev_rejects_an_unusable_listener(tmp_path: Path, pki: Path, server: Ser
         (tls_flags(pki / "first.key", pki / "first.pem"), "contains no certificate"),
     ]:
         done = run(ANNALS, "dev", "--memory", "--listen", "127.0.0.1:0", *flags, cwd=tmp_path)
-        assert done.returncode == 12 and message in done.stderr, done.stderr
+        assert done.returncode == 12 and message in done.stderr.decode(), done.stderr
 
 
 @pytest.mark.parametrize(("is_declared", "audience"), [("false", "private"), ("true", "public")])

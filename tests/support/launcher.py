@@ -229,9 +229,13 @@ def server_tls(certificate: Path, key: Path | None = None) -> ssl.SSLContext:
 
 
 def run(
-    *command: str | Path, input: str = "", env: Variables = ENVIRONMENT, cwd: Path | None = None
+    *command: str | Path,
+    input: str = "",
+    env: Variables = ENVIRONMENT,
+    cwd: Path | None = None,
+    seconds: float | None = TIMEOUT_SECONDS,
 ) -> subprocess.CompletedProcess[bytes]:
-    return subprocess.run(command, input=input.encode(), env=env, cwd=cwd, capture_output=True, timeout=TIMEOUT_SECONDS)
+    return subprocess.run(command, input=input.encode(), env=env, cwd=cwd, capture_output=True, timeout=seconds)
 
 
 def output_of(done: subprocess.CompletedProcess[bytes]) -> str:
@@ -240,8 +244,8 @@ def output_of(done: subprocess.CompletedProcess[bytes]) -> str:
     return done.stdout.decode()
 
 
-def command(*words: str | Path, input: str = "") -> str:
-    return output_of(run(*words, input=input))
+def command(*words: str | Path, **options: Any) -> str:
+    return output_of(run(*words, **options))
 
 
 def wait_for(what: str, condition: Callable[[], T | None], seconds: float = TIMEOUT_SECONDS) -> T:
