@@ -84,10 +84,8 @@ def status(server, path, media, body):
 def begin(endpoint, path, media, framing):
     """A connection on which the head of a request has been sent."""
     connection = endpoint.connect()
-    connection.putrequest("POST", path)
-    for name, value in [("authorization", f"Bearer {endpoint.key}"), ("content-type", media), framing]:
-        connection.putheader(name, value)
-    connection.endheaders()
+    headers = {"authorization": f"Bearer {endpoint.key}", "content-type": media}
+    connection.request("POST", path, headers=headers | framing)
     return closing(connection)
 
 
@@ -100,13 +98,13 @@ def test_a_small_hostile_body_is_rejected(target, path, media):
 @pytest.mark.parametrize(("path", "media"), TARGETS)
 def test_a_declared_length_over_the_limit_is_rejected_before_the_body(target, path, media):
     for endpoint, length in [(target.web, LIMIT + 1), (target.main, 2**62)]:
-        with begin(endpoint, path, media, ("content-length", str(length))) as connection:
+        with begin(endpoint, path, media, {"content-length": str(length)}) as connection:
             assert connection.getresponse().status == 413
 
 
 @pytest.mark.parametrize(("path", "media"), TARGETS[::3])
 def test_a_body_without_a_length_is_rejected_at_the_limit(target, path, media):
-    with begin(target.web, path, media, ("transfer-encoding", "chunked")) as connection:
+    with begin(target.web, path, media, {"transfer-encoding": "chunked"}) as connection:
         with suppress(ConnectionError):
             for _ in range(4 * LIMIT >> 16):
                 if select.select([connection.sock], [], [], 0)[0]:
@@ -117,7 +115,7 @@ def test_a_body_without_a_length_is_rejected_at_the_limit(target, path, media):
 
 def test_a_caller_without_a_credential_is_rejected_before_the_body(target):
     for path, media in TARGETS:
-        with begin(target.web.with_key("wrong"), path, media, ("content-length", str(LIMIT))) as connection:
+        with begin(target.web.with_key("wrong"), path, media, {"content-length": str(LIMIT)}) as connection:
             assert connection.getresponse().status == 401
 
 

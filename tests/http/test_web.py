@@ -218,11 +218,9 @@ def test_a_drain_finishes_running_requests(cluster: Server) -> None:
     body = json.dumps({"query": "[:find ?i . :where [?e :db/ident ?i] [(= ?i :db/doc)]]"}).encode()
     with ExitStack() as stack:
         running = stack.enter_context(closing(peer.web.connect()))
-        running.putrequest("POST", f"/v1/databases/{database}/query")
         headers = {"authorization": f"Bearer {cluster.key}", "content-type": "application/json"}
-        for name, value in (headers | {"content-length": str(len(body)), "expect": "100-continue"}).items():
-            running.putheader(name, value)
-        running.endheaders()
+        headers |= {"content-length": str(len(body)), "expect": "100-continue"}
+        running.request("POST", f"/v1/databases/{database}/query", headers=headers)
         # The server asks for the body once the request is running.
         assert running.sock.recv(25, socket.MSG_WAITALL) == b"HTTP/1.1 100 Continue\r\n\r\n"
         stack.callback(peer.stop)
