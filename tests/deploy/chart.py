@@ -1,6 +1,7 @@
 """The Helm chart, rendered without a cluster."""
 
 import json
+import tomllib
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from launcher import ROOT
 CHART = ROOT / "deploy/helm/annals"
 # Charts that people may have installed, as `helm package` made them. Nobody edits these.
 RELEASED = sorted(Path(__file__).with_name("released").glob("annals-*.tgz"))
+WORKLOADS = {"transactor": "StatefulSet", "peer": "Deployment"}
 
 Object = dict[str, Any]
 
@@ -66,6 +68,15 @@ def render(values: Object | None = None, *, upgrade: bool = False, chart: Path =
     files = texts(values, upgrade=upgrade, chart=chart)
     manifests = [text for name, text in sorted(files.items()) if name.endswith(".yaml")]
     return Objects(item for text in manifests for item in yaml.load_all(text, yaml.CSafeLoader) if item)
+
+
+def template(objects: Objects, part: str) -> Object:
+    found: Object = objects.one(WORKLOADS[part], f"annals-{part}")["spec"]["template"]
+    return found
+
+
+def settings(objects: Objects, part: str = "peer") -> Object:
+    return tomllib.loads(objects.one("ConfigMap", f"annals-{part}")["data"][f"{part}.toml"])
 
 
 def containers(pod: Object) -> list[Object]:

@@ -3,21 +3,16 @@
 import base64
 import os
 import re
-import tomllib
 from pathlib import Path
 
 import helm_python as helm
 import pytest
 
-from chart import Object, Objects, render, texts
+from chart import WORKLOADS, Object, Objects, render, settings, template, texts
 from launcher import ANNALS, command, wait_for
 from pods import Cluster, Pod, needs_pods
 
 JWT = {"issuer": "https://login.example/", "audience": "annals"}
-
-
-def settings(objects: Objects, part: str = "peer") -> Object:
-    return tomllib.loads(objects.one("ConfigMap", f"annals-{part}")["data"][f"{part}.toml"])
 
 
 def check_settings(objects: Objects, directory: Path) -> None:
@@ -45,7 +40,7 @@ def test_by_default_an_earlier_image_knows_every_setting(values: Object) -> None
 def test_only_peer_servers_mount_pairs_and_keys(value: str, kind: str) -> None:
     jwt = JWT | {value: "keys", "caConfigMap": "login"}
     objects = render({"auth": {"pairsSecret": "2026"}, "jwt": jwt, "backup": {"enabled": True}})
-    peer, config = objects.one("Deployment", "annals-peer")["spec"]["template"], settings(objects)
+    peer, config = template(objects, "peer"), settings(objects)
     paths = [config["auth"]["pairs_file"], config["jwt"]["jwks_file"], config["jwt"]["ca"]]
     assert [files(peer)[path] for path in paths] == [("secret", "2026"), (kind, "keys"), ("configMap", "login")]
     assert [pod for pod in objects.pods() if files(pod).keys() & paths] == [peer]
@@ -60,8 +55,8 @@ def test_each_issuer_has_its_own_files_and_port_on_both_servers() -> None:
     assert settings(objects, "transactor")["jwt"] == jwt
     expected = {"name": "pool", "issuer": "pool", "audiences": ["a", "b"], "audience_claim": "azp"}
     assert jwt["issuers"] == [expected | {"jwks_file": "jwks-pool.json"}, staff]
-    for kind, name in [("Deployment", "annals-peer"), ("StatefulSet", "annals-transactor")]:
-        mounted = files(objects.one(kind, name)["spec"]["template"])
+    for part in WORKLOADS:
+        mounted = files(template(objects, part))
         assert [mounted["jwks.json"], mounted["jwks-pool.json"]] == [("secret", "keys"), ("secret", "pool")]
     assert objects.one("NetworkPolicy", "annals-egress")["spec"]["egress"][2:] == [{"ports": [{"port": 8443}]}]
 

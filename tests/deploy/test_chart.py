@@ -17,7 +17,7 @@ import kubernetes_validate
 import pytest
 import yaml
 
-from chart import CHART, RELEASED, Object, Objects, containers, render
+from chart import CHART, RELEASED, WORKLOADS, Object, Objects, containers, render, settings, template
 from launcher import ROOT, command
 
 # Otherwise the package parses a megabyte of definitions again for each object.
@@ -206,13 +206,13 @@ def test_members_found_themselves_on_volumes_of_their_own() -> None:
 def test_an_installation_needs_no_job() -> None:
     objects = render()
     assert objects.of("Job") == objects.hooks("pre-upgrade").of("Job")
-    assert tomllib.loads(objects.one("ConfigMap", "annals-transactor")["data"]["transactor.toml"])["bootstrap"]
+    assert settings(objects, "transactor")["bootstrap"]
 
 
 def test_growing_changes_no_pod() -> None:
     three, seven = (render({"transactor": {"replicas": replicas}}) for replicas in (3, 7))
-    for kind, name in (("StatefulSet", "annals-transactor"), ("Deployment", "annals-peer")):
-        assert three.one(kind, name)["spec"]["template"] == seven.one(kind, name)["spec"]["template"]
+    for part in WORKLOADS:
+        assert template(three, part) == template(seven, part)
 
 
 IMMUTABLE = {
@@ -269,8 +269,8 @@ def test_secrets_are_files_and_not_in_config_maps(rendered: dict[str, Objects]) 
 
 
 def test_probes_ask_the_plain_port_and_life_depends_on_nobody() -> None:
-    for template in (render().one("StatefulSet", "annals-transactor"), render().one("Deployment", "annals-peer")):
-        container = template["spec"]["template"]["spec"]["containers"][0]
+    for part in WORKLOADS:
+        container = template(render(), part)["spec"]["containers"][0]
         paths = {kind: container[kind]["httpGet"] for kind in ("startupProbe", "livenessProbe", "readinessProbe")}
         assert [probe["path"] for probe in paths.values()] == ["/livez", "/livez", "/readyz"]
         assert {probe["port"] for probe in paths.values()} == {"health"}
@@ -287,14 +287,14 @@ def seconds(path: str, name: str) -> int:
 
 def test_draining_is_shorter_than_grace() -> None:
     objects = render()
-    peer = objects.one("Deployment", "annals-peer")["spec"]["template"]["spec"]
+    peer = template(objects, "peer")["spec"]
     delay = peer["containers"][0]["lifecycle"]["preStop"]["sleep"]["seconds"]
     drain = seconds("peer-server/src/server.rs", "DRAIN_LIMIT")
     assert delay + drain + 5 < peer["terminationGracePeriodSeconds"]
-    group = objects.one("StatefulSet", "annals-transactor")["spec"]["template"]["spec"]
+    group = template(objects, "transactor")["spec"]
     limits = [seconds("transactor/src/node.rs", name) for name in ("DRAIN_LIMIT", "HAND_OVER_LIMIT")]
     assert sum(limits) + 5 < group["terminationGracePeriodSeconds"]
-    old = render({"kubeVersion": "1.29"}).one("Deployment", "annals-peer")["spec"]["template"]["spec"]
+    old = template(render({"kubeVersion": "1.29"}), "peer")["spec"]
     assert "lifecycle" not in old["containers"][0], "Kubernetes before 1.30 cannot sleep"
 
 

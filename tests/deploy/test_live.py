@@ -5,8 +5,8 @@ from pathlib import Path
 import helm_python as helm
 import pytest
 
-from chart import Object, render
-from test_access import check_settings, settings
+from chart import Object, render, settings
+from test_access import check_settings
 
 LIVE = {
     "subscriptions": 2_000_000,

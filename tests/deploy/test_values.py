@@ -5,18 +5,12 @@ import tomllib
 
 import pytest
 
-from chart import Object, Objects, containers, render, texts
+from chart import WORKLOADS, Object, Objects, containers, render, settings, template, texts
 
-WORKLOADS = {"transactor": "StatefulSet", "peer": "Deployment"}
 OWN = {"podSelector": {"matchLabels": {"app.kubernetes.io/name": "annals", "app.kubernetes.io/instance": "annals"}}}
 
 # OpenShift's DNS pods listen on 5353.
 DNS = [{"port": port, "protocol": protocol} for port in (53, 5353) for protocol in ("UDP", "TCP")]
-
-
-def template(objects: Objects, part: str) -> Object:
-    found: Object = objects.one(WORKLOADS[part], f"annals-{part}")["spec"]["template"]
-    return found
 
 
 def without_hooks(objects: Objects) -> Objects:
@@ -48,7 +42,7 @@ def test_the_cache_of_a_peer_is_smaller_than_its_volume() -> None:
     assert "cache" not in named(template(render(), "peer")["spec"]["volumes"])
     objects = render({"peer": {"cache": {"size": "5Ti"}}})
     assert named(template(objects, "peer")["spec"]["volumes"])["cache"]["emptyDir"] == {"sizeLimit": "5Ti"}
-    assert tomllib.loads(objects.one("ConfigMap", "annals-peer")["data"]["peer.toml"])["cache"]["disk"] == 4 << 40
+    assert settings(objects)["cache"]["disk"] == 4 << 40
     objects = render({"peer": {"cache": {"size": "500Mi", "volume": "ephemeral", "storageClass": "fast"}}})
     claim = named(template(objects, "peer")["spec"]["volumes"])["cache"]["ephemeral"]["volumeClaimTemplate"]["spec"]
     assert (claim["resources"]["requests"]["storage"], claim["storageClassName"]) == ("500Mi", "fast")
@@ -73,7 +67,7 @@ def test_the_cache_of_a_peer_is_smaller_than_its_volume() -> None:
 )
 def test_spill_files_fit_in_the_ephemeral_storage(peer: Object, spill: int | str, requested: str | None) -> None:
     objects = render({"peer": peer})
-    assert tomllib.loads(objects.one("ConfigMap", "annals-peer")["data"]["peer.toml"])["queries"]["spill"] == spill
+    assert settings(objects)["queries"]["spill"] == spill
     requests = containers(template(objects, "peer"))[0]["resources"]["requests"]
     assert requests.get("ephemeral-storage") == requested and requests["memory"] == "1Gi"
 

@@ -8,9 +8,9 @@ from urllib.request import ProxyHandler, Request, build_opener
 import helm_python as helm
 import pytest
 
-from chart import Object, render, texts
+from chart import Object, render, settings, template, texts
 from pods import Cluster, needs_pods
-from test_access import check_settings, files, settings
+from test_access import check_settings, files
 
 ROUTED = {"enabled": True, "hostNames": ["db.example.com", "*.db.example.com"]}
 HTTP = {
@@ -42,7 +42,7 @@ def test_plain_http_has_its_own_service() -> None:
 
 def test_only_peer_servers_mount_the_certificate() -> None:
     objects = render({"web": {"enabled": True, "tlsSecret": "2026"}, "auth": {"pairsSecret": "pairs"}})
-    peer = objects.one("Deployment", "annals-peer")["spec"]["template"]
+    peer = template(objects, "peer")
     assert settings(objects)["web"] == {"listen": "0.0.0.0:7090", "cert": "web.crt", "key": "web.key"}
     assert files(peer)["web.crt"] == files(peer)["web.key"] == ("secret", "2026") and "pairs" in files(peer)
     assert [pod for pod in objects.pods() if "web.key" in files(pod)] == [peer]
