@@ -22,7 +22,7 @@ from typing import Any, Self
 
 import pytest
 
-from chart import Object, Objects
+from chart import Object, Objects, containers
 from launcher import ANNALS, ROOT, command, wait_for
 
 needs_pods = pytest.mark.skipif(
@@ -107,11 +107,11 @@ class Pod:
         self.address = cluster.connect(name)
         self.processes: list[subprocess.Popen[str]] = []
         self.folder.mkdir(parents=True)
-        self.volumes = {volume["name"]: self.volume(volume, claims) for volume in self.spec.get("volumes", [])} | {
+        self.volumes = {volume["name"]: self.volume(volume) for volume in self.spec.get("volumes", [])} | {
             volume: cluster.claim(claim) for volume, claim in claims.items()
         }
 
-    def volume(self, volume: Object, claims: dict[str, str]) -> Path:
+    def volume(self, volume: Object) -> Path:
         """The folder that stands for a volume."""
         if "persistentVolumeClaim" in volume:
             claim: str = volume["persistentVolumeClaim"]["claimName"]
@@ -162,7 +162,7 @@ class Pod:
 
     def run(self) -> str:
         """Runs all containers to their ends, one after another; answers with what the last one said."""
-        for container in [*self.spec.get("initContainers", []), *self.spec["containers"]]:
+        for container in containers(self.template):
             code = self.start(container).wait(DEADLINE)
             said = self.log(container["name"])
             assert code == 0, f"{self.name}/{container['name']} ended with {code}:\n{said}"

@@ -13,6 +13,7 @@ from pathlib import Path
 from containers import container
 from launcher import command, wait_for
 from pods import DEADLINE, Cluster, Pod, fetch, needs_pods
+from shop import transact
 
 pytestmark = needs_pods
 
@@ -50,11 +51,6 @@ def client(cluster: Cluster, name: str) -> Pod:
     return container(cluster, name, {"environment": environment, "volumes": ["pki:/pki:ro"]})
 
 
-def transact(pod: Pod, data: str) -> None:
-    (pod.volumes["tmp"] / "data.edn").write_text(data)
-    pod.execute("transact", "rows", "/tmp/data.edn")
-
-
 def numbers(csv: str) -> list[int]:
     header, *rows = csv.splitlines()
     assert header == "?n,?e", csv
@@ -81,7 +77,7 @@ class Load:
         while not self.over.is_set():
             written += 1
             began = time.monotonic()
-            transact(pod, f"[{{:row/client {own} :row/number {written}}}]")
+            transact(pod, "rows", f"[{{:row/client {own} :row/number {written}}}]")
             between = time.monotonic()
             # A read warns if catching up takes over a second, which a busy host can cause. Its rows are then a prefix.
             while (said := pod.execute(*query)).startswith(STALE):
@@ -166,7 +162,7 @@ def test_calls_spread_over_the_addresses_of_a_name_and_none_fails(tmp_path: Path
         peers.add(1)
         wait_for("the first peer server is ready", lambda: "ready at" in peers.alive[0].log("main"))
         clients[0].execute("db", "create", "rows")
-        transact(clients[0], SCHEMA)
+        transact(clients[0], "rows", SCHEMA)
         with ThreadPoolExecutor(CLIENTS) as pool:
             load = Load(pool, clients)
             try:
