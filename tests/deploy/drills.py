@@ -30,10 +30,8 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
 
 
 @pytest.fixture(scope="module")
-def shop(release: Release) -> Iterator[Shop]:
-    shop = Shop(release.cluster)
-    yield shop
-    shop.pod.stop()
+def shop(release: Release) -> Shop:
+    return Shop(release.cluster)
 
 
 def certificate_end(pod: Pod) -> str:

@@ -110,6 +110,7 @@ class Pod:
         self.volumes = {volume["name"]: self.volume(volume) for volume in self.spec.get("volumes", [])} | {
             volume: cluster.claim(claim) for volume, claim in claims.items()
         }
+        cluster.pods.append(self)
 
     def volume(self, volume: Object) -> Path:
         """The folder that stands for a volume."""
@@ -210,6 +211,7 @@ class Pod:
             process.terminate()
         for process in self.processes:
             process.wait(self.spec["terminationGracePeriodSeconds"])
+        self.cluster.pods.remove(self)
         self.cluster.disconnect(self.name)
         shutil.rmtree(self.folder / "volumes")
         self.folder.rename(self.folder.with_name(f"{self.name}.{time.monotonic_ns()}"))
@@ -224,6 +226,7 @@ class Cluster:
     def __init__(self, folder: Path) -> None:
         self.folder, self.image = folder, image(folder)
         self.objects = Objects()
+        self.pods: list[Pod] = []  # All that have not been stopped, the oldest first.
         self.members: dict[str, Pod] = {}
         self.peers: dict[str, Pod] = {}
         self.addresses: dict[str, str] = {}
@@ -244,9 +247,9 @@ class Cluster:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for pods in (self.peers, self.members):
-            while pods:
-                pods.popitem()[1].stop()
+        """Stops every pod, the newest first, but the members of the group last."""
+        for pod in sorted(reversed(self.pods), key=lambda pod: pod.name in self.members):
+            pod.stop()
 
     def connect(self, pod: str) -> str:
         """Gives a pod a network of its own, and an address."""

@@ -114,7 +114,7 @@ def control_plane(folder: Path) -> Iterator[Release]:
     current = cluster.image
     before = image(folder, os.environ["ANNALS_BEFORE"]) if "ANNALS_BEFORE" in os.environ else current
     (folder / "server").mkdir()
-    with ExitStack() as stack:
+    with cluster, ExitStack() as stack:
         server = ApiServer(folder / "server")
         stack.callback(server.stop)
         kubelet = Kubelet(server, cluster, {"before": before, "0.0.1": current, "next": current})

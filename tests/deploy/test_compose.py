@@ -45,20 +45,16 @@ def test_containers_are_read_only_and_ask_compose_to_write_no_file() -> None:
 
 @needs_pods
 def test_the_compose_file_starts_a_cluster(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path)
-    cert = container(cluster, "cert", SERVICES["cert"])
-    for arguments in certificates():
-        # Pods work in the root, and containers in /data.
-        cert.execute(*("/data" if word == "." else word for word in arguments))
-    cert.stop()
-    running = {name: container(cluster, name, service) for name, service in SERVICES.items() if name != "cert"}
-    assert len(running) == 5
-    try:
+    with Cluster(tmp_path) as cluster:
+        cert = container(cluster, "cert", SERVICES["cert"])
+        for arguments in certificates():
+            # Pods work in the root, and containers in /data.
+            cert.execute(*("/data" if word == "." else word for word in arguments))
+        cert.stop()
+        running = {name: container(cluster, name, service) for name, service in SERVICES.items() if name != "cert"}
+        assert len(running) == 5
         for each in running.values():
             each.serve()
         running["peer-1"].execute("db", "create", "notes")
         assert "notes" in running["peer-2"].execute(*SERVICES["peer-2"]["healthcheck"]["test"][2:])
         assert ":db/ident" in running["peer-2"].execute("query", "notes", "[:find ?name :where [_ :db/ident ?name]]")
-    finally:
-        for each in running.values():
-            each.stop()

@@ -150,15 +150,14 @@ def come_and_go(peers: Peers, load: Load) -> None:
 
 
 def test_calls_spread_over_the_addresses_of_a_name_and_none_fails(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path)
-    cert = container(cluster, "dns-cert", {"volumes": ["pki:/data"]})
-    for words in ("ca --cluster dns", "node node-1 --host dns-member", f"node peer --host {NAME}", "client me"):
-        cert.execute("cert", *words.split(), "--dir", "/data")
-    settings = {"node_id": "1", "data_dir": "/data", "bootstrap": "true", "advertise": "dns-member:7071"}
-    member = server(cluster, "dns-member", "transactor", "node-node-1", **settings)
-    clients = [client(cluster, f"dns-client-{number}") for number in range(CLIENTS)]
-    peers = Peers(cluster)
-    try:
+    with Cluster(tmp_path) as cluster:
+        cert = container(cluster, "dns-cert", {"volumes": ["pki:/data"]})
+        for words in ("ca --cluster dns", "node node-1 --host dns-member", f"node peer --host {NAME}", "client me"):
+            cert.execute("cert", *words.split(), "--dir", "/data")
+        settings = {"node_id": "1", "data_dir": "/data", "bootstrap": "true", "advertise": "dns-member:7071"}
+        server(cluster, "dns-member", "transactor", "node-node-1", **settings)
+        clients = [client(cluster, f"dns-client-{number}") for number in range(CLIENTS)]
+        peers = Peers(cluster)
         peers.add(1)
         wait_for("the first peer server is ready", lambda: "ready at" in peers.alive[0].log("main"))
         clients[0].execute("db", "create", "rows")
@@ -173,6 +172,3 @@ def test_calls_spread_over_the_addresses_of_a_name_and_none_fails(tmp_path: Path
             each.result()
         print(f"{len(load.seconds)} calls, {load.stale} with a warning")
         assert load.stale <= len(load.seconds) // 20, "warnings are the exception"
-    finally:
-        for pod in [cert, *clients, *peers.dead, *peers.alive, member]:
-            pod.stop()

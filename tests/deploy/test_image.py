@@ -21,12 +21,11 @@ RELEASES = ["query", "sample", "[:find (count ?r) . :where [?r :release/title]]"
 
 
 def test_the_user_of_the_image_serves_from_a_new_volume_and_finds_names_in_dns(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path)
-    assert [path.name for path in (cluster.image / "usr/bin").iterdir()] == ["annals"]
-    words = ["dev", "--sample", "--data", "/data/dev", "--listen", "127.0.0.1:7071"]
-    dev = container(cluster, "dev", {"command": words, "volumes": ["dev:/data"]})
-    dev.serve()
-    try:
+    with Cluster(tmp_path) as cluster:
+        assert [path.name for path in (cluster.image / "usr/bin").iterdir()] == ["annals"]
+        words = ["dev", "--sample", "--data", "/data/dev", "--listen", "127.0.0.1:7071"]
+        dev = container(cluster, "dev", {"command": words, "volumes": ["dev:/data"]})
+        dev.serve()
         wait_for("annals dev is ready", lambda: "is ready" in dev.log("main") or bool(dev.processes[0].poll()))
         assert dev.processes[0].poll() is None, dev.log("main")
         # Its certificate is for the pod's name, which from now on only a name server knows.
@@ -38,8 +37,6 @@ def test_the_user_of_the_image_serves_from_a_new_volume_and_finds_names_in_dns(t
         profile.write_text(named)
         with name_server("10.96.0.1", 53, lambda: "127.0.0.1"):
             assert int(dev.execute("--profile", "/data/dev/profile.toml", *RELEASES)) > 10
-    finally:
-        dev.stop()
 
 
 def compiler(folder: Path) -> None:

@@ -26,10 +26,8 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
 
 
 @pytest.fixture(scope="module")
-def shop(release: Release) -> Iterator[Shop]:
-    shop = Shop(release.cluster, release.kubelet.images["before"])
-    yield shop
-    shop.pod.stop()
+def shop(release: Release) -> Shop:
+    return Shop(release.cluster, release.kubelet.images["before"])
 
 
 def tags(release: Release) -> list[str]:

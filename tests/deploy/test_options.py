@@ -45,10 +45,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="module")
-def shop(cluster: Cluster) -> Iterator[Shop]:
-    shop = Shop(cluster)
-    yield shop
-    shop.pod.stop()
+def shop(cluster: Cluster) -> Shop:
+    return Shop(cluster)
 
 
 def work(shop: Shop) -> None:
