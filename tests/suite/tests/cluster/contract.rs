@@ -13,7 +13,8 @@ use v1::read_chunk_request::Request as Part;
 use v1::transact_service_client::TransactServiceClient;
 
 use crate::load::{self, DATABASE, ITEMS};
-use crate::wire::{at_least, channel, channel_as};
+use crate::messages::{at_least, query};
+use crate::wire::{channel, channel_as};
 
 /// Entities of a transaction that takes more than 4 MiB to tell.
 const MANY: usize = 90_000;
@@ -106,8 +107,7 @@ async fn a_result_goes_on_whoever_sets_its_options() {
     let profile = folder.profile();
     let peers: Vec<Channel> = profile.endpoints.iter().map(|endpoint| channel(&profile, endpoint)).collect();
     // First without options, as generated code leaves them; then with the token, and an empty view.
-    let mut request =
-        v1::QueryRequest { database: Some(at_least(DATABASE, t)), query: ITEMS.into(), ..Default::default() };
+    let mut request = query(at_least(DATABASE, t), ITEMS);
     let mut rows = 0;
     for peer in peers.iter().cycle() {
         let mut stream = QueryServiceClient::new(peer.clone())
@@ -154,11 +154,7 @@ async fn one_reader_serves_every_result() {
     let peer = channel(&profile, &profile.endpoints[0]);
     let database = Some(at_least(DATABASE, t));
     let requests = [
-        Any::Query(v1::QueryRequest {
-            database: database.clone(),
-            query: ITEMS.into(),
-            ..Default::default()
-        }),
+        Any::Query(query(at_least(DATABASE, t), ITEMS)),
         Any::Datoms(v1::DatomsRequest {
             database: database.clone(),
             index: v1::IndexKind::Aevt.into(),

@@ -5,7 +5,8 @@ use annals_peer_server::{Config, PeerServer};
 use annals_suite::harness::{Folder, wait_until};
 use annals_wire::v1::access_change::Change;
 
-use crate::policies::{LISTS, User, create_lists, latest, until};
+use crate::messages::latest;
+use crate::policies::{LISTS, User, create_lists, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_to_the_file_of_pairs_take_effect_without_a_restart() {

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use annals_client::{Client, Read, Results, Row, TxId};
 use annals_suite::harness::{Folder, PATIENCE, eventually};
 use annals_wire::v1;
-use annals_wire::v1::TimePoint;
-use annals_wire::v1::time_point::Point;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+
+use crate::messages::time_point;
 
 /// The database that the tests write to.
 pub const DATABASE: &str = "items";
@@ -158,7 +158,7 @@ pub async fn counts(client: &Client) -> BTreeMap<i64, usize> {
     let mut counts = BTreeMap::new();
     let results = client.query(DATABASE, ITEMS, &[], &Read::default()).await.expect("the query");
     // Both at one basis: what was in flight may still commit between the two reads.
-    let end = TimePoint { point: Some(Point::TOrTx(results.header().basis_t as i64 + 1)) };
+    let end = time_point(results.header().basis_t + 1);
     for row in rows(results).await {
         *counts.entry(row[1].as_long().expect("a number")).or_default() += 1;
     }

@@ -29,6 +29,7 @@ mod lifecycle;
 mod limits;
 mod live;
 mod load;
+mod messages;
 mod old_programs;
 mod operations;
 mod outages;

@@ -14,6 +14,7 @@ use annals_wire::v1;
 use annals_wire::v1::query_response::Message;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 
+use crate::messages::{self, value};
 use crate::wire::{channel_as, running_reads};
 
 const DATABASE: &str = "shop";
@@ -53,12 +54,8 @@ impl User {
     }
 
     async fn open(&self, query: &str, args: &[&str]) -> Result<Responses, Error> {
-        let request = v1::QueryRequest {
-            database: Some(v1::DatabaseValue { name: DATABASE.into(), ..Default::default() }),
-            query: query.into(),
-            args: args.iter().map(|arg| (*arg).to_owned()).collect(),
-            ..Default::default()
-        };
+        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
+        let request = v1::QueryRequest { args, ..messages::query(value(DATABASE), query) };
         Ok(self.0.clone().query(request).await.map_err(|status| from_status(&status))?.into_inner())
     }
 

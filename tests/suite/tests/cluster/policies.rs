@@ -10,10 +10,10 @@ use annals_wire::v1::access_change::Change;
 use annals_wire::v1::activity_service_client::ActivityServiceClient;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::v1::read_chunk_request::Request as Read;
-use annals_wire::v1::read_level::Level;
 use annals_wire::{from_status, v1};
 use tonic::Request;
 
+use crate::messages::{as_of, exactly, history, latest, query};
 use crate::wire;
 
 pub(crate) const LISTS: &str = "lists";
@@ -97,24 +97,6 @@ pub(crate) async fn create_lists(admin: &Client, name: &str) -> u64 {
     admin.transact(name, DATA).await.expect("the lists").t
 }
 
-pub(crate) fn latest(name: &str) -> v1::DatabaseValue {
-    at(name, Level::Linearizable(v1::LinearizableRead {}))
-}
-
-fn at(name: &str, level: Level) -> v1::DatabaseValue {
-    let read_level = Some(v1::ReadLevel { level: Some(level) });
-    v1::DatabaseValue { name: name.to_owned(), read_level, ..Default::default() }
-}
-
-fn as_of(t: u64) -> v1::View {
-    let point = v1::TimePoint { point: Some(v1::time_point::Point::TOrTx(t as i64)) };
-    v1::View { as_of: Some(point), ..Default::default() }
-}
-
-pub(crate) fn query(database: v1::DatabaseValue, text: &str) -> v1::QueryRequest {
-    v1::QueryRequest { database: Some(database), query: text.to_owned(), ..Default::default() }
-}
-
 /// Each row as its values, separated by spaces.
 pub(crate) fn rows_of(chunk: &v1::Chunk) -> Vec<String> {
     let line = |row: &annals_client::Row| row.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
@@ -164,21 +146,20 @@ async fn a_removed_member_reads_nothing_through_any_view() {
     let admin = folder.client();
     let t = create_lists(&admin, LISTS).await;
     let ann = User::with_policy(&folder, "ann", &[LISTS], MEMBER).await;
-    let viewed = |view| v1::DatabaseValue { view: Some(view), ..latest(LISTS) };
     let with = |base, tx: &str| v1::DatabaseValue { with: vec![tx.to_owned()], ..base };
     let values = [
         latest(LISTS),
-        viewed(as_of(t)),
-        viewed(v1::View { history: true, ..Default::default() }),
-        at(LISTS, Level::ExactlyT(t)),
-        with(at(LISTS, Level::ExactlyT(t)), "[]"),
+        as_of(latest(LISTS), t),
+        history(latest(LISTS)),
+        exactly(LISTS, t),
+        with(exactly(LISTS, t), "[]"),
     ];
     let list = ann.rows(0, Read::Query(query(latest(LISTS), "[:find ?l :where [?l :list/name]]"))).await;
     let rejoin = format!(r#"[[:db/add {} :list/member "key:ann"]]"#, list.expect("her list")[0]);
     let item = ann.rows(0, Read::Query(query(latest(LISTS), "[:find ?i :where [?i :item/text]]"))).await;
     let replace = format!(r#"[[:db/add {} :item/text "tea"]]"#, item.expect("her item")[0]);
     let reported = async || {
-        let database = Some(with(at(LISTS, Level::ExactlyT(t)), &replace));
+        let database = Some(with(exactly(LISTS, t), &replace));
         let request = ann.request(v1::SpeculateRequest { database, ..Default::default() });
         let report = ann.reads(0).speculate(request).await.expect("a report").into_inner().reports.remove(0);
         (report.datom_count, rows_of(&report.datoms.expect("datoms")).concat().contains("milk"))

@@ -10,9 +10,8 @@ use annals_wire::v1::access_change::Change;
 use annals_wire::v1::read_chunk_request::Request as Read;
 use bytes::Bytes;
 
-use crate::policies::{
-    LISTS, MEMBER, REMOVE_ANN, TEXTS, User, create_lists, grant, latest, query, rows_of, until,
-};
+use crate::messages::{latest, query};
+use crate::policies::{LISTS, MEMBER, REMOVE_ANN, TEXTS, User, create_lists, grant, rows_of, until};
 
 const ITEMS: usize = 600;
 

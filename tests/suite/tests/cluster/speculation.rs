@@ -4,6 +4,9 @@ use annals_client::{Client, Code, Edn, Read, With};
 use annals_suite::harness::Folder;
 use annals_wire::v1;
 
+use crate::load;
+use crate::messages::time_point;
+
 const SCHEMA: &str = r#"[
   {:db/ident :c/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
   {:db/ident :c/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
@@ -42,17 +45,14 @@ async fn a_chain_of_drafts_is_read_and_forgotten() {
     let pulled = client.pull("drafts", "[:db/id :c/n]", &[r#"[:c/name "b"]"#.to_string()], &read).await;
     let pulled = pulled.expect("the pull is answered");
     assert_eq!(pulled[0].get("db/id").and_then(Edn::as_long), i64::try_from(b).ok());
-    let mut datoms = client
+    let datoms = client
         .datoms("drafts", v1::IndexKind::Aevt, v1::DatomsMode::Datoms, &[":c/n".to_string()], &read)
         .await
         .expect("datoms");
-    let mut values = Vec::new();
-    while let Some(row) = datoms.next().await.expect("a datom") {
-        values.push(row[2].as_long());
-    }
+    let values: Vec<_> = load::rows(datoms).await.iter().map(|row| row[2].as_long()).collect();
     assert_eq!(values, [Some(11), Some(6)]);
     // With, then as-of; a history of what never was.
-    let view = v1::View { as_of: Some(point(t)), ..v1::View::default() };
+    let view = v1::View { as_of: Some(time_point(t)), ..v1::View::default() };
     assert_eq!(answer(&client, ALL, &[], &Read { view, ..read.clone() }).await, r#"#{["a" 1]}"#);
     let history = v1::View { history: true, ..v1::View::default() };
     let changes = "[:find ?v ?op :where [[:c/name \"a\"] :c/n ?v _ ?op]]";
@@ -72,11 +72,6 @@ async fn a_chain_of_drafts_is_read_and_forgotten() {
     refusals(&client).await;
     schemas_of_branches_are_kept_apart(&client).await;
     from_the_command_line(&folder);
-}
-
-fn point(t: u64) -> v1::TimePoint {
-    let t = i64::try_from(t).expect("a small t");
-    v1::TimePoint { point: Some(v1::time_point::Point::TOrTx(t)) }
 }
 
 async fn refusals(client: &Client) {

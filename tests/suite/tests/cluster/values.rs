@@ -13,7 +13,8 @@ use v1::database_service_client::DatabaseServiceClient;
 use v1::query_service_client::QueryServiceClient;
 use v1::transact_service_client::TransactServiceClient;
 
-use crate::wire::{at_least, channel};
+use crate::messages::at_least;
+use crate::wire::channel;
 
 const DATABASE: &str = "people";
 const SCHEMA: &str = "[

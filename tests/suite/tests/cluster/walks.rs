@@ -6,6 +6,7 @@ use annals_wire::v1;
 use annals_wire::v1::next_request::Request as Asked;
 
 use crate::load::{self, DATABASE, ITEMS};
+use crate::messages::{at_least, history};
 use crate::wire::{Peer, in_chunks, options_of, peers, request, rows_of};
 
 const ROWS: usize = 20_000;
@@ -182,8 +183,7 @@ async fn a_reverse_seek_is_the_reverse_of_the_index_up_to_its_position() {
             .await
             .expect("items");
     }
-    let mut database = request(load::fill(&client, ROWS).await).database.expect("a database");
-    database.view = Some(v1::View { history: true, ..Default::default() });
+    let database = history(at_least(DATABASE, load::fill(&client, ROWS).await));
     let peers = peers(&folder);
     let scan = |index: v1::IndexKind, mode: v1::DatomsMode, components: Vec<String>| {
         let (database, index, mode) = (Some(database.clone()), index.into(), mode.into());

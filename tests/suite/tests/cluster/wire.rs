@@ -15,6 +15,7 @@ use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use annals_wire::{Rows, from_status, v1};
 
 use crate::load::{self, DATABASE, ITEMS};
+use crate::messages::{at_least, query};
 
 const ROWS: usize = 50_000;
 
@@ -54,12 +55,6 @@ pub(crate) fn http_client() -> reqwest::Client {
     reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("an HTTP client")
 }
 
-/// The database `name` at `t` or later.
-pub(crate) fn at_least(name: &str, t: u64) -> v1::DatabaseValue {
-    let read_level = Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(t)) });
-    v1::DatabaseValue { name: name.into(), read_level, ..Default::default() }
-}
-
 pub(crate) fn rows_of(chunk: &v1::Chunk) -> Vec<Row> {
     let rows = Rows::new(chunk).expect("a valid chunk");
     (0..rows.len()).map(|at| rows.row(at).expect("a row")).collect()
@@ -69,12 +64,7 @@ pub(crate) fn request(t: u64) -> v1::QueryRequest {
     let database = v1::DatabaseValue { view: Some(v1::View::default()), ..at_least(DATABASE, t) };
     let options =
         v1::StreamOptions { chunk_bytes: 32 << 10, want_stats: true, ..v1::StreamOptions::default() };
-    v1::QueryRequest {
-        database: Some(database),
-        query: ITEMS.to_string(),
-        options: Some(options),
-        ..v1::QueryRequest::default()
-    }
+    v1::QueryRequest { options: Some(options), ..query(database, ITEMS) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,7 +12,8 @@ use serde_json::json;
 use super::stream::{Caller, first_request};
 use super::{Cluster, NUMBERS, SHOP, create_shop, query};
 use crate::issuer::{Issuer, expiry};
-use crate::policies::{grant, latest};
+use crate::messages::latest;
+use crate::policies::grant;
 
 const ISSUER: Issuer = Issuer("https://issuer.example");
 

@@ -6,8 +6,8 @@ use tokio::sync::watch;
 
 use super::stream::Caller;
 use super::{Cluster, NUMBERS, SHOP, create_shop, query};
+use crate::messages::latest;
 use crate::partitions::{peer_server, relayed_transactor};
-use crate::policies::latest;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_a_database_ends_its_streams_even_if_the_name_is_reused() {

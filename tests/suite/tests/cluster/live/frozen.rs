@@ -10,7 +10,7 @@ use super::stream::{Caller, Subscription, first_request};
 use super::transactions::{message, result};
 use super::{Cluster, NUMBERS, QUOTIENTS, SHOP, query};
 use crate::compatibility::frozen_with;
-use crate::policies::latest;
+use crate::messages::latest;
 
 /// The requests that a new set of frozen files starts from.
 fn requests() -> Vec<v1::LiveRequest> {

@@ -9,7 +9,8 @@ use annals_wire::{decode_error, from_status, v1};
 use super::stream::{Caller, Stream, first_request};
 use super::transactions::message;
 use super::{Cluster, NUMBERS, SHOP, create_shop, query};
-use crate::policies::{grant, latest};
+use crate::messages::{exactly, history, latest};
+use crate::policies::grant;
 use crate::wire::running_reads;
 
 const SETTINGS: [&str; 7] = [
@@ -133,7 +134,6 @@ async fn an_invalid_request_ends_its_stream() {
     let caller = Caller::admin(&cluster.folder, 0);
     let (valid, open) =
         (first_request(latest(SHOP), &[point(1)]), |database| first_request(database, &[point(1)]));
-    let exactly = Some(v1::ReadLevel { level: Some(v1::read_level::Level::ExactlyT(1)) });
     let slow = valid.open.clone().map(|open| v1::LiveOpen { min_interval_ms: 3_600_001, ..open });
     let same_id = v1::LiveRequest { subscribe: vec![point(2).message(0)], ..Default::default() };
     let flood = (0..257).map(|n| message(n, "[]")).collect();
@@ -142,7 +142,7 @@ async fn an_invalid_request_ends_its_stream() {
         ("two opens", vec![valid.clone(), first_request(latest(SHOP), &[])]),
         ("a repeated id", vec![valid.clone(), same_id]),
         ("an interval", vec![v1::LiveRequest { open: slow, ..valid.clone() }]),
-        ("exactly_t", vec![open(v1::DatabaseValue { read_level: exactly, ..latest(SHOP) })]),
+        ("exactly_t", vec![open(exactly(SHOP, 1))]),
         ("speculation", vec![open(v1::DatabaseValue { with: vec!["[]".to_owned()], ..latest(SHOP) })]),
     ];
     for (case, requests) in cases {
@@ -156,11 +156,7 @@ async fn an_invalid_request_ends_its_stream() {
         assert_eq!(rejection(&caller, vec![open(database)]).await.code(), Code::DbNotFound);
     }
 
-    let history = Some(v1::View { history: true, ..Default::default() });
-    let request = v1::FollowRequest {
-        database: Some(v1::DatabaseValue { view: history, ..latest(SHOP) }),
-        ..Default::default()
-    };
+    let request = v1::FollowRequest { database: Some(history(latest(SHOP))), ..Default::default() };
     let followed = async { caller.service().follow(request).await?.into_inner().message().await };
     let error = from_status(&followed.await.expect_err("the log has no views"));
     assert!(matches!(error.code(), Code::InvalidArgument | Code::InvalidView), "{error:?}");

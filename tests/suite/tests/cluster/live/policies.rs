@@ -11,7 +11,8 @@ use tonic::Streaming;
 
 use super::stream::{Caller, Stream};
 use super::{Cluster, query, random, rounds};
-use crate::policies::{grant, latest};
+use crate::messages::{history, latest};
+use crate::policies::grant;
 
 const DOCS: &str = "docs";
 const SCHEMA: &str = r#"
@@ -105,10 +106,7 @@ struct Observer {
 
 impl Observer {
     async fn new(name: String, caller: Caller) -> Observer {
-        let history = v1::DatabaseValue {
-            view: Some(v1::View { history: true, ..Default::default() }),
-            ..latest(DOCS)
-        };
+        let history = history(latest(DOCS));
         let streams =
             [caller.open(latest(DOCS), &subjects()).await, caller.open(history, &subjects()[..2]).await];
         let request = caller.request(v1::FollowRequest {

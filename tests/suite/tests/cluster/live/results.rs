@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use super::stream::{Caller, Stream, Subscription, first_request};
 use super::{Cluster, NUMBERS, QUOTIENTS, SHOP, create_shop, query, random, rounds};
-use crate::policies::latest;
+use crate::messages::{as_of, history, latest, time_point};
 
 const ITEMS: usize = 2_000;
 /// Most writes go to this many items, so that small subscriptions change too.
@@ -115,17 +115,16 @@ async fn every_update_equals_fresh_reads_under_concurrent_writes() {
     let (admin, mut random, all) = (&cluster.admin, random(), subjects());
     create_shop(admin, ITEMS).await;
     let mut t = write(admin.clone(), random.fork(), 20).await;
-    let point = Some(v1::TimePoint { point: Some(v1::time_point::Point::TOrTx(t as i64 - 5)) });
-    let viewed = |view| v1::DatabaseValue { view: Some(view), ..latest(SHOP) };
+    let since = v1::View { since: Some(time_point(t - 5)), ..Default::default() };
     let filtered = v1::DatabaseValue { filters: vec!["(not= ?v 3)".to_owned()], ..latest(SHOP) };
     let mut streams = Vec::new();
     for (peer, database, subjects) in [
         (0, latest(SHOP), &all[..]),
         (0, latest(SHOP), &all[3..]),
         (0, filtered, &all[1..]),
-        (0, viewed(v1::View { history: true, ..Default::default() }), &all[1..4]),
-        (0, viewed(v1::View { as_of: point, ..Default::default() }), &all[1..4]),
-        (0, viewed(v1::View { since: point, ..Default::default() }), &all[..4]),
+        (0, history(latest(SHOP)), &all[1..4]),
+        (0, as_of(latest(SHOP), t - 5), &all[1..4]),
+        (0, v1::DatabaseValue { view: Some(since), ..latest(SHOP) }, &all[..4]),
         (1, latest(SHOP), &all[..2]),
     ] {
         streams.push(Caller::admin(&cluster.folder, peer).open(database, subjects).await);

@@ -8,7 +8,8 @@ use bytes::Bytes;
 
 use super::stream::{Caller, Subscription};
 use super::{Cluster, NUMBERS, SHOP, create_shop, query};
-use crate::policies::{LISTS, MEMBER, REMOVE_ANN, TEXTS, create_lists, grant, latest};
+use crate::messages::latest;
+use crate::policies::{LISTS, MEMBER, REMOVE_ANN, TEXTS, create_lists, grant};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_peer_server_sends_only_the_difference() {

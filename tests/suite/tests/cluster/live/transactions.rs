@@ -10,7 +10,8 @@ use annals_wire::{decode_error, v1};
 
 use super::stream::{Caller, Stream, Update, first_request};
 use super::{Cluster, NUMBERS, SHOP, create_shop, query};
-use crate::policies::{LISTS, MEMBER, TEXTS, create_lists, grant, latest};
+use crate::messages::{at_least, latest};
+use crate::policies::{LISTS, MEMBER, TEXTS, create_lists, grant};
 
 /// The number of transactions in flight.
 const WINDOW: u64 = 24;
@@ -103,12 +104,8 @@ impl Writer {
     async fn reconnect(&mut self) {
         self.callers.rotate_left(1);
         let basis = &self.stream.basis;
-        let database = v1::DatabaseValue {
-            name: SHOP.to_owned(),
-            incarnation: basis.incarnation.clone(),
-            read_level: Some(v1::ReadLevel { level: Some(v1::read_level::Level::AtLeastT(basis.basis_t)) }),
-            ..Default::default()
-        };
+        let database =
+            v1::DatabaseValue { incarnation: basis.incarnation.clone(), ..at_least(SHOP, basis.basis_t) };
         let resent = |n| v1::LiveTransaction { resent: true, ..Writer::transaction(n) };
         let first = v1::LiveRequest {
             subscribe: vec![self.stream.subscriptions[&0].message.clone()],

@@ -15,9 +15,10 @@ use tonic::Request;
 
 use self::Needs::{Credential, Everywhere, Named, Nothing, Somewhere, Unrestricted};
 use crate::issuer::Issuer;
+use crate::messages::value;
 use crate::operations::live_streams::{opening, subscription};
 use crate::operations::plant::{CLUSTER, Cluster, StoreKind};
-use crate::operations::rights::{call, query, value};
+use crate::operations::rights::{call, query};
 
 /// What an operation requires of its caller.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -7,9 +7,9 @@ use annals_wire::v1::live_service_client::LiveServiceClient;
 use annals_wire::{Cell, Rows, from_status, v1};
 use tonic::Streaming;
 
+use crate::messages::{exactly, history, value};
 use crate::operations::access_table::PAIR;
 use crate::operations::live_streams::{DATABASE, Site, jwt};
-use crate::operations::rights::value;
 
 struct Follower(Streaming<v1::FollowResponse>);
 
@@ -97,12 +97,10 @@ async fn a_follower_gets_whole_transactions_from_any_t_under_its_policy() {
 async fn a_follower_ends_with_the_reason() {
     let site = Site::start().await;
     let of = |database| v1::FollowRequest { database: Some(database), ..after(None) };
-    let history = Some(v1::View { history: true, ..Default::default() });
-    let exactly = Some(v1::ReadLevel { level: Some(v1::read_level::Level::ExactlyT(1)) });
     for (request, code) in [
         (after(Some(u64::MAX)), Code::InvalidArgument),
-        (of(v1::DatabaseValue { view: history, ..value(DATABASE) }), Code::InvalidArgument),
-        (of(v1::DatabaseValue { read_level: exactly, ..value(DATABASE) }), Code::InvalidArgument),
+        (of(history(value(DATABASE))), Code::InvalidArgument),
+        (of(exactly(DATABASE, 1)), Code::InvalidArgument),
         (of(v1::DatabaseValue { with: vec!["[]".into()], ..value(DATABASE) }), Code::InvalidArgument),
         (of(v1::DatabaseValue { incarnation: vec![1; 16].into(), ..value(DATABASE) }), Code::DbNotFound),
         (of(value("missing")), Code::DbNotFound),

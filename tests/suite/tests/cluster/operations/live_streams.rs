@@ -18,9 +18,9 @@ use tonic::codegen::tokio_stream;
 
 use self::websocket_client::{BINARY, Socket};
 use crate::issuer::expiry;
+use crate::messages::value;
 use crate::operations::access_table::{ISSUER, PAIR, peer_settings};
 use crate::operations::plant::{Cluster, StoreKind};
-use crate::operations::rights::value;
 
 pub(crate) const DATABASE: &str = "shop";
 const SCHEMA: &str = "[{:db/ident :note/tenant :db/valueType :db.type/string :db/cardinality :db.cardinality/one}

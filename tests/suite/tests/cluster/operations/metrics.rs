@@ -14,8 +14,10 @@ use annals_wire::v1::query_service_client::QueryServiceClient;
 use tonic::Streaming;
 use tonic::codegen::tokio_stream;
 
+use crate::messages::value;
 use crate::operations::live_streams::opening;
 use crate::operations::plant::Cluster;
+use crate::operations::rights::query;
 
 const MEMBERS: usize = 3;
 /// What stays at 0 while nothing goes wrong, nobody waits, and the store is no bucket (tests/buckets asks for those).
@@ -75,19 +77,14 @@ async fn work(cluster: &Cluster) {
 
     let mut queries = QueryServiceClient::new(cluster.channel(&cluster.admin, &cluster.endpoints().0));
     let whole = v1::DatomsRequest {
-        database: Some(v1::DatabaseValue { name: "shop".into(), ..Default::default() }),
+        database: Some(value("shop")),
         index: v1::IndexKind::Eavt.into(),
         ..Default::default()
     };
     let mut datoms = queries.datoms(whole).await.expect("an answer").into_inner();
     while datoms.message().await.expect("a part").is_some() {}
     queries.datoms(v1::DatomsRequest::default()).await.expect_err("no database is named");
-    let mut request = v1::QueryRequest {
-        database: Some(v1::DatabaseValue { name: "shop".into(), ..Default::default() }),
-        query: "[:find ?e ?ident :where [?e :db/ident ?ident]]".into(),
-        options: Some(v1::StreamOptions { chunk_bytes: 1, ..Default::default() }),
-        ..Default::default()
-    };
+    let mut request = query("shop");
     let mut next = async |token: Option<bytes::Bytes>| {
         request.options.get_or_insert_default().resume_token = token.unwrap_or_default();
         let asked = v1::NextRequest { request: Some(Asked::Query(request.clone())) };

@@ -10,6 +10,7 @@ use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::{Message, from_status, v1};
 use tonic::{IntoRequest, Request};
 
+use crate::messages::{self, value};
 use crate::operations::plant::{CLUSTER, Cluster};
 
 /// Sends one message to a method, and returns the error if that is its first response.
@@ -30,16 +31,9 @@ pub(crate) async fn call<M: Message + Default + 'static>(
 }
 
 pub(crate) fn query(name: &str) -> v1::QueryRequest {
-    v1::QueryRequest {
-        database: Some(value(name)),
-        query: "[:find ?e ?ident :where [?e :db/ident ?ident]]".into(),
-        options: Some(v1::StreamOptions { chunk_bytes: 1, ..Default::default() }),
-        ..Default::default()
-    }
-}
-
-pub(crate) fn value(name: &str) -> v1::DatabaseValue {
-    v1::DatabaseValue { name: name.into(), ..Default::default() }
+    let options = Some(v1::StreamOptions { chunk_bytes: 1, ..Default::default() });
+    let idents = messages::query(value(name), "[:find ?e ?ident :where [?e :db/ident ?ident]]");
+    v1::QueryRequest { options, ..idents }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,8 @@ use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::{from_status, v1};
 use tonic::{Response, Status};
 
-use super::{User, as_of, latest, query, rows_of};
+use super::{User, rows_of};
+use crate::messages::{as_of, history, latest, query};
 
 const DOCS: usize = 400;
 const NAMES: [&str; 2] = ["twin-1", "twin-2"];
@@ -237,11 +238,10 @@ impl Transcript<'_> {
 async fn transcript(admin: &Client, user: &User, twin: usize) -> Vec<String> {
     let name = NAMES[twin];
     let mut told = Transcript { user, name, hidden: load(admin, name, twin as u64).await, lines: Vec::new() };
-    let viewed = |view| v1::DatabaseValue { view: Some(view), ..latest(name) };
     for value in [
         latest(name),
-        viewed(as_of(3)),
-        viewed(v1::View { history: true, ..Default::default() }),
+        as_of(latest(name), 3),
+        history(latest(name)),
         v1::DatabaseValue { filters: vec!["(not= ?v 0)".to_owned()], ..told.with(TRANSACTIONS[0]) },
     ] {
         told.results(&value).await;
