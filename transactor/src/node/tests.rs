@@ -64,7 +64,11 @@ impl Cluster {
 
     /// A member in the list of members.
     fn entry(&self, id: usize) -> String {
-        format!("{{ id = {id}, addr = \"localhost:{}\" }},", self.ports[id - 1])
+        format!("{{ id = {id}, addr = {:?} }},", self.addr(id))
+    }
+
+    fn addr(&self, id: usize) -> String {
+        format!("localhost:{}", self.ports[id - 1])
     }
 
     fn reconfigure(&self, id: usize, change: impl Fn(&str) -> String) {
@@ -89,8 +93,12 @@ impl Cluster {
         self.dir.path().join(format!("node-{id}.toml"))
     }
 
+    fn config(&self, id: usize) -> Config {
+        Config::read(&self.path(id)).unwrap()
+    }
+
     async fn start(&self, id: usize) -> Node<Sums> {
-        Node::start(&Config::read(&self.path(id)).unwrap(), Arc::new(Sums::default())).await.unwrap()
+        Node::start(&self.config(id), Arc::new(Sums::default())).await.unwrap()
     }
 
     fn spawn(&self, id: usize) -> Running {
@@ -108,8 +116,13 @@ impl Cluster {
     }
 
     fn channel(&self, id: usize) -> Channel {
-        let endpoint = format!("localhost:{}", self.ports[id - 1]);
-        connect(&endpoint, &self.client, &ConnectOptions::client()).unwrap()
+        connect(&self.addr(id), &self.client, &ConnectOptions::client()).unwrap()
+    }
+
+    /// A connection to member `to` with the certificate of member `from`.
+    fn node_channel(&self, from: usize, to: usize) -> Channel {
+        let tls = TlsIdentity::load(self.config(from).tls_files()).unwrap();
+        connect(&self.addr(to), &tls, &ConnectOptions::node()).unwrap()
     }
 
     async fn create(&self, id: usize) {
@@ -148,6 +161,12 @@ impl Cluster {
             status.members.iter().find(leads).map(|member| member.id.parse().unwrap())
         })
         .await
+    }
+}
+
+async fn stop_all(nodes: impl IntoIterator<Item = Node<Sums>>) {
+    for node in nodes {
+        node.stop().await;
     }
 }
 
@@ -224,9 +243,7 @@ async fn a_follower_passes_calls_on_and_serves_the_feed() {
 
     let all = v1::SubscribeStart { all: true, ..Default::default() };
     let start = v1::SubscribeRequest { request: Some(v1::subscribe_request::Request::Start(all)) };
-    let node_tls = TlsIdentity::load(Config::read(&cluster.path(follower)).unwrap().tls_files()).unwrap();
-    let endpoint = format!("localhost:{}", cluster.ports[follower - 1]);
-    let channel = connect(&endpoint, &node_tls, &ConnectOptions::node()).unwrap();
+    let channel = cluster.node_channel(follower, follower);
     let (requests, requests_rx) = tokio::sync::mpsc::channel(1);
     requests.send(start).await.unwrap();
     let outgoing =
@@ -250,9 +267,7 @@ async fn a_follower_passes_calls_on_and_serves_the_feed() {
         lineage = lineage.next(&frame.tx_body);
         assert_eq!(frame.lineage[..], lineage.0[..]);
     }
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -382,9 +397,6 @@ async fn a_leader_that_loses_its_quorum_for_a_while_repeats_and_loses_nothing() 
 async fn a_node_cannot_speak_for_another() {
     let cluster = Cluster::new(2);
     let node = cluster.start(1).await;
-    let config = Config::read(&cluster.path(2)).unwrap();
-    let tls = TlsIdentity::load(config.tls_files()).unwrap();
-    let channel = connect(&format!("localhost:{}", cluster.ports[0]), &tls, &ConnectOptions::node()).unwrap();
     let envelope = |from, to| {
         let (cluster_id, wall_ms) = ("test".into(), 0);
         Some(v1::RaftEnvelope {
@@ -395,7 +407,7 @@ async fn a_node_cannot_speak_for_another() {
             ..Default::default()
         })
     };
-    let mut client = v1::raft_service_client::RaftServiceClient::new(channel);
+    let mut client = v1::raft_service_client::RaftServiceClient::new(cluster.node_channel(2, 1));
     for (from, to, expected) in
         [(3, 1, tonic::Code::PermissionDenied), (2, 9, tonic::Code::FailedPrecondition)]
     {
@@ -416,7 +428,7 @@ async fn write(cluster: &Cluster, id: usize, ids: std::ops::Range<u128>) {
 async fn published_roots_let_the_log_go_and_a_restart_begins_there() {
     let cluster = Cluster::new(1);
     let sums = Sums { store: Some(Default::default()) };
-    let mut config = Config::read(&cluster.path(1)).unwrap();
+    let mut config = cluster.config(1);
     config.index.threshold_bytes = 2_000;
     let node = Node::start(&config, Arc::new(sums.clone())).await.unwrap();
     cluster.create(1).await;
@@ -481,7 +493,7 @@ impl Drop for Disk {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_is_told_and_loses_nothing() {
     let cluster = Cluster::new(1);
-    let mut config = Config::read(&cluster.path(1)).unwrap();
+    let mut config = cluster.config(1);
     let Some(disk) = Disk::mount(&cluster.dir.path().join("disk"), "1m") else {
         // Written directly, because the test harness captures `eprintln!`.
         let skipped = b"\nSKIPPED test a_full_disk_is_told_and_loses_nothing: cannot mount a tmpfs\n";

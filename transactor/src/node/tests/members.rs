@@ -14,6 +14,18 @@ impl Cluster {
         std::fs::remove_dir_all(self.dir.path().join(format!("data-{id}"))).unwrap();
     }
 
+    /// Puts `settings` in place of the list of members in a configuration.
+    fn replace_members(&self, id: usize, settings: &str) {
+        self.reconfigure(id, |text| {
+            let (before, rest) = text.split_once("members = [").unwrap();
+            format!("{before}{settings}{}", rest.split_once(']').unwrap().1)
+        });
+    }
+
+    fn join_through_first(&self, id: usize) {
+        self.replace_members(id, &format!("join = [{:?}]\nadvertise = {:?}", self.addr(1), self.addr(id)));
+    }
+
     /// The members as the leader tells of them: number, whether it votes, whether it answers.
     async fn members(&self, id: usize) -> Vec<(String, bool, bool)> {
         let status = self.status(id).await.unwrap();
@@ -99,21 +111,14 @@ async fn a_group_grows_and_shrinks_while_it_writes() {
     for id in 1..=3 {
         cluster.reconfigure(id, |text| text.replace(&cluster.entry(4), ""));
     }
-    let join = format!(
-        "join = [\"localhost:{}\"]\nadvertise = \"localhost:{}\"",
-        cluster.ports[0], cluster.ports[3]
-    );
-    cluster.reconfigure(4, |text| {
-        let (before, rest) = text.split_once("members = [").unwrap();
-        format!("{before}{join}{}", rest.split_once(']').unwrap().1)
-    });
+    cluster.join_through_first(4);
     let mut nodes = vec![cluster.start(1).await, cluster.start(2).await, cluster.start(3).await];
     let leader = cluster.leader().await;
     cluster.create(leader).await;
     write(&cluster, leader, 1..50).await;
     nodes.push(cluster.start(4).await);
 
-    let addr = format!("localhost:{}", cluster.ports[3]);
+    let addr = cluster.addr(4);
     let taken = v1::AddMemberRequest { node_id: 2, addr: addr.clone() };
     assert_eq!(code(cluster.admin(1).add_member(taken).await), Code::MemberAlive);
     let promote = v1::PromoteMemberRequest { node_id: 4, timeout_ms: 20_000 };
@@ -132,11 +137,9 @@ async fn a_group_grows_and_shrinks_while_it_writes() {
 
     // A folder that the group has let go is of no use any more.
     nodes.remove(leader - 1).stop().await;
-    let error = refusal(&Config::read(&cluster.path(leader)).unwrap()).await;
+    let error = refusal(&cluster.config(leader)).await;
     assert_eq!(error.code(), Code::DataDirInvalid, "{error}");
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -144,7 +147,7 @@ async fn a_member_that_enrolls_needs_nobody_to_add_it_and_lets_itself_be_removed
     let cluster = Cluster::new(4);
     for id in 1..=4 {
         // One list for all: the three that found the group.
-        let own = format!("enroll = true\nadvertise = \"localhost:{}\"\nmembers = [", cluster.ports[id - 1]);
+        let own = format!("enroll = true\nadvertise = {:?}\nmembers = [", cluster.addr(id));
         cluster.reconfigure(id, |text| text.replace(&cluster.entry(4), "").replace("members = [", &own));
     }
     let nodes = [cluster.start(1).await, cluster.start(2).await, cluster.start(3).await];
@@ -164,9 +167,7 @@ async fn a_member_that_enrolls_needs_nobody_to_add_it_and_lets_itself_be_removed
     assert_eq!(cluster.members(leader).await.len(), 3);
     fourth.stop().await;
 
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -181,9 +182,7 @@ async fn a_group_of_one_takes_in_who_enrolls() {
     cluster.reconfigure(2, |text| format!("enroll = true\n{text}"));
     let nodes = [cluster.start(1).await, cluster.start(2).await];
     tokio::time::timeout(DEADLINE, nodes[1].ready()).await.expect("it is added, filled and given a vote");
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -195,36 +194,26 @@ async fn a_copied_folder_is_refused_beside_the_living_member() {
     let copied = leader % 3 + 1;
     let (from, to) = (cluster.dir.path().join(format!("data-{copied}")), cluster.dir.path().join("copy"));
     assert!(Process::new("cp").arg("-r").args([&from, &to]).status().unwrap().success());
-    let mut config = Config::read(&cluster.path(copied)).unwrap();
+    let mut config = cluster.config(copied);
     config.data_dir = Some(to);
     config.listen = "127.0.0.1:0".to_owned();
     let error = refusal(&config).await;
     assert_eq!(error.code(), Code::DataDirLocked, "{error}");
     write(&cluster, leader, 1..10).await;
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_that_was_begun_by_one_is_not_founded_again_by_it() {
     let cluster = Cluster::new(3);
-    let members = |text: &str, with: &str| {
-        let (before, rest) = text.split_once("members = [").unwrap();
-        format!("{before}{with}{}", rest.split_once(']').unwrap().1)
-    };
-    cluster.reconfigure(1, |text| members(text, &format!("advertise = \"localhost:{}\"", cluster.ports[0])));
-    for id in [2, 3] {
-        let (first, own) = (cluster.ports[0], cluster.ports[id - 1]);
-        let with = format!("join = [\"localhost:{first}\"]\nadvertise = \"localhost:{own}\"");
-        cluster.reconfigure(id, |text| members(text, &with));
-    }
+    cluster.replace_members(1, &format!("advertise = {:?}", cluster.addr(1)));
+    cluster.join_through_first(2);
+    cluster.join_through_first(3);
     let mut nodes = vec![cluster.start(1).await];
     cluster.create(1).await;
     write(&cluster, 1, 1..10).await;
     nodes.push(cluster.start(2).await);
-    let addr = |id: usize| format!("localhost:{}", cluster.ports[id - 1]);
-    let add = |id: usize| v1::AddMemberRequest { node_id: id as u64, addr: addr(id) };
+    let add = |id: usize| v1::AddMemberRequest { node_id: id as u64, addr: cluster.addr(id) };
     assert_eq!(
         code(cluster.admin(1).add_member(add(2)).await),
         Code::Config,
@@ -233,8 +222,9 @@ async fn a_group_that_was_begun_by_one_is_not_founded_again_by_it() {
 
     nodes.remove(0).stop().await;
     let alone = std::fs::read_to_string(cluster.path(1)).unwrap();
-    cluster
-        .reconfigure(1, |text| format!("join = [{:?}]\n{text}", addr(2)).replace("bootstrap = true\n", ""));
+    cluster.reconfigure(1, |text| {
+        format!("join = [{:?}]\n{text}", cluster.addr(2)).replace("bootstrap = true\n", "")
+    });
     nodes.insert(0, cluster.start(1).await);
     for id in [2, 3] {
         if id == 3 {
@@ -254,11 +244,9 @@ async fn a_group_that_was_begun_by_one_is_not_founded_again_by_it() {
 
     cluster.reconfigure(1, |_| alone.clone());
     cluster.empty(1);
-    let error = refusal(&Config::read(&cluster.path(1)).unwrap()).await;
+    let error = refusal(&cluster.config(1)).await;
     assert_eq!(error.code(), Code::DataDirInvalid, "{error}");
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -267,9 +255,7 @@ async fn a_leader_that_no_majority_answers_is_not_ready() {
     let mut nodes = vec![cluster.start(1).await, cluster.start(2).await, cluster.start(3).await];
     let leader = nodes.remove(cluster.leader().await - 1);
     tokio::time::timeout(DEADLINE, leader.ready()).await.expect("it is ready while the others answer");
-    for other in nodes {
-        other.stop().await;
-    }
+    stop_all(nodes).await;
     let mut ready = leader.ready.clone();
     let told = tokio::time::timeout(DEADLINE, ready.wait_for(|ready| !*ready)).await;
     assert!(told.expect("it says so once they are gone").is_ok());
