@@ -298,10 +298,6 @@ fn narrow(machine: Machine, megabits: u32) -> Result<()> {
 }
 
 fn packets(machine: Machine, bytes: u32) -> Result<()> {
-    network::run(
-        network::on(CLIENTS, "ip")
-            .args(["link", "set", &format!("p{machine}"), "mtu"])
-            .arg(bytes.to_string()),
-    )?;
-    network::run(network::on(machine, "ip").args(["link", "set", "eth0", "mtu"]).arg(bytes.to_string()))
+    network::ip(CLIENTS, &format!("link set p{machine} mtu {bytes}"))?;
+    network::ip(machine, &format!("link set eth0 mtu {bytes}"))
 }

@@ -64,7 +64,7 @@ pub fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-fn ip(machine: Machine, arguments: &str) -> Result<()> {
+pub(crate) fn ip(machine: Machine, arguments: &str) -> Result<()> {
     run(on(machine, "ip").args(arguments.split_whitespace()))
 }
 
