@@ -61,8 +61,7 @@ impl System for Embedded {
         self.remote.loaded(name)?.map(|remote| self.follow(remote)).transpose()
     }
 
-    /// A server builds an index by itself as soon as an attribute waits for it.
     fn offers(&self, feature: Feature) -> bool {
-        feature != Feature::Unindexed
+        self.remote.offers(feature)
     }
 }
