@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use annals_edn::Error;
+use annals_suite::harness::files;
 use annals_transactor::config::RaftTimes;
 use annals_transport::process::settings;
 use annals_transport::process::settings::definitions::{DefaultValue, Table};
@@ -184,18 +185,13 @@ fn a_file_with_every_key_reads_and_says_the_defaults() {
 
 /// Every numeric constant in the Rust files below `folder`.
 fn collect(folder: &Path, constants: &mut Vec<(String, Option<u64>)>) {
-    for entry in std::fs::read_dir(folder).expect("the folder is there") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            collect(&path, constants);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = std::fs::read_to_string(&path).expect("a source file reads");
-            let declared = text.lines().filter_map(|line| line.split_once("const ")?.1.split_once(": "));
-            constants.extend(declared.filter_map(|(name, rest)| {
-                let (_, value) = rest.strip_suffix(';')?.split_once(" = ")?;
-                Some((name.to_owned(), computed(value)))
-            }));
-        }
+    for path in files(folder).iter().filter(|path| path.extension().is_some_and(|end| end == "rs")) {
+        let text = std::fs::read_to_string(path).expect("a source file reads");
+        let declared = text.lines().filter_map(|line| line.split_once("const ")?.1.split_once(": "));
+        constants.extend(declared.filter_map(|(name, rest)| {
+            let (_, value) = rest.strip_suffix(';')?.split_once(" = ")?;
+            Some((name.to_owned(), computed(value)))
+        }));
     }
 }
 
