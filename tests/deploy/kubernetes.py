@@ -1,6 +1,6 @@
 """A Kubernetes control plane (etcd, the API server and the controllers) with Helm and kubectl.
 
-`install-kubernetes` installs the programs, and `kubelet.py` runs the pods.
+`tests/support/install kubernetes` installs the programs, and `kubelet.py` runs the pods.
 """
 
 import http.client

@@ -17,9 +17,7 @@ from pods import Cluster, image, needs_pods
 
 needs_kubernetes = [
     needs_pods,
-    pytest.mark.skipif(
-        not (PROGRAMS / "kube-apiserver").exists(), reason="install micromamba, or run install-kubernetes"
-    ),
+    pytest.mark.skipif(not (PROGRAMS / "kube-apiserver").exists(), reason="install micromamba"),
 ]
 
 CHANGE = "helm upgrade annals deploy/helm/annals --reuse-values"

@@ -10,9 +10,7 @@ from chart import Objects
 from kubernetes import PROGRAMS
 from launcher import ENVIRONMENT, ROOT, command, run
 
-pytestmark = pytest.mark.skipif(
-    not (PROGRAMS / "kubectl").exists(), reason="install micromamba, or run install-kubernetes"
-)
+pytestmark = pytest.mark.skipif(not (PROGRAMS / "kubectl").exists(), reason="install micromamba")
 
 BASE = ROOT / "deploy/kustomize/base"
 WITH_PROGRAMS = ENVIRONMENT | {"PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
