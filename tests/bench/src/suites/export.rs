@@ -1,6 +1,5 @@
 //! Exports the data and queries of the suites as files for the baseline runners.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -22,7 +21,7 @@ use crate::store::{Store, batches};
 /// - `people.tsv`, a person a line;
 /// - `NAME.graph`, an edge a line;
 /// - `catalogue.txt`, the names of the catalogue's files in the order of import, and those files;
-/// - `order.csv` and the like, a shop of about `datoms` facts, a row a line; `business.edn`, a transaction a line;
+/// - `business.edn`, a shop of about `datoms` facts, one transaction per line;
 /// - `catalogue.attributes` and `catalogue.facts`, the same catalogue for systems without entity maps.
 ///
 /// # Errors
@@ -69,14 +68,9 @@ fn edge_lines(edges: &Edges) -> String {
 }
 
 fn export_business(folder: &Path, datoms: u64) -> Result<()> {
-    let mut tables: BTreeMap<&str, String> = BTreeMap::new();
-    for row in business::rows(datoms) {
-        writeln!(tables.entry(row.table).or_default(), "{}", row.csv())?;
-    }
     let transactions =
         std::iter::once(business::SCHEMA.replace('\n', "")).chain(business::transactions(datoms));
-    write(folder, "business.edn", &transactions.map(|line| line + "\n").collect::<String>())?;
-    tables.iter().try_for_each(|(table, lines)| write(folder, &format!("{table}.csv"), lines))
+    write(folder, "business.edn", &transactions.map(|line| line + "\n").collect::<String>())
 }
 
 fn export_catalogue(folder: &Path, catalogue: &Catalogue) -> Result<()> {
