@@ -72,6 +72,8 @@ pub enum Cell {
     Instant(i64),
     /// a decimal, in cents
     Decimal(u64),
+    /// a double, in hundredths
+    Double(u64),
     /// the row of that table with that number
     Ref(&'static str, u64),
 }
@@ -160,6 +162,7 @@ impl Cell {
             Cell::Keyword(name) => Edn::keyword(name.as_str()),
             Cell::Instant(ms) => Edn::instant(*ms),
             Cell::Decimal(_) => read_one(&format!("{}M", self.csv()))?.without_spans(),
+            Cell::Double(hundredths) => Edn::double(*hundredths as f64 / 100.0),
             Cell::Ref(table, number) => {
                 Edn::vector(vec![Edn::keyword(format!("{table}/number")), Edn::long(*number as i64)])
             }
@@ -177,7 +180,7 @@ impl Cell {
                 let _ = annals_edn::instant::write(&mut text, *ms);
                 text.chars().take("2024-01-01T00:00:00.000".len()).collect()
             }
-            Cell::Decimal(cents) => format!("{}.{:02}", cents / 100, cents % 100),
+            Cell::Decimal(cents) | Cell::Double(cents) => format!("{}.{:02}", cents / 100, cents % 100),
             Cell::Ref(_, number) => number.to_string(),
         }
     }
@@ -199,6 +202,7 @@ impl Cell {
             Cell::Text(_) | Cell::Keyword(_) => "text",
             Cell::Instant(_) => "timestamp",
             Cell::Decimal(_) => "numeric",
+            Cell::Double(_) => "float8",
         }
     }
 }

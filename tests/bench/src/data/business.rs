@@ -2,6 +2,9 @@
 
 use std::fmt::Write as _;
 
+use annals_edn::Edn;
+
+use super::application::Cell;
 use crate::random::Random;
 
 /// Part of the directory name of the stored data set. Increment it when the generated rows change.
@@ -14,8 +17,7 @@ const BATCH: usize = 5_000;
 const SEED: u64 = 20_261_220;
 /// Datoms of an order with its lines and events, its share of customers and products included.
 const DATOMS_PER_ORDER: u64 = 40;
-/// 2024-01-01, milliseconds, and how many seconds follow.
-const FIRST_DAY: i64 = 1_704_067_200_000;
+/// The length of the period.
 const SECONDS: u64 = 730 * 86_400;
 const PLACES: u64 = 200;
 
@@ -60,24 +62,6 @@ pub struct Row {
     pub table: &'static str,
     /// columns and their values; references are numbers of the table that they name
     pub cells: Vec<(&'static str, Cell)>,
-}
-
-/// A value of a row.
-pub enum Cell {
-    /// a number
-    Long(u64),
-    /// a text
-    Text(String),
-    /// a name of a few
-    Word(&'static str),
-    /// seconds since the first day began
-    Time(u64),
-    /// cents, as a double
-    Double(u64),
-    /// cents, as a decimal
-    Decimal(u64),
-    /// the entity with that number
-    Ref(&'static str, u64),
 }
 
 /// The shop's entity maps in transactions: what is named was committed before, but for the order of a line.
@@ -125,12 +109,12 @@ enum Kind {
 
 fn place(random: &mut Random, number: u64) -> Row {
     let country = COUNTRIES[random.skewed(12) as usize];
-    Row { table: "place", cells: vec![("number", Cell::Long(number)), ("country", Cell::Word(country))] }
+    Row { table: "place", cells: vec![("number", Cell::count(number)), ("country", Cell::keyword(country))] }
 }
 
 fn customer(random: &mut Random, number: u64) -> Row {
     let cells = vec![
-        ("number", Cell::Long(number)),
+        ("number", Cell::count(number)),
         ("name", Cell::Text(format!("{} {number}", random.pick(&WORDS)))),
         ("place", Cell::Ref("place", random.skewed(PLACES))),
     ];
@@ -140,9 +124,9 @@ fn customer(random: &mut Random, number: u64) -> Row {
 fn product(random: &mut Random, number: u64) -> Row {
     let category = random.pick(&CATEGORIES);
     let cells = vec![
-        ("number", Cell::Long(number)),
+        ("number", Cell::count(number)),
         ("name", Cell::Text(format!("{} {category} {number}", random.pick(&WORDS)))),
-        ("category", Cell::Word(category)),
+        ("category", Cell::keyword(category)),
     ];
     Row { table: "product", cells }
 }
@@ -152,8 +136,8 @@ fn event(random: &mut Random, time: u64, customers: u64, products: u64) -> Row {
     let path = format!("/{}/{}-{}", random.pick(&CATEGORIES), random.pick(&WORDS), random.below(products));
     let cells = vec![
         ("customer", Cell::Ref("customer", random.skewed(customers))),
-        ("time", Cell::Time(time)),
-        ("kind", Cell::Word(KINDS[random.skewed(4) as usize])),
+        ("time", Cell::at(time)),
+        ("kind", Cell::keyword(KINDS[random.skewed(4) as usize])),
         ("path", Cell::Text(path)),
     ];
     Row { table: "event", cells }
@@ -162,10 +146,10 @@ fn event(random: &mut Random, time: u64, customers: u64, products: u64) -> Row {
 /// Orders do not, as after an import from another system: their index by date has the entities in no order.
 fn order(random: &mut Random, number: u64, customers: u64, products: u64) -> Vec<Row> {
     let cells = vec![
-        ("number", Cell::Long(number)),
+        ("number", Cell::count(number)),
         ("customer", Cell::Ref("customer", random.skewed(customers))),
-        ("date", Cell::Time(random.below(SECONDS))),
-        ("state", Cell::Word(STATES[random.skewed(4) as usize])),
+        ("date", Cell::at(random.below(SECONDS))),
+        ("state", Cell::keyword(STATES[random.skewed(4) as usize])),
     ];
     let mut rows = vec![Row { table: "order", cells }];
     for _ in 0..1 + random.below(7) {
@@ -175,7 +159,7 @@ fn order(random: &mut Random, number: u64, customers: u64, products: u64) -> Vec
             cells: vec![
                 ("order", Cell::Ref("order", number)),
                 ("product", Cell::Ref("product", random.skewed(products))),
-                ("quantity", Cell::Long(quantity)),
+                ("quantity", Cell::count(quantity)),
                 ("price", Cell::Double(price)),
                 ("discount", Cell::Double(5 * random.below(4))),
                 ("amount", Cell::Decimal(quantity * price)),
@@ -194,36 +178,17 @@ impl Row {
             _ => String::from("{"),
         };
         for (column, cell) in &self.cells {
-            let _ = write!(text, ":{}/{column} ", self.table);
-            let _ = match cell {
-                Cell::Long(number) => write!(text, "{number} "),
-                Cell::Text(words) => write!(text, "{words:?} "),
-                Cell::Word(word) => write!(text, ":{word} "),
-                Cell::Time(seconds) => write!(text, "#inst \"{}\" ", instant(*seconds)),
-                Cell::Double(cents) => write!(text, "{}.{:02} ", cents / 100, cents % 100),
-                Cell::Decimal(cents) => write!(text, "{}.{:02}M ", cents / 100, cents % 100),
-                Cell::Ref("order", number) => write!(text, "\"order {number}\" "),
-                Cell::Ref(table, number) => write!(text, "[:{table}/number {number}] "),
+            let value = match cell {
+                Cell::Ref("order", number) => Edn::string(format!("order {number}")),
+                cell => cell.edn().expect("generated values are valid"),
             };
+            let _ = write!(text, ":{}/{column} {value} ", self.table);
         }
         text + "}"
     }
 
     /// As a line of a table.
     pub fn csv(&self) -> String {
-        let cell = |(_, cell): &(&str, Cell)| match cell {
-            Cell::Long(number) | Cell::Ref(_, number) => number.to_string(),
-            Cell::Text(words) => words.clone(),
-            Cell::Word(word) => (*word).to_string(),
-            Cell::Time(seconds) => instant(*seconds),
-            Cell::Double(cents) | Cell::Decimal(cents) => format!("{}.{:02}", cents / 100, cents % 100),
-        };
-        self.cells.iter().map(cell).collect::<Vec<_>>().join(",")
+        self.cells.iter().map(|(_, cell)| cell.csv()).collect::<Vec<_>>().join(",")
     }
-}
-
-fn instant(seconds: u64) -> String {
-    let mut text = String::new();
-    let _ = annals_edn::instant::write(&mut text, FIRST_DAY + seconds as i64 * 1000);
-    text
 }
