@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use annals_db::Db;
 use annals_edn::{Edn, Forms, Node, Symbol};
-use annals_query::{Argument, Prepared, QueryCtx};
+use annals_query::{Argument, Prepared, QueryCtx, Rows};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::measure::{Timing, measure};
@@ -194,7 +194,10 @@ impl Bench<'_> {
 /// # Errors
 /// Those of the run.
 pub fn count(prepared: &Prepared, args: &[Argument]) -> Result<usize> {
-    let mut rows = prepared.run(args, QueryCtx::default())?;
+    drain(prepared.run(args, QueryCtx::default())?)
+}
+
+fn drain(mut rows: Rows<'_>) -> Result<usize> {
     let mut count = 0;
     while let Some(batch) = rows.next()? {
         count += batch.rows;
@@ -205,12 +208,7 @@ pub fn count(prepared: &Prepared, args: &[Argument]) -> Result<usize> {
 
 /// How many rows another plan of the same query finds: what is held against the measured one where nothing is known.
 fn other_plan(prepared: &Prepared, args: &[Argument]) -> Result<usize> {
-    let mut rows = prepared.run_any_plan(args, QueryCtx::default(), 1)?;
-    let mut count = 0;
-    while let Some(batch) = rows.next()? {
-        count += batch.rows;
-    }
-    Ok(count)
+    drain(prepared.run_any_plan(args, QueryCtx::default(), 1)?)
 }
 
 #[cfg(test)]
