@@ -2,12 +2,11 @@
 
 use annals_client::Bearer;
 use anyhow::{Result, anyhow};
-use tempfile::TempDir;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::json;
-
+use tempfile::TempDir;
 
 /// A signing key. Its public half is in a file that exists until this is dropped.
 pub struct Issuer {

@@ -16,8 +16,8 @@ use annals_db::{
 };
 use annals_edn::{Edn, Node, read_one};
 use anyhow::{Context, Result};
-use tempfile::TempDir;
 use clap::ValueEnum;
+use tempfile::TempDir;
 
 use crate::measure::Figure;
 use crate::report::Report;
