@@ -180,8 +180,9 @@ impl Running {
     }
 
     fn signal(&self, signal: &str) {
+        // A minimal system has `kill` only as a builtin of the shell.
         let sent =
-            Process::new("kill").args([format!("-{signal}"), self.0.id().to_string()]).status().unwrap();
+            Process::new("sh").args(["-c", &format!("kill -{signal} {}", self.0.id())]).status().unwrap();
         assert!(sent.success());
     }
 }
