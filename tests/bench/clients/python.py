@@ -37,7 +37,7 @@ def points(query):
 
 def bare():
     """Returns the point query on a plain channel."""
-    profile = _profile.find(None, endpoints=None, ca=None, cert=None, key=None)
+    profile = _profile.find(None, None, endpoints=None, ca=None, cert=None, key=None)
     channel = grpc.secure_channel(profile.endpoints[0], grpc.ssl_channel_credentials(*profile.read_files()))
     codec = query_pb2.ReadChunkRequest.SerializeToString, query_pb2.ReadChunkResponse.FromString
     stub = channel.unary_unary("/annals.v1.QueryService/ReadChunk", *codec)
