@@ -26,6 +26,7 @@ use bytes::Bytes;
 use crate::Result;
 use crate::inventory::Witnesses;
 use crate::owned;
+use crate::parallel::for_each;
 
 pub(crate) use annals_db::layout::{FORMAT, name, parts, root, segment};
 
@@ -49,6 +50,11 @@ pub(crate) trait Backend: Send + Sync {
     /// Whether reads have high latency, so that many should be in flight at once.
     fn is_afar(&self) -> bool {
         false
+    }
+
+    /// The number of threads over which the requests for many databases should be spread.
+    fn concurrency(&self) -> usize {
+        if self.is_afar() { remote::MAX_CONCURRENT } else { 1 }
     }
 
     /// Whether this is the read-only view of a standalone store.
@@ -95,6 +101,22 @@ pub(crate) trait Backend: Send + Sync {
     /// # Errors
     /// If the backend fails.
     fn put_text(&self, name: &str, text: &str) -> Result<()>;
+
+    /// Like [`Backend::text`], for many files.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    fn texts(&self, names: &[String]) -> Result<Vec<Option<String>>> {
+        for_each(names, self.concurrency(), |name| self.text(name)).into_iter().collect()
+    }
+
+    /// Like [`Backend::put_text`], for many names with their texts, in any order.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    fn put_texts(&self, files: &[(String, String)]) -> Result<()> {
+        for_each(files, self.concurrency(), |(name, text)| self.put_text(name, text)).into_iter().collect()
+    }
 
     /// Creates or replaces a small file.
     ///
@@ -191,18 +213,19 @@ pub(crate) fn out_of_reach(location: impl Display) -> Error {
     )
 }
 
-/// Records a root under its number. The first writer of a number wins.
-pub(crate) fn put_root(
-    backend: &dyn Backend,
-    incarnation: Incarnation,
-    number: u64,
-    hash: &Hash,
-) -> Result<()> {
-    backend.put_text(&root(incarnation, number), &hash.to_hex())?;
-    match root_hash(backend, incarnation, number)? {
+/// Records roots under their numbers. The first writer of a number wins.
+pub(crate) fn put_roots(backend: &dyn Backend, roots: &[(Incarnation, u64, Hash)]) -> Result<()> {
+    let files: Vec<_> = roots.iter().map(|(id, number, hash)| (root(*id, *number), hash.to_hex())).collect();
+    backend.put_texts(&files)?;
+    let check = |(incarnation, number, hash): &(Incarnation, u64, Hash)| match root_hash(
+        backend,
+        *incarnation,
+        *number,
+    )? {
         Some(held) if held == *hash => Ok(()),
         _ => Err(Error::new(Code::Diverged, format!("a different root {number} already exists"))),
-    }
+    };
+    for_each(roots, backend.concurrency(), check).into_iter().collect()
 }
 
 pub(crate) fn root_hash(
@@ -224,10 +247,14 @@ pub(crate) fn databases(backend: &dyn Backend) -> Result<Vec<Listed>> {
         }
     }
     let witnesses = Witnesses::read(backend)?;
-    let listed = found.into_iter().map(|(incarnation, numbers)| {
+    let names = backend.texts(&Vec::from_iter(found.keys().map(|id| name(Incarnation(*id)))))?;
+    let listed = found.into_iter().zip(names).map(|((incarnation, numbers), name)| {
         let incarnation = Incarnation(incarnation);
-        let name = witnesses.name(incarnation, backend.text(&name(incarnation))?);
-        Ok(Listed { incarnation, name, numbers: numbers.into_iter().collect() })
+        Listed {
+            incarnation,
+            name: witnesses.name(incarnation, name),
+            numbers: numbers.into_iter().collect(),
+        }
     });
-    listed.collect()
+    Ok(listed.collect())
 }

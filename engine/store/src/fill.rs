@@ -1,10 +1,11 @@
-//! Copies all segments of a root into a store.
+//! Copies all segments of some roots into a store. The roots share their requests and their syncs.
 //!
 //! Leaves are made durable before the directory segments that refer to them, and the root last, so a stored segment
 //! implies everything below it. A new root therefore costs only what it does not share with earlier ones, and an
 //! interrupted fill resumes. A thorough fill does not rely on this, and checks every segment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::{Condvar, Mutex, PoisonError};
 
 use annals_db::segment::port::missing;
 use annals_db::segment::{Hash, Segment};
@@ -21,14 +22,47 @@ const BATCH: usize = 32;
 /// Segments by name, each with its height.
 type SegmentHeights = BTreeMap<Hash, u8>;
 
-pub(crate) fn fill(backend: &dyn Backend, others: &RemoteSegments, root: Hash, thorough: bool) -> Result<()> {
-    if !thorough && backend.have(&[root])? == [true] {
-        return Ok(());
+/// The roots that are being copied. Concurrent fills of one root would fetch the same segments twice.
+#[derive(Default)]
+pub(crate) struct Filling {
+    roots: Mutex<HashSet<Hash>>,
+    ended: Condvar,
+}
+
+/// The exclusive right to copy some roots.
+pub(crate) struct Turn<'a>(&'a Filling, &'a [Hash]);
+
+impl Filling {
+    /// Waits until nobody else is copying any of `roots`.
+    pub(crate) fn enter<'a>(&'a self, roots: &'a [Hash]) -> Turn<'a> {
+        let running = self.roots.lock().unwrap_or_else(PoisonError::into_inner);
+        let running =
+            self.ended.wait_while(running, |running| roots.iter().any(|root| running.contains(root)));
+        running.unwrap_or_else(PoisonError::into_inner).extend(roots);
+        Turn(self, roots)
     }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let mut running = self.0.roots.lock().unwrap_or_else(PoisonError::into_inner);
+        for root in self.1 {
+            running.remove(root);
+        }
+        self.0.ended.notify_all();
+    }
+}
+
+pub(crate) fn fill(
+    backend: &dyn Backend,
+    others: &RemoteSegments,
+    roots: &[Hash],
+    thorough: bool,
+) -> Result<()> {
     let mut sink = backend.sink();
     // The fetched inner nodes, by depth below the root.
     let (mut directories, mut gap, mut written) = (Vec::new(), None, Vec::new());
-    let mut level = SegmentHeights::from([(root, u8::MAX)]);
+    let mut level = SegmentHeights::from_iter(roots.iter().map(|root| (*root, u8::MAX)));
     while !level.is_empty() {
         let (mut lacking, mut below) = (Vec::new(), SegmentHeights::new());
         let here = backend.have(&level.keys().copied().collect::<Vec<_>>())?;

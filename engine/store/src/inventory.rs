@@ -157,10 +157,10 @@ impl Witnesses {
     }
 }
 
-/// Records the name of a database. The first name written wins.
-pub(crate) fn put_name(backend: &dyn Backend, incarnation: Incarnation, name: &str) -> Result<()> {
-    backend.put_text(&backend::name(incarnation), name)?;
-    witness(incarnation, name).map_or(Ok(()), |file| backend.put_text(&file, ""))
+/// The files that record the name of a database, with their texts. The first name written wins.
+pub(crate) fn name_texts(incarnation: Incarnation, name: &str) -> impl Iterator<Item = (String, String)> {
+    let witness = witness(incarnation, name).map(|file| (file, String::new()));
+    [(backend::name(incarnation), name.to_owned())].into_iter().chain(witness)
 }
 
 /// The files that record a database's name, in deletion order.

@@ -27,7 +27,7 @@
 //! servers, and `owned` recognises the store's own files. [`cache`], `disk` and [`config`] serve reads, and [`sink`]
 //! writes. `fill` fetches a root's segments from [`remote_segments`], [`walk`] traverses them, and `collect` removes
 //! garbage. [`listing`] lists databases, `inventory` verifies the metadata files, `probe` checks readiness, and
-//! [`traffic`] counts requests, which `spans` adds to traces.
+//! [`traffic`] counts requests, which `spans` adds to traces. [`parallel`] overlaps the requests for many databases.
 //! `backup` has the parts that only backups use, and [`standalone`] is a store that processes write without a cluster.
 
 // Retries and the counters of requests are used only by the remote backends.
@@ -44,6 +44,7 @@ mod inventory;
 pub mod listing;
 mod location;
 mod owned;
+pub mod parallel;
 mod probe;
 pub mod remote_segments;
 pub mod sink;

@@ -1,6 +1,6 @@
 //! A store: its backend, and the port that reads from it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,7 +21,7 @@ use crate::backend::{self, Backend, Listed};
 use crate::backend::{bucket::Bucket, remote::Timeouts, web::Web};
 use crate::cache::{self, CachedPort, Caches};
 use crate::collect::Claims;
-use crate::fill::fill;
+use crate::fill::{Filling, fill};
 use crate::inventory;
 use crate::location::{Address, Location};
 #[doc(hidden)]
@@ -42,8 +42,7 @@ pub struct Store {
     /// for a shared store: the source of segments that were written before the cluster used this store
     lenders: Option<Arc<RemoteSegments>>,
     pub(crate) claims: Arc<Claims>,
-    /// the roots being copied here; concurrent fills of one root would fetch the same segments twice
-    filling: Arc<Mutex<HashMap<Hash, Arc<Mutex<()>>>>>,
+    filling: Arc<Filling>,
     /// the databases that this process has read or named; a shared store may contain others
     known: Arc<Mutex<HashSet<Incarnation>>>,
 }
@@ -166,31 +165,43 @@ impl Store {
     /// # Errors
     /// `SEGMENT_UNAVAILABLE` if no source has a segment; backend errors.
     pub fn fill(&self, root: Hash, thorough: bool) -> Result<()> {
+        self.fill_all(&[root], thorough)
+    }
+
+    /// Like [`Store::fill`], for several roots at once, which takes far fewer requests and syncs.
+    ///
+    /// # Errors
+    /// As [`Store::fill`]. Any of the roots may then be incomplete.
+    pub fn fill_all(&self, roots: &[Hash], thorough: bool) -> Result<()> {
         let _bringing = self.claims.bring();
-        self.complete(root, thorough)?;
-        // Claim it only now: the segments of an incomplete root cannot be enumerated, which would block all collection.
-        self.claims.claim_root(root);
+        self.complete(roots, thorough)?;
+        // Claim them only now: the segments of an incomplete root cannot be enumerated, which would block all collection.
+        roots.iter().for_each(|root| self.claims.claim_root(*root));
         Ok(())
     }
 
-    fn complete(&self, root: Hash, thorough: bool) -> Result<()> {
+    fn complete(&self, roots: &[Hash], thorough: bool) -> Result<()> {
         let nobody = no_segments();
+        let has = |all: bool, root| Result::Ok(all && self.read_expected(root)?.is_some());
         let others = match (&self.others, &self.lenders) {
             (Some(others), _) => others,
-            (None, Some(lenders)) if thorough || self.read_expected(&root)?.is_none() => lenders,
+            (None, Some(lenders)) if thorough || !roots.iter().try_fold(true, has)? => lenders,
             (None, Some(_)) => return Ok(()),
             (None, None) if thorough => &nobody,
-            (None, None) => return self.port.get(&[root]).map(drop),
+            (None, None) => return self.port.get(roots).map(drop),
         };
-        let of_root =
-            self.filling.lock().unwrap_or_else(PoisonError::into_inner).entry(root).or_default().clone();
-        let _turn = of_root.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.filling.enter(roots);
         if thorough {
             self.port.lacking().store(false, Ordering::Relaxed);
         }
-        let filled = self.backend.make().and_then(|()| fill(&*self.backend, &**others, root, thorough));
-        self.filling.lock().unwrap_or_else(PoisonError::into_inner).remove(&root);
-        filled
+        self.backend.make().and_then(|()| fill(&*self.backend, &**others, roots, thorough))
+    }
+
+    /// The number of threads over which the operations for many databases should be spread: one, unless the store has a
+    /// high latency. See [`crate::parallel`].
+    #[must_use]
+    pub fn concurrency(&self) -> usize {
+        self.backend.concurrency()
     }
 
     /// Whether an intact copy of a segment is here. If so, it is retained for a day, so that the caller can rely on it.
@@ -342,7 +353,7 @@ impl Store {
     /// `DIVERGED` if the number refers to a different root; backend errors.
     pub fn put_root(&self, incarnation: Incarnation, number: u64, root: &Hash) -> Result<()> {
         self.know(incarnation);
-        backend::put_root(&*self.backend, incarnation, number, root)
+        backend::put_roots(&*self.backend, &[(incarnation, number, *root)])
     }
 
     /// Records root `number`, and the name of its database.
@@ -356,9 +367,22 @@ impl Store {
         number: u64,
         root: &Hash,
     ) -> Result<()> {
-        // Write the name first: it is not written again once the root exists.
-        inventory::put_name(&*self.backend, incarnation, name)?;
-        self.put_root(incarnation, number, root)
+        self.put_named_roots(&[(incarnation, name, number, *root)])
+    }
+
+    /// Like [`Store::put_named_root`], for several databases at once.
+    ///
+    /// # Errors
+    /// As [`Store::put_named_root`]. Any of the roots may then have been recorded.
+    pub fn put_named_roots(&self, roots: &[(Incarnation, &str, u64, Hash)]) -> Result<()> {
+        // Write the names first: they are not written again once the roots exist.
+        let names =
+            roots.iter().flat_map(|(incarnation, name, ..)| inventory::name_texts(*incarnation, name));
+        self.backend.put_texts(&names.collect::<Vec<_>>())?;
+        roots.iter().for_each(|(incarnation, ..)| self.know(*incarnation));
+        let roots: Vec<_> =
+            roots.iter().map(|(incarnation, _, number, root)| (*incarnation, *number, *root)).collect();
+        backend::put_roots(&*self.backend, &roots)
     }
 
     /// Deletes the records of a database and all its roots. The next garbage collection removes the unreferenced

@@ -4,6 +4,7 @@
 mod drafts;
 mod mounts;
 mod shared;
+mod sync;
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -140,7 +141,7 @@ impl Files {
     /// # Errors
     /// `STORAGE`, `DISK_FULL`; `DIVERGED` if the number refers to a different root.
     pub fn put_root(&self, incarnation: Incarnation, number: u64, root: &Hash) -> Result<()> {
-        backend::put_root(self, incarnation, number, root)
+        backend::put_roots(self, &[(incarnation, number, *root)])
     }
 
     /// The hash of root `number`, if it exists.
@@ -238,6 +239,18 @@ impl Backend for Files {
     fn put_text(&self, name: &str, text: &str) -> Result<()> {
         self.make()?;
         self.create(&self.dir.join(name), text.as_bytes())
+    }
+
+    fn put_texts(&self, files: &[(String, String)]) -> Result<()> {
+        self.make()?;
+        let mut drafts = Drafts::new(self);
+        for (name, text) in files {
+            let path = self.dir.join(name);
+            if !path.exists() {
+                drafts.add(path, false, text.as_bytes())?;
+            }
+        }
+        drafts.flush()
     }
 
     fn replace_text(&self, name: &str, text: &str) -> Result<()> {

@@ -1,8 +1,8 @@
-//! Writes the segments of an index job in batches: write all, sync all, then rename all.
+//! Writes files in batches: write all, sync all, then rename all.
 //!
 //! Writing a batch before syncing any file lets one commit of the file system's journal cover them all. Each file is
-//! synced through the descriptor that wrote it, because another descriptor could miss a write error. The temporary
-//! files of an abandoned job are removed when its sink is dropped.
+//! synced through a descriptor that was open when it was written, because another one could miss a write error. The
+//! temporary files of an abandoned job are removed when its sink is dropped.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -12,14 +12,15 @@ use std::path::{Path, PathBuf};
 use annals_db::build::SegmentSink;
 use annals_db::segment::Hash;
 
-use super::{Files, is_out_of_files, make_folder, sync_folders, trouble};
+use super::sync::sync_file_system;
+use super::{Files, is_out_of_files, publish, sync_folders, trouble};
 use crate::Result;
 use crate::backend::Backend;
 
 /// The number of temporary files that triggers a flush. It bounds the open files of a job.
 const MAX_DRAFTS: usize = 128;
 
-/// Writes segments to a directory.
+/// Writes segments and small files to a directory.
 pub(crate) struct Drafts<'a> {
     files: &'a Files,
     /// written under temporary names, not durable yet
@@ -30,7 +31,10 @@ struct Draft {
     path: PathBuf,
     /// `None` once a sync has been attempted: after a failure, a second sync would succeed without writing anything
     file: Option<File>,
-    hash: Hash,
+    /// its final name
+    target: PathBuf,
+    /// whether it replaces an existing file
+    replaces: bool,
 }
 
 impl<'a> Drafts<'a> {
@@ -38,7 +42,13 @@ impl<'a> Drafts<'a> {
         Drafts { files, drafts: Vec::new() }
     }
 
-    fn write(&mut self, hash: Hash, stored: &[u8]) -> io::Result<()> {
+    /// Writes a file, which exists as `target` after the next flush.
+    pub(super) fn add(&mut self, target: PathBuf, replaces: bool, bytes: &[u8]) -> Result<()> {
+        self.write(target, replaces, bytes).map_err(|error| trouble(self.files.dir(), &error))?;
+        if self.drafts.len() >= MAX_DRAFTS { self.flush() } else { Ok(()) }
+    }
+
+    fn write(&mut self, target: PathBuf, replaces: bool, stored: &[u8]) -> io::Result<()> {
         let (path, mut file) = match self.files.draft() {
             Err(error) if is_out_of_files(&error) && !self.drafts.is_empty() => {
                 self.settle()?;
@@ -47,25 +57,24 @@ impl<'a> Drafts<'a> {
             drafted => drafted?,
         };
         let written = file.write_all(stored);
-        self.drafts.push(Draft { path, file: Some(file), hash });
+        self.drafts.push(Draft { path, file: Some(file), target, replaces });
         written
     }
 
     fn settle(&mut self) -> io::Result<()> {
-        for draft in &mut self.drafts {
-            let file = draft.file.take().ok_or_else(|| io::Error::other("an earlier write failed"))?;
-            file.sync_all()?;
+        let open: Option<Vec<File>> = self.drafts.iter_mut().map(|draft| draft.file.take()).collect();
+        let mut open = open.ok_or_else(|| io::Error::other("an earlier write failed"))?;
+        if !sync_file_system(&open)? {
+            open.drain(..).try_for_each(|file| file.sync_all())?;
         }
         let mut folders = BTreeSet::new();
-        while let Some(draft) = self.drafts.last() {
-            let path = self.files.segment(&draft.hash);
-            make_folder(path.parent().expect("every segment is in a folder"))?;
-            // Overwrite: a hash always has the same content, but an existing file may be corrupt.
-            fs::rename(&draft.path, &path)?;
-            folders.extend(self.files.folders_of(&path).map(Path::to_path_buf));
+        while let Some(Draft { path, target, replaces, .. }) = self.drafts.last() {
+            fs::create_dir_all(target.parent().expect("every file of a store is in a folder"))?;
+            if *replaces { fs::rename(path, target) } else { publish(path, target) }?;
+            folders.extend(self.files.folders_of(target).map(Path::to_path_buf));
             self.drafts.pop();
         }
-        sync_folders(folders.iter().map(PathBuf::as_path))
+        if sync_file_system(&open)? { Ok(()) } else { sync_folders(folders.iter().map(PathBuf::as_path)) }
     }
 }
 
@@ -74,8 +83,8 @@ impl SegmentSink for Drafts<'_> {
         if self.drafts.is_empty() {
             self.files.make()?;
         }
-        self.write(hash, stored).map_err(|error| trouble(self.files.dir(), &error))?;
-        if self.drafts.len() >= MAX_DRAFTS { self.flush() } else { Ok(()) }
+        // A hash always has the same content, but an existing file may be corrupt.
+        self.add(self.files.segment(&hash), true, stored)
     }
 
     fn flush(&mut self) -> Result<()> {
