@@ -81,7 +81,7 @@ impl Snapshot {
             return Err(Error::new(Code::DataLoss, message).hint("move one of them out of the store"));
         }
         self.add_head(log, head, damage.is_some())?;
-        inventory::put_name(&self.files, incarnation, name)?;
+        self.files.put_texts(&Vec::from_iter(inventory::name_texts(incarnation, name)))?;
         damage.map_or(Ok(()), |error| self.add_unreadable_root(incarnation, log.position() + 1, error))
     }
 
@@ -92,7 +92,7 @@ impl Snapshot {
             // The same state yields the same segments, so a repeated copy finds nothing new.
             let job = Build { incarnation, raft_index: db.basis().0 };
             let root = build(db, job, head.lineage, &mut &self.files)?;
-            return backend::put_root(&self.files, incarnation, log.position(), &root);
+            return backend::put_roots(&self.files, &[(incarnation, log.position(), root)]);
         };
         let bodies = log.last_bodies((db.basis().0 - base.t().0) as usize);
         if !bodies.is_empty() {
@@ -100,13 +100,13 @@ impl Snapshot {
                 tail::encode(Position { t: base.t(), lineage: Lineage(base.root.lineage) }, &bodies);
             self.files.put_text(&piece.file(incarnation), &text)?;
         }
-        backend::put_root(&self.files, incarnation, log.root().position, &base.hash)
+        backend::put_roots(&self.files, &[(incarnation, log.root().position, base.hash)])
     }
 
     /// Adds a database whose only root is unreadable, so that the other databases remain usable.
     fn add_unreadable(&mut self, name: &str, error: Error) -> Result<()> {
         let id = Hash::of(name.as_bytes()).0.into_iter().fold(0, |id, byte| id << 8 | u128::from(byte));
-        inventory::put_name(&self.files, Incarnation(id), name)?;
+        self.files.put_texts(&Vec::from_iter(inventory::name_texts(Incarnation(id), name)))?;
         self.add_unreadable_root(Incarnation(id), 1, error)
     }
 
