@@ -4,18 +4,23 @@
 //! segments have no root yet: those that a job is writing, those uploaded for a restore, and those of a root that is
 //! about to be published. They are *claimed* until a collection sees their root among the retained ones, for at most a
 //! day.
+//!
+//! Finding the garbage takes long in a large store, so roots are copied here in the meantime. Copying pauses only while a
+//! batch is removed, and the claims are checked again before each batch.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant, SystemTime};
 
-use annals_db::segment::{Base, Hash, Segment};
-use annals_edn::Code;
+use annals_db::Incarnation;
+use annals_db::segment::{Hash, Segment, SegmentPort};
+use annals_edn::{Code, Error};
 
 use crate::Result;
 use crate::backend::{self, Listed};
 use crate::inventory;
+use crate::parallel::for_each;
 use crate::store::Store;
 use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
@@ -26,6 +31,9 @@ const CLAIM: Duration = Duration::from_secs(86_400);
 const SKEW: Duration = Duration::from_secs(60);
 /// The number of segments removed per batch.
 const BATCH: usize = 1_000;
+/// How long a batch waits for a moment in which no root is being copied.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
+const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The result of a garbage collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,6 +85,19 @@ impl Claims {
         self.bringing.read().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Keeps roots from being copied until the guard is dropped. It polls, because a waiting writer would stop all
+    /// copies for as long as the slowest one takes.
+    fn pause_copies(&self) -> Result<RwLockWriteGuard<'_, ()>> {
+        let deadline = Instant::now() + PAUSE_TIMEOUT;
+        while Instant::now() < deadline {
+            match self.bringing.try_write() {
+                Ok(paused) => return Ok(paused),
+                Err(_) => std::thread::sleep(PAUSE_POLL_INTERVAL),
+            }
+        }
+        Err(Error::new(Code::NotReady, "garbage collection stopped early: the store is receiving segments"))
+    }
+
     /// Protects all segments of a root that is complete in this store.
     pub(crate) fn claim_root(&self, root: Hash) {
         self.lock().roots.insert(root, Instant::now());
@@ -84,7 +105,10 @@ impl Claims {
 
     /// Releases the claims on roots that were published and are now obsolete.
     pub(crate) fn release_roots(&self, roots: &[Hash]) {
-        self.lock().roots.retain(|root, _| !roots.contains(root));
+        let mut claimed = self.lock();
+        for root in roots {
+            claimed.roots.remove(root);
+        }
     }
 
     /// Protects segments that a caller relies on.
@@ -129,21 +153,22 @@ impl Store {
     /// nothing while a root is being copied here.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` if a root is incomplete, so that its segments cannot be determined; backend
-    /// errors.
+    /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` if a root is incomplete, so that its segments cannot be determined;
+    /// `NOT_READY` if a copy that began later takes long; backend errors.
     pub fn collect(&self, roots: &[Hash], quiet: Duration, dry_run: bool) -> Result<Option<Collected>> {
-        let Ok(_alone) = self.claims.bringing.try_write() else { return Ok(None) };
+        if self.claims.bringing.try_write().is_err() {
+            return Ok(None);
+        }
         self.refuse_copy()?;
         let listed = backend::databases(&*self.backend)?;
         let (ours, others): (Vec<_>, Vec<_>) =
             listed.into_iter().partition(|database| self.is_ours(database.incarnation));
         let mut roots = roots.to_vec();
-        for Listed { incarnation, numbers, .. } in others {
-            for number in numbers {
-                // A root that was removed since the listing may have a successor that was not listed.
-                let Some(root) = self.root(incarnation, number)? else { return Ok(None) };
-                roots.push(root);
-            }
+        for root in for_each(&root_files(&others), self.concurrency(), |(id, number)| self.root(*id, *number))
+        {
+            // A root that was removed since the listing may have a successor that was not listed.
+            let Some(root) = root? else { return Ok(None) };
+            roots.push(root);
         }
         let go_on: &dyn Fn() -> Result<()> = &|| Ok(());
         self.sweep(&roots, &ours, quiet, (!dry_run).then_some(go_on)).map(Some)
@@ -160,10 +185,8 @@ impl Store {
     ) -> Result<Collected> {
         let (written_before, claimed_roots) = self.claims.spared(roots, quiet);
         let mut needed = HashSet::new();
-        for root in roots.iter().chain(&claimed_roots) {
-            needed.extend(Base::open(*root, self.port())?.reachable()?);
-        }
-        let (mut garbage, mut collected) = (Vec::new(), Collected::default());
+        self.mark_needed(roots.iter().chain(&claimed_roots), &mut needed)?;
+        let (mut garbage, mut sizes, mut collected) = (Vec::new(), HashMap::new(), Collected::default());
         let found = self.backend.segments()?;
         {
             let mut claimed = self.claims.lock();
@@ -179,6 +202,7 @@ impl Store {
                     collected.removed += 1;
                     collected.removed_bytes += segment.bytes;
                     garbage.push(segment.hash);
+                    sizes.insert(segment.hash, segment.bytes);
                 }
             }
         }
@@ -190,20 +214,66 @@ impl Store {
         self.backend.remove(names)?;
         for some in garbage.chunks(BATCH) {
             go_on()?;
-            self.backend.remove(some.iter().map(backend::segment).collect())?;
-            happened(Event::Collected, some.len());
+            for spared in self.remove_unclaimed(some, &mut needed)? {
+                (collected.removed, collected.kept) = (collected.removed - 1, collected.kept + 1);
+                collected.removed_bytes -= sizes[&spared];
+                collected.kept_bytes += sizes[&spared];
+            }
         }
         self.backend.remove(self.backend.leftovers(written_before - SKEW)?)?;
         Ok(collected)
     }
 
+    /// Adds the segments of `roots` to `needed`. Reads no leaves, and nothing below a segment that is there already.
+    fn mark_needed<'a>(
+        &self,
+        roots: impl Iterator<Item = &'a Hash>,
+        needed: &mut HashSet<Hash>,
+    ) -> Result<()> {
+        let mut waiting: Vec<_> =
+            roots.filter(|root| needed.insert(**root)).map(|root| (*root, u8::MAX)).collect();
+        while !waiting.is_empty() {
+            let (hashes, heights): (Vec<_>, Vec<_>) =
+                waiting.drain(waiting.len().saturating_sub(AT_A_TIME)..).unzip();
+            for ((segment, hash), height) in self.port.get(&hashes)?.iter().zip(hashes).zip(heights) {
+                if !matches!(
+                    (&**segment, height),
+                    (Segment::Root(..), u8::MAX) | (Segment::Inner(_), ..u8::MAX)
+                ) {
+                    let message = format!("segment {hash} is not of the expected kind");
+                    return Err(Error::new(Code::DataLoss, message).with("segment", hash));
+                }
+                let below = segment.names(height).into_iter();
+                waiting.extend(below.filter(|(hash, height)| needed.insert(*hash) && *height > 0));
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes segments, except those that have been claimed since they were found to be garbage. Returns these.
+    fn remove_unclaimed(&self, garbage: &[Hash], needed: &mut HashSet<Hash>) -> Result<Vec<Hash>> {
+        let _paused = self.claims.pause_copies()?;
+        let roots: Vec<Hash> = self.claims.lock().roots.keys().copied().collect();
+        self.mark_needed(roots.iter(), needed)?;
+        let claimed = self.claims.lock();
+        let is_spared = |hash: &Hash| needed.contains(hash) || claimed.segments.contains_key(hash);
+        let (spared, garbage): (Vec<Hash>, Vec<Hash>) = garbage.iter().partition(|hash| is_spared(hash));
+        drop(claimed);
+        self.backend.remove(garbage.iter().map(backend::segment).collect())?;
+        happened(Event::Collected, garbage.len());
+        Ok(spared)
+    }
+
     /// The files of unneeded roots and of databases that have no other root, and the hashes of those roots.
     fn idle(&self, databases: &[Listed], needed: &HashSet<Hash>) -> Result<(Vec<String>, Vec<Hash>)> {
         let (mut names, mut roots) = (Vec::new(), Vec::new());
+        let read =
+            for_each(&root_files(databases), self.concurrency(), |(id, number)| self.root(*id, *number));
+        let mut read = read.into_iter();
         for Listed { incarnation, numbers, name } in databases {
             let mut left = numbers.len();
-            for number in numbers {
-                let root = match backend::root_hash(&*self.backend, *incarnation, *number) {
+            for (number, root) in numbers.iter().zip(&mut read) {
+                let root = match root {
                     // A corrupt root file refers to nothing.
                     Err(error) if error.code() == Code::DataLoss => None,
                     root => root?,
@@ -249,6 +319,11 @@ impl Store {
         }
         garbage.sort_by_key(|hash| Reverse(heights[hash]));
     }
+}
+
+/// The database and the number of each root file.
+fn root_files(databases: &[Listed]) -> Vec<(Incarnation, u64)> {
+    databases.iter().flat_map(|it| it.numbers.iter().map(|number| (it.incarnation, *number))).collect()
 }
 
 #[cfg(test)]

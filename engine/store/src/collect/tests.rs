@@ -152,3 +152,18 @@ fn drafts_of_a_dead_process_go_when_segments_of_their_age_do() {
     store.collect(&[], hour / 2, false).unwrap();
     assert!(!draft.exists(), "it may have what was excised");
 }
+
+#[test]
+fn a_root_that_is_copied_during_a_collection_keeps_its_segments() {
+    let ((_dir, leader), dir) = (store(), tempfile::tempdir().unwrap());
+    let db = with(&with(&Db::empty(INCARNATION, Options::default()), SCHEMA), &texts(0, 9_000));
+    let root = indexed(&leader, &db, 1);
+    let (member, _) = own(dir.path(), &leader);
+    member.fill(root, false).unwrap();
+    member.release(&[root]);
+    assert!(member.collect(&[], Duration::ZERO, true).unwrap().unwrap().removed > 3);
+    // This is called once the garbage is known, and finds everything in place.
+    let copy = || member.fill(root, false);
+    assert_eq!(member.sweep(&[], &[], Duration::ZERO, Some(&copy)).unwrap().removed, 0);
+    member.verify(&[root], |hash, error| panic!("{hash}: {error}")).unwrap();
+}
