@@ -310,7 +310,6 @@ impl<'j> Job<'j> {
         levels: Vec<LevelRef>,
         avet: &FxHashSet<AttrId>,
     ) -> Result<Root> {
-        let schema = SchemaSegment::encode(self.db.schema(), avet);
         let stats = self.stats(changes)?;
         let ids = self.ids()?;
         Ok(Root {
@@ -322,7 +321,7 @@ impl<'j> Job<'j> {
             options: self.db.options(),
             symbols_as_keywords: !symbols::holders(self.db.schema(), &stats).is_empty(),
             previous: self.base.map(|base| base.hash),
-            schema: self.writer.seal(Kind::Schema, &schema)?.hash,
+            schema: self.schema(avet)?,
             stats: self.writer.seal(Kind::Stats, &stats.encode())?.hash,
             log: log::append(
                 &mut self.writer,
@@ -333,6 +332,18 @@ impl<'j> Job<'j> {
             ids,
             levels,
         })
+    }
+
+    /// The schema segment, which is that of the previous root unless the schema has changed.
+    fn schema(&mut self, avet: &FxHashSet<AttrId>) -> Result<Hash> {
+        let is_current = |base: &&Base| {
+            SchemaSegment { schema: base.schema.clone(), avet: base.avet.clone() }
+                .describes(self.db.schema(), avet)
+        };
+        match self.base.filter(is_current) {
+            Some(base) => Ok(base.root.schema),
+            None => Ok(self.writer.seal(Kind::Schema, &SchemaSegment::encode(self.db.schema(), avet))?.hash),
+        }
     }
 
     fn stats(&self, changes: &TreeChanges) -> Result<Stats> {

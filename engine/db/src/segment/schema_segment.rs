@@ -14,11 +14,12 @@
 //! varint specs that are always on, by text: text ident of an attribute, varint spec
 //! ```
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 
 use annals_edn::{Keyword, Symbol};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::hash::Hash;
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged, put_blob, put_varint};
 use crate::datoms::id::{AttrId, EntityId};
@@ -32,6 +33,26 @@ pub struct SchemaSegment {
     pub schema: Arc<Schema>,
     /// the attributes that are complete in AVET
     pub avet: Arc<FxHashSet<AttrId>>,
+}
+
+/// The decoded schemas of this process, by the hash of their payload.
+#[derive(Default)]
+struct SchemasInUse(FxHashMap<Hash, (Weak<Schema>, Weak<FxHashSet<AttrId>>)>);
+
+impl SchemasInUse {
+    fn get(&self, hash: &Hash) -> Option<SchemaSegment> {
+        let (schema, avet) = self.0.get(hash)?;
+        Some(SchemaSegment { schema: schema.upgrade()?, avet: avet.upgrade()? })
+    }
+
+    fn insert(&mut self, hash: Hash, segment: &SchemaSegment) {
+        if self.0.len() == self.0.capacity() {
+            self.0.retain(|_, (schema, _)| schema.strong_count() > 0);
+            // The next pass is then as many insertions away as it has entries to visit.
+            self.0.reserve(self.0.len());
+        }
+        self.0.insert(hash, (Arc::downgrade(&segment.schema), Arc::downgrade(&segment.avet)));
+    }
 }
 
 const MANY: u8 = 1;
@@ -72,7 +93,26 @@ impl SchemaSegment {
         out
     }
 
+    /// Decodes a payload. Equal payloads share one schema in memory, because the databases of an application's tenants
+    /// have the same one.
     pub(crate) fn read(payload: &[u8]) -> Result<SchemaSegment> {
+        static IN_USE: LazyLock<Mutex<SchemasInUse>> = LazyLock::new(Mutex::default);
+        let (hash, in_use) = (Hash::of(payload), || IN_USE.lock().unwrap_or_else(PoisonError::into_inner));
+        if let Some(known) = in_use().get(&hash) {
+            return Ok(known);
+        }
+        let decoded = SchemaSegment::decode(payload)?;
+        in_use().insert(hash, &decoded);
+        Ok(decoded)
+    }
+
+    /// Whether this segment describes `schema` and `avet`.
+    pub(crate) fn describes(&self, schema: &Arc<Schema>, avet: &FxHashSet<AttrId>) -> bool {
+        let is_equal = || SchemaSegment::encode(schema, avet) == SchemaSegment::encode(&self.schema, avet);
+        *self.avet == *avet && (Arc::ptr_eq(&self.schema, schema) || is_equal())
+    }
+
+    fn decode(payload: &[u8]) -> Result<SchemaSegment> {
         let mut reader = Reader::new(payload);
         let mut schema =
             Schema { revision: reader.varint()?, next_element: small(&mut reader)?, ..Schema::default() };

@@ -11,8 +11,10 @@ const REGISTERS: usize = 256;
 const ALPHA: f64 = 0.7183;
 
 /// The registers: the maximum rank seen in each bucket. Empty until a value is added.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct DistinctSketch {
+    /// A rank for each register. If it is shorter, the place and the rank of each register that is in use: a process
+    /// holds the sketches of every attribute of every database, and most are nearly empty.
     ranks: Vec<u8>,
 }
 
@@ -22,57 +24,69 @@ impl DistinctSketch {
     }
 
     pub(crate) fn add(&mut self, hash: u64) {
-        if self.ranks.is_empty() {
-            self.ranks = vec![0; REGISTERS];
+        if self.ranks.len() < REGISTERS {
+            self.ranks = self.registers().to_vec();
         }
         let place = (hash >> 56) as usize;
         let rank = (hash << 8 | 0x80).leading_zeros() as u8 + 1;
         self.ranks[place] = self.ranks[place].max(rank);
     }
 
+    fn registers(&self) -> [u8; REGISTERS] {
+        self.ranks[..].try_into().unwrap_or_else(|_| expanded(&self.ranks))
+    }
+
     pub(crate) fn estimate(&self) -> u64 {
         if self.ranks.is_empty() {
             return 0;
         }
-        let registers = REGISTERS as f64;
-        let sum: f64 = self.ranks.iter().map(|&rank| (-f64::from(rank)).exp2()).sum();
+        let (ranks, registers) = (self.registers(), REGISTERS as f64);
+        let sum: f64 = ranks.iter().map(|&rank| (-f64::from(rank)).exp2()).sum();
         let raw = ALPHA * registers * registers / sum;
-        let zeros = self.ranks.iter().filter(|&&rank| rank == 0).count();
+        let zeros = ranks.iter().filter(|&&rank| rank == 0).count();
         let small = raw <= 2.5 * registers && zeros > 0;
         (if small { registers * (registers / zeros as f64).ln() } else { raw }).round() as u64
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        let seen = self.ranks.iter().filter(|&&rank| rank > 0).count();
+        let ranks = self.registers();
+        let seen = ranks.iter().filter(|&&rank| rank > 0).count();
         match seen {
             0 => out.push(0),
             seen if seen * 2 < REGISTERS => {
                 out.push(1);
                 put_varint(out, seen as u64);
-                for (place, &rank) in self.ranks.iter().enumerate().filter(|(_, rank)| **rank > 0) {
+                for (place, &rank) in ranks.iter().enumerate().filter(|(_, rank)| **rank > 0) {
                     out.extend_from_slice(&[place as u8, rank]);
                 }
             }
             _ => {
                 out.push(2);
-                out.extend_from_slice(&self.ranks);
+                out.extend_from_slice(&ranks);
             }
         }
     }
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<DistinctSketch> {
-        let mut ranks = match reader.u8()? {
-            0 => return Ok(DistinctSketch::default()),
-            1 => vec![0; REGISTERS],
-            2 => return Ok(DistinctSketch { ranks: reader.take(REGISTERS)?.to_vec() }),
+        let ranks = match reader.u8()? {
+            0 => Vec::new(),
+            1 => {
+                let count = reader.count(2)?;
+                let pairs = reader.take(2 * count)?;
+                if pairs.len() < REGISTERS { pairs.to_vec() } else { expanded(pairs).to_vec() }
+            }
+            2 => reader.take(REGISTERS)?.to_vec(),
             _ => return Err(damaged("unknown sketch encoding")),
         };
-        for _ in 0..reader.count(2)? {
-            let [place, rank] = reader.array()?;
-            ranks[usize::from(place)] = rank;
-        }
         Ok(DistinctSketch { ranks })
     }
+}
+
+/// The registers, given the place and the rank of each that is in use.
+fn expanded(pairs: &[u8]) -> [u8; REGISTERS] {
+    let mut ranks = [0; REGISTERS];
+    pairs.chunks_exact(2).for_each(|pair| ranks[usize::from(pair[0])] = pair[1]);
+    ranks
 }
 
 fn hash_bytes(bytes: &[u8]) -> u64 {

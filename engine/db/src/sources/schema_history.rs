@@ -86,13 +86,9 @@ impl SchemaHistory {
         let n = self.count_to(base.t());
         let (old, new) = (self.versions.iter().take(n), self.versions.iter().skip(n));
         versions.extend(old.map(|version| SchemaVersion { avet: base.avet.clone(), ..version.clone() }));
-        if versions.is_empty() {
-            versions.push(SchemaVersion {
-                since: base.t(),
-                schema: base.schema.clone(),
-                avet: base.avet.clone(),
-            });
-        }
+        // The root's copy of the schema replaces this one, because other databases may share it.
+        let since = versions.pop().map_or(base.t(), |version| version.since);
+        versions.push(SchemaVersion { since, schema: base.schema.clone(), avet: base.avet.clone() });
         for version in new {
             let last = versions.last().expect("a version was pushed");
             let was_kept = |a| last.schema.attribute(a).is_some_and(|attribute| attribute.kept_in_avet());
