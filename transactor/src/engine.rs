@@ -190,6 +190,11 @@ pub trait Engine: Send + Sync + 'static {
         Err(Error::new(Code::Unsupported, "this engine does not build indexes"))
     }
 
+    /// Like [`Engine::build`], for several databases at once. Returns a result for each job, in order.
+    fn build_all(&self, jobs: &[(Self::Value, IndexJob)]) -> Vec<Result<RootRef, Error>> {
+        jobs.iter().map(|(value, job)| self.build(value, job)).collect()
+    }
+
     /// Returns a value equal to `value` that reads from `root`, with the later transactions as novelty. `name` is the
     /// database name. May block.
     ///

@@ -5,6 +5,7 @@
 
 pub(crate) mod access;
 mod collector_state;
+pub(crate) mod index_jobs;
 pub(crate) mod member_calls;
 
 use std::sync::Arc;
@@ -13,7 +14,6 @@ use std::time::Duration;
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
 use annals_transactions::errors::exists;
-use annals_transport::telemetry::metrics::{Counter, Durations};
 use annals_wire::db::not_found;
 use tokio::time::Instant;
 
@@ -25,6 +25,7 @@ use crate::replica::Replica;
 use crate::replica::committed::{Committed, DatabaseSlot};
 use crate::replica::subscribers::Subscribers;
 use access::Enforcement;
+use index_jobs::IndexJobs;
 use member_calls::{GrpcCalls, MemberCalls};
 
 pub use annals_transactions::catalog::{MAX_NAME, check_name};
@@ -40,18 +41,6 @@ pub struct GroupMember<E: Engine> {
     calls: Arc<dyn MemberCalls>,
     store: Arc<dyn SegmentStore>,
     enforcement: Arc<Enforcement>,
-}
-
-/// The index jobs of one member.
-#[derive(Default)]
-pub(crate) struct IndexJobs {
-    /// Held during a build, because two builds of one database would invalidate each other.
-    turn: tokio::sync::Mutex<()>,
-    /// The durations of the jobs that published a root.
-    pub(crate) published: Durations,
-    pub(crate) failed: Counter,
-    /// The bytes written by this member, on behalf of any leader.
-    pub(crate) written_bytes: Counter,
 }
 
 /// The components of a member.
@@ -118,16 +107,6 @@ impl<E: Engine> GroupMember<E> {
     /// The segment store of this member.
     pub(crate) fn store(&self) -> &Arc<dyn SegmentStore> {
         &self.store
-    }
-
-    /// Acquires the lock that allows one index build at a time.
-    pub(crate) async fn build_turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.jobs.turn.lock().await
-    }
-
-    /// Acquires the build lock if it is free.
-    pub(crate) fn try_build_turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
-        self.jobs.turn.try_lock().ok()
     }
 
     /// The client for index requests to other members.
@@ -220,7 +199,7 @@ impl<E: Engine> GroupMember<E> {
         request: Request,
         deadline: Instant,
     ) -> Answer {
-        if let Some(pause) = self.inner.intake.pause() {
+        if let Some(pause) = self.inner.intake.pause_for(incarnation) {
             tokio::time::sleep(pause).await;
         }
         let answer = self.inner.intake.submit_as(author, incarnation, request)?;

@@ -207,7 +207,8 @@ impl<E: Engine> Intake<E> {
         let size = request.tx_data.len();
         // Counted before it can be evaluated, so that the counter never underflows.
         let waiting = Counted::new(&self.shared.queued_bytes, size, self.shared.max_queued_bytes())?;
-        if self.shared.max_novelty_bytes.is_some_and(|max| self.shared.committed.novelty_load() > max) {
+        let pressure = |max| self.shared.committed.usage().ledger().pressure(incarnation, max);
+        if self.shared.max_novelty_bytes.is_some_and(|max| pressure(max) > max) {
             let error = Error::new(
                 Code::Overloaded,
                 "indexing is behind; new transactions are rejected until it catches up",
@@ -228,12 +229,19 @@ impl<E: Engine> Intake<E> {
     /// Returns the backpressure delay, if any, that slows writers down before they are rejected. Call once per request.
     #[must_use]
     pub fn pause(&self) -> Option<Duration> {
-        let (committed, max) = (&self.shared.committed, self.shared.max_novelty_bytes?);
-        let pause = self.shared.throttle.take(
-            committed.novelty_load(),
-            committed.usage().budget.threshold_bytes,
-            max,
-        );
+        self.pause_at(self.shared.committed.novelty_load())
+    }
+
+    /// Like [`Intake::pause`], for a request to one database. Only those that cause the backlog are delayed.
+    pub(crate) fn pause_for(&self, incarnation: Incarnation) -> Option<Duration> {
+        let pressure =
+            self.shared.committed.usage().ledger().pressure(incarnation, self.shared.max_novelty_bytes?);
+        self.pause_at(pressure)
+    }
+
+    fn pause_at(&self, load: u64) -> Option<Duration> {
+        let threshold = self.shared.committed.usage().budget.threshold_bytes;
+        let pause = self.shared.throttle.take(load, threshold, self.shared.max_novelty_bytes?);
         pause.inspect(|pause| self.tally().slowed_us.add(pause.as_micros() as u64))
     }
 

@@ -5,15 +5,16 @@
 
 pub(crate) mod changes;
 pub mod committed;
+pub(crate) mod ledger;
+mod open;
 pub mod ring;
 pub mod subscribers;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
-use annals_db::{Incarnation, Options};
+use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_transport::TraceParent;
 use annals_wire::db::incarnation_to_wire;
@@ -26,33 +27,22 @@ use crate::machine::{
 };
 use crate::raft::{Replicated, trace_contexts};
 use committed::{Committed, DatabaseSlot, Tip};
+use ledger::{Class, Ledger};
+use open::OpenedDatabase;
 use ring::{Read, RingFrame};
-
-/// How many times a member tries to open the root of a restored database before it stops.
-const OPENING_ATTEMPTS: u32 = 60;
-const OPENING_PAUSE: Duration = Duration::from_secs(1);
+use usage::CoveredFrames;
 
 /// The state machine and all state derived from it. Shared between the Raft host and the indexer.
 pub struct Replica<E: Engine> {
     engine: Arc<E>,
     committed: Arc<Committed<E>>,
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<Inner<E>>>,
 }
 
 /// The databases that an entry advances, with their new tips.
 type Tips<E> = BTreeMap<Incarnation, (Arc<DatabaseSlot<E>>, Tip<<E as Engine>::Value>)>;
 
-/// A database opened from a snapshot, with its slot and its new tip.
-struct OpenedDatabase<E: Engine> {
-    slot: Arc<DatabaseSlot<E>>,
-    tip: Tip<E::Value>,
-    /// The t that its root covers.
-    covered_t: u64,
-    stranded: bool,
-}
-
-#[derive(Default)]
-struct Inner {
+struct Inner<E: Engine> {
     machine: Machine,
     /// The root that this member reads each database from, which may not be the latest.
     adopted: BTreeMap<Incarnation, RootRef>,
@@ -60,13 +50,46 @@ struct Inner {
     snapshots: [Vec<RootHash>; 2],
     /// The roots published since the collector last took them.
     published: Vec<RootHash>,
+    /// The databases whose latest root is not adopted.
+    unadopted: BTreeSet<Incarnation>,
+    /// The databases whose root was opened without a check that this member's store has all of it.
+    unchecked: BTreeSet<Incarnation>,
+    /// The deleted databases that still have an adopted root.
+    dropped: BTreeSet<Incarnation>,
+    /// Whether no root can be adopted yet, because the member is replaying its log at startup.
+    is_starting: bool,
+    covered: CoveredFrames<E>,
     actions: Vec<Action>,
 }
 
-impl Inner {
-    fn remember_snapshot(&mut self, adopted: &BTreeMap<Incarnation, RootRef>) {
+impl<E: Engine> Inner<E> {
+    fn new() -> Self {
+        Self {
+            machine: Machine::default(),
+            adopted: BTreeMap::new(),
+            snapshots: Default::default(),
+            published: Vec::new(),
+            unadopted: BTreeSet::new(),
+            unchecked: BTreeSet::new(),
+            dropped: BTreeSet::new(),
+            is_starting: true,
+            covered: CoveredFrames::default(),
+            actions: Vec::new(),
+        }
+    }
+
+    /// Updates whether `slot` has a root to adopt.
+    fn note_root(&mut self, slot: &DatabaseSlot<E>) {
+        let adopted = self.adopted.get(&slot.incarnation).map(|root| root.number);
+        match slot.root().map(|root| root.number) > adopted {
+            true => self.unadopted.insert(slot.incarnation),
+            false => self.unadopted.remove(&slot.incarnation),
+        };
+    }
+
+    fn remember_snapshot(&mut self) {
         self.snapshots.swap(0, 1);
-        self.snapshots[0] = adopted.values().map(|root| root.hash).collect();
+        self.snapshots[0] = self.adopted.values().map(|root| root.hash).collect();
     }
 }
 
@@ -81,7 +104,7 @@ impl<E: Engine> Replica<E> {
     /// Creates a replica that has applied nothing.
     #[must_use]
     pub fn new(engine: Arc<E>, committed: Arc<Committed<E>>) -> Self {
-        Self { engine, committed, inner: Arc::default() }
+        Self { engine, committed, inner: Arc::new(Mutex::new(Inner::new())) }
     }
 
     /// The committed databases.
@@ -108,7 +131,10 @@ impl<E: Engine> Replica<E> {
         let inner = self.lock();
         let published = inner.machine.state().databases.values().flat_map(|database| &database.roots);
         let read = published.chain(inner.adopted.values()).map(|root| root.hash);
-        read.chain(inner.snapshots.iter().flatten().copied()).collect()
+        let roots: Vec<_> = read.chain(inner.snapshots.iter().flatten().copied()).collect();
+        // Commits wait for the lock, so the roots are sorted without it.
+        drop(inner);
+        roots.into_iter().collect()
     }
 
     /// Takes the roots published since the last call, including those already retired.
@@ -116,18 +142,47 @@ impl<E: Engine> Replica<E> {
         std::mem::take(&mut self.lock().published)
     }
 
-    /// Whether the root of a deleted database is retained because a snapshot may still reference it. O(databases).
+    /// The databases of a class whose latest root is not adopted.
+    pub(crate) fn unadopted(&self, class: Class) -> Vec<Arc<DatabaseSlot<E>>> {
+        let mut inner = self.lock();
+        inner.is_starting = false;
+        let mut ids = Vec::from_iter(inner.unadopted.iter().copied());
+        drop(inner);
+        ids.retain(|id| self.ledger().class(*id) == class);
+        ids.into_iter().filter_map(|id| self.committed.get(id)).collect()
+    }
+
+    /// Whether the latest root of any database is not adopted.
+    pub(crate) fn has_unadopted(&self) -> bool {
+        !self.lock().unadopted.is_empty()
+    }
+
+    /// Whether any database is unreadable until its latest root is adopted.
+    pub(crate) fn has_stranded(&self) -> bool {
+        self.lock().unadopted.iter().any(|id| self.committed.get(*id).is_some_and(|slot| slot.is_stranded()))
+    }
+
+    /// Takes the databases whose adopted root may be incomplete in this member's store.
+    pub(crate) fn take_unchecked(&self) -> BTreeSet<Incarnation> {
+        std::mem::take(&mut self.lock().unchecked)
+    }
+
+    /// Records that the adopted roots of these databases may be incomplete in this member's store.
+    pub(crate) fn mark_unchecked(&self, databases: impl IntoIterator<Item = Incarnation>) {
+        self.lock().unchecked.extend(databases);
+    }
+
+    /// Whether the root of a deleted database is retained because a snapshot may still reference it.
     #[must_use]
     pub fn keeps_dropped(&self) -> bool {
-        self.lock().adopted.keys().any(|incarnation| self.committed.get(*incarnation).is_none())
+        !self.lock().dropped.is_empty()
     }
 
     /// Releases the roots that only earlier snapshots reference. The snapshot on disk must cover all adopted roots.
     pub fn forget_snapshots(&self) {
         let mut inner = self.lock();
-        let adopted = inner.adopted.clone();
-        inner.remember_snapshot(&adopted);
-        inner.remember_snapshot(&adopted);
+        inner.remember_snapshot();
+        inner.remember_snapshot();
     }
 
     /// The superseded roots of each database. O(databases).
@@ -158,8 +213,9 @@ impl<E: Engine> Replica<E> {
             (self.engine.rebase(&before.value, &root, &slot.name)?, before.t, before.lineage)
         };
         let mut inner = self.lock();
-        if inner.adopted.get(&incarnation).is_some_and(|adopted| adopted.number >= root.number) {
-            // A concurrent call already adopted it.
+        let is_adopted = inner.adopted.get(&incarnation).is_some_and(|adopted| adopted.number >= root.number);
+        if is_adopted || self.committed.get(incarnation).is_none_or(|current| !Arc::ptr_eq(&current, &slot)) {
+            // A concurrent call already adopted it, or the database was deleted.
             return Ok(());
         }
         let mut tip = slot.tip();
@@ -176,12 +232,13 @@ impl<E: Engine> Replica<E> {
         tip.value = value;
         slot.begin_line(tip);
         slot.strand(false);
-        slot.ring().cover(root.covers_t);
+        self.cover(&mut inner, &slot, root.covers_t);
         if self.engine.has_excised(&before.value) {
             slot.ring().forget_covered();
         }
         inner.adopted.insert(incarnation, root);
-        self.count_novelty(&inner);
+        inner.note_root(&slot);
+        inner.unchecked.extend(stranded.then_some(incarnation));
         Ok(())
     }
 
@@ -198,26 +255,36 @@ impl<E: Engine> Replica<E> {
     /// The database that prevents purging the log, if the pinned part exceeds `bytes`.
     #[must_use]
     pub fn pinning(&self, bytes: u64) -> Option<Arc<DatabaseSlot<E>>> {
-        let inner = self.lock();
-        let (pinned, by) = inner.machine.pinned(&inner.adopted);
-        if pinned as u64 <= bytes { None } else { self.committed.get(by?) }
+        let ledger = self.ledger();
+        let oldest = [Class::Small, Class::Large].map(|class| ledger.pinning(class, bytes).next());
+        drop(ledger);
+        self.committed.get(oldest.into_iter().max()??.1)
     }
 
-    fn uncovered(&self, inner: &Inner, slot: &DatabaseSlot<E>) -> u64 {
+    fn uncovered(&self, inner: &Inner<E>, slot: &DatabaseSlot<E>) -> u64 {
         slot.ring().uncovered_bytes(inner.adopted.get(&slot.incarnation).map_or(0, |root| root.covers_t))
     }
 
-    fn count_novelty(&self, inner: &Inner) {
-        let slots = self.committed.all();
-        self.committed.set_novelty_bytes(slots.iter().map(|slot| self.uncovered(inner, slot)).sum());
-        self.committed.usage().recount(&*self.engine, &slots);
+    /// Releases the transactions up to `t`, which the value of `slot` no longer holds as novelty.
+    fn cover(&self, inner: &mut Inner<E>, slot: &Arc<DatabaseSlot<E>>, t: u64) {
+        let (tip, mut ring) = (slot.tip(), slot.ring());
+        let (covered, left) = (ring.bytes_to_cover(t), ring.uncovered_bytes(t));
+        ring.cover(t);
+        drop(ring);
+        let datoms = self.engine.novelty_datoms(&tip.value);
+        self.ledger().reduce(slot.incarnation, tip.t.saturating_sub(t), left, datoms);
+        inner.covered.add(slot, t, covered, self.committed.usage().budget.feed_bytes);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.committed.usage().ledger()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner<E>> {
         self.inner.lock().expect("a replica that panicked stops the member")
     }
 
-    fn perform(&self, inner: &mut Inner) -> Result<(), Error> {
+    fn perform(&self, inner: &mut Inner<E>) -> Result<(), Error> {
         let mut tips: Tips<E> = BTreeMap::new();
         for action in std::mem::take(&mut inner.actions) {
             match action {
@@ -228,18 +295,12 @@ impl<E: Engine> Replica<E> {
                 Action::Dropped(incarnation) => {
                     // Its root stays adopted, because the next snapshot may be of a state that still has the database.
                     tips.remove(&incarnation);
-                    if let Some(slot) = self.committed.remove(incarnation) {
-                        self.committed.take_novelty_bytes(self.uncovered(inner, &slot));
-                        self.committed.usage().changed(self.engine.novelty_datoms(&slot.tip().value), 0);
-                    }
+                    self.committed.remove(incarnation);
+                    self.ledger().reduce(incarnation, 0, 0, 0);
+                    inner.unadopted.remove(&incarnation);
+                    inner.dropped.extend(inner.adopted.contains_key(&incarnation).then_some(incarnation));
                 }
-                Action::Published(incarnation, root) => {
-                    inner.published.push(root.hash);
-                    if let Some(slot) = self.committed.get(incarnation) {
-                        slot.set_tip(Tip { root: Some(root), ..slot.tip() });
-                        self.committed.moved([incarnation]);
-                    }
-                }
+                Action::Published(incarnation, root) => self.publish(inner, incarnation, root),
             }
         }
         let moved: Vec<Incarnation> = tips.keys().copied().collect();
@@ -250,7 +311,22 @@ impl<E: Engine> Replica<E> {
         Ok(())
     }
 
-    fn advance(&self, inner: &Inner, tips: &mut Tips<E>, frame: &CommittedTx) -> Result<(), Error> {
+    fn publish(&self, inner: &mut Inner<E>, incarnation: Incarnation, root: RootRef) {
+        inner.published.push(root.hash);
+        let Some(slot) = self.committed.get(incarnation) else { return };
+        slot.set_tip(Tip { root: Some(root), ..slot.tip() });
+        inner.note_root(&slot);
+        let is_overloaded = || self.committed.novelty_load() > self.committed.usage().budget.max_load();
+        if inner.is_starting && inner.unadopted.contains(&incarnation) && is_overloaded() {
+            // The log may hold more than fits into memory. The database is opened at its latest root afterwards.
+            slot.strand(true);
+            slot.begin_line(Tip { value: self.engine.empty(incarnation, slot.options), ..slot.tip() });
+            self.cover(inner, &slot, root.covers_t);
+        }
+        self.committed.moved([incarnation]);
+    }
+
+    fn advance(&self, inner: &Inner<E>, tips: &mut Tips<E>, frame: &CommittedTx) -> Result<(), Error> {
         let entry = match tips.entry(frame.incarnation) {
             std::collections::btree_map::Entry::Occupied(entry) => entry.into_mut(),
             std::collections::btree_map::Entry::Vacant(entry) => {
@@ -266,7 +342,6 @@ impl<E: Engine> Replica<E> {
         // After a restart, the log may repeat transactions that the adopted root covers. They only advance the lineage.
         let covered = inner.adopted.get(&frame.incarnation).is_some_and(|root| frame.t <= root.covers_t);
         if !covered {
-            let datoms = self.engine.novelty_datoms(&tip.value);
             tip.value = match slot.take_expected(frame.lineage) {
                 Some(value) => value,
                 None if slot.is_stranded() => tip.value.clone(),
@@ -277,8 +352,11 @@ impl<E: Engine> Replica<E> {
                 })?,
             };
             slot.ring().push(ring_frame(frame));
-            self.committed.add_novelty_bytes(frame.body.len() as u64);
-            self.committed.usage().changed(datoms, self.engine.novelty_datoms(&tip.value));
+            self.ledger().add(
+                frame.incarnation,
+                frame.body.len() as u64,
+                self.engine.novelty_datoms(&tip.value),
+            );
         }
         tip.t = frame.t;
         tip.lineage = frame.lineage;
@@ -287,7 +365,7 @@ impl<E: Engine> Replica<E> {
     }
 
     /// Creates the slot of a new database, either empty or from a root.
-    fn create(&self, inner: &mut Inner, incarnation: Incarnation) -> Result<(), Error> {
+    fn create(&self, inner: &mut Inner<E>, incarnation: Incarnation) -> Result<(), Error> {
         let Some(database) = inner.machine.state().databases.get(&incarnation).cloned() else {
             return Ok(());
         };
@@ -305,71 +383,12 @@ impl<E: Engine> Replica<E> {
         if let Some(root) = root.filter(|_| !stranded) {
             slot.reopen(tip, root.covers_t);
             inner.adopted.insert(incarnation, root);
+            inner.unchecked.insert(incarnation);
         }
+        inner.dropped.remove(&incarnation);
+        inner.note_root(&slot);
         self.committed.insert(Arc::new(slot));
         Ok(())
-    }
-
-    /// Retries, because this member may not be in the majority that stores the root. Returns `None` if the root no
-    /// longer exists.
-    fn open_with_retries(
-        &self,
-        incarnation: Incarnation,
-        options: Options,
-        root: &RootRef,
-    ) -> Result<Option<E::Value>, Error> {
-        for _ in 1..OPENING_ATTEMPTS {
-            match self.open_if_there(incarnation, options, root) {
-                Err(error) if matches!(error.code(), Code::SegmentUnavailable | Code::Storage) => {
-                    tracing::warn!(%error, "cannot read a restored database yet; retrying");
-                    std::thread::sleep(OPENING_PAUSE);
-                }
-                opened => return opened,
-            }
-        }
-        self.open_if_there(incarnation, options, root)
-    }
-
-    /// Opens a database at a root, or returns `None` if no member has that root. A member that replays its log or was
-    /// down for long encounters superseded roots, and continues from the latest root in the log.
-    fn open_if_there(
-        &self,
-        incarnation: Incarnation,
-        options: Options,
-        root: &RootRef,
-    ) -> Result<Option<E::Value>, Error> {
-        match self.engine.open(incarnation, options, root) {
-            Err(error) if is_gone(&error) => {
-                tracing::info!(%error, "root no longer exists; the database will be read from a newer root");
-                Ok(None)
-            }
-            opened => opened.map(Some),
-        }
-    }
-
-    /// Opens each database of a snapshot at its root. A database that is already known keeps its slot.
-    fn open_all(
-        &self,
-        state: &State,
-        adopted: &BTreeMap<Incarnation, RootRef>,
-    ) -> Result<Vec<OpenedDatabase<E>>, Error> {
-        let open = |(incarnation, database): (&Incarnation, &Database)| {
-            let options: Options = database.options;
-            let value = match adopted.get(incarnation) {
-                Some(root) => self.open_if_there(*incarnation, options, root)?,
-                None => Some(self.engine.empty(*incarnation, options)),
-            };
-            let stranded = value.is_none();
-            let value = value.unwrap_or_else(|| self.engine.empty(*incarnation, options));
-            let (t, lineage, instant) = (database.t, database.lineage, database.last_instant);
-            let tip = Tip { value, t, lineage, instant, root: database.root().copied() };
-            let slot = self.committed.get(*incarnation).unwrap_or_else(|| {
-                Arc::new(DatabaseSlot::new(*incarnation, database.name.clone(), options, tip.clone()))
-            });
-            let covered_t = adopted.get(incarnation).map_or(0, |root| root.covers_t);
-            Ok(OpenedDatabase { slot, tip, covered_t, stranded })
-        };
-        state.databases.iter().map(open).collect()
     }
 }
 
@@ -377,6 +396,7 @@ impl<E: Engine> Replicated for Replica<E> {
     fn apply(&mut self, position: LogPosition, command: &Bytes) -> Result<CommandResult, Error> {
         let mut inner = self.lock();
         let inner = &mut *inner;
+        self.ledger().begin_entry(command.len() as u64);
         let result = inner.machine.apply(position, command.clone(), &mut inner.actions).map_err(|error| {
             unknown(format!("entry {} cannot be applied by this version: {error}", position.index))
         })?;
@@ -395,10 +415,11 @@ impl<E: Engine> Replicated for Replica<E> {
         let inner = &mut *inner;
         let checkpoint = inner.machine.checkpoint(&inner.adopted);
         if checkpoint.is_some() {
-            let adopted = inner.adopted.clone();
-            inner.remember_snapshot(&adopted);
+            inner.remember_snapshot();
         }
-        inner.adopted.retain(|incarnation, _| inner.machine.remembers(*incarnation));
+        for forgotten in inner.dropped.extract_if(.., |incarnation| !inner.machine.remembers(*incarnation)) {
+            inner.adopted.remove(&forgotten);
+        }
         checkpoint
     }
 
@@ -411,25 +432,25 @@ impl<E: Engine> Replicated for Replica<E> {
         self.committed.set_rules(state.rules());
         // Set before any new t is visible, so that rejections from an older epoch are not released against it.
         self.committed.set_epoch(state.epoch);
-        inner.remember_snapshot(&adopted);
         inner.adopted = adopted;
+        inner.remember_snapshot();
+        inner.unadopted.clear();
+        inner.dropped.clear();
+        inner.covered = CoveredFrames::default();
+        *self.ledger() = Ledger::new(self.committed.usage().budget);
         for OpenedDatabase { slot, tip, covered_t, stranded } in &opened {
             slot.strand(*stranded);
             slot.reopen(tip.clone(), *covered_t);
             if *stranded {
                 inner.adopted.remove(&slot.incarnation);
             }
+            inner.note_root(slot);
+            inner.unchecked.insert(slot.incarnation);
         }
         self.committed.replace(opened.into_iter().map(|opened| opened.slot));
         inner.machine.install(position.unwrap_or_default(), state);
-        self.count_novelty(&inner);
         Ok(())
     }
-}
-
-/// Whether every node that could have a segment has responded that it does not.
-fn is_gone(error: &Error) -> bool {
-    error.code() == Code::SegmentUnavailable && error.detail("segment").is_some()
 }
 
 /// The error for data with a valid checksum but an unknown format, which a newer version wrote.

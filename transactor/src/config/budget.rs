@@ -1,7 +1,8 @@
 //! Divides the memory limit of a transactor among the parts that grow with load. All databases share each part.
 //!
 //! The segment cache takes a quarter. Novelty gets only a 48th, because it is measured in encoded bytes: with
-//! its events, its sorted runs and the buffers of an index job, it occupies up to half of the limit.
+//! its events, its sorted runs and the buffers of an index job, it occupies up to half of the limit. The
+//! databases that have little novelty each share a reserve of a tenth, which occupies up to a quarter.
 
 use super::IndexConfig;
 
@@ -13,6 +14,8 @@ const MIB: u64 = 1 << 20;
 const SHARES: u64 = 48;
 /// The memory limit divided by this is the maximum number of datoms in novelty.
 const LIMIT_PER_DATOM: u64 = 768;
+/// The memory limit divided by this is the size of the reserve.
+const LIMIT_PER_RESERVE: u64 = 10;
 
 /// The sizes that derive from the memory limit, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +26,10 @@ pub(crate) struct MemoryBudget {
     pub(crate) novelty_bytes: u64,
     /// The minimum that a datom counts towards both amounts. It may encode in 3 bytes, and still occupies 200.
     pub(crate) datom_bytes: u64,
+    /// The novelty up to which a database is small. An index job for less is mostly overhead.
+    pub(crate) small_bytes: u64,
+    /// The total novelty of the small databases that starts their index jobs.
+    pub(crate) reserve_bytes: u64,
     /// The newest part of the Raft log, which is cached, and retained even if roots cover it.
     pub(crate) log_bytes: u64,
     /// The transactions that feed buffers retain although roots cover them.
@@ -34,9 +41,9 @@ pub(crate) struct MemoryBudget {
 }
 
 impl Default for MemoryBudget {
-    /// The budget of a member with ample memory.
+    /// The budget of a member with ample memory. It has no reserve, because its thresholds are configured elsewhere.
     fn default() -> Self {
-        Self::new(u64::MAX, 0, None, None)
+        Self { small_bytes: 0, reserve_bytes: 0, ..Self::new(u64::MAX, 0, None, None) }
     }
 }
 
@@ -51,9 +58,14 @@ impl MemoryBudget {
         let novelty_bytes =
             max.unwrap_or(share.max(threshold.unwrap_or(0).saturating_mul(4)).min(ample.max_bytes));
         let is_derived = threshold.is_none() && max.is_none();
+        let threshold_bytes =
+            threshold.unwrap_or((share / 4).min(novelty_bytes / 2).min(ample.threshold_bytes));
+        // A configured maximum applies to all novelty.
+        let has_reserve = u64::from(max.is_none());
         Self {
-            threshold_bytes: threshold
-                .unwrap_or((share / 4).min(novelty_bytes / 2).min(ample.threshold_bytes)),
+            threshold_bytes,
+            small_bytes: has_reserve * (threshold_bytes / 4).min(MIB),
+            reserve_bytes: has_reserve * (limit / LIMIT_PER_RESERVE).min(2048 * MIB),
             novelty_bytes,
             datom_bytes: if is_derived { novelty_bytes / (limit / LIMIT_PER_DATOM) } else { 0 },
             log_bytes: share.min(128 * MIB),
@@ -62,6 +74,11 @@ impl MemoryBudget {
             queued_bytes: share.clamp(16 * MIB, 64 * MIB),
             read_ahead_bytes: share.clamp(32 * MIB, 256 * MIB),
         }
+    }
+
+    /// The load of novelty that a member exceeds only if it cannot help it. A follower has no backpressure.
+    pub(crate) fn max_load(&self) -> u64 {
+        self.novelty_bytes.saturating_mul(2)
     }
 }
 

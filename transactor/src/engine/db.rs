@@ -1,17 +1,20 @@
 //! The production implementation of [`Engine`].
 
+mod batch;
 mod index_jobs;
 mod rate_limiter;
 mod segment_store;
 mod store_marker;
 
-use std::sync::{Arc, OnceLock};
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use annals_db::segment::{Base, Build, Hash};
+use annals_db::segment::{Base, Hash};
 use annals_db::tx::recorded_principal;
 use annals_db::{Db, Functions, Incarnation, Limits, Options, T, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
+use annals_store::parallel::in_parts;
 use annals_store::{Probe, RemoteSegments, Store};
 use annals_transactions::{Evaluated, Evaluator};
 use annals_transport::SegmentSource;
@@ -24,7 +27,7 @@ use super::job_progress::JobProgress;
 use super::{Author, CommittedRequest, Decision, Engine, IndexJob, Request, SegmentStore};
 use crate::config::Config;
 use crate::machine::{RootRef, Tx};
-use index_jobs::{IndexJobs, ProgressSink};
+use index_jobs::IndexJobs;
 use rate_limiter::RateLimiter;
 use store_marker::StoreMarker;
 
@@ -58,10 +61,12 @@ pub struct DbEngine {
     rate_limiter: RateLimiter,
     index_jobs: IndexJobs,
     policies: Policies,
+    /// The databases whose names this process has written to the store. Repeating that takes five requests.
+    named: Mutex<HashSet<Incarnation>>,
 }
 
 annals_db::thread_safe! {
-    DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, policies
+    DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, policies, named
 }
 
 impl Default for DbEngine {
@@ -76,6 +81,7 @@ impl Default for DbEngine {
             rate_limiter: RateLimiter::default(),
             index_jobs: IndexJobs::default(),
             policies: Policies::default(),
+            named: Mutex::default(),
         }
     }
 }
@@ -175,6 +181,10 @@ impl DbEngine {
         Ok(store.open_root(incarnation, hash)?.0)
     }
 
+    fn named(&self) -> MutexGuard<'_, HashSet<Incarnation>> {
+        self.named.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn store(&self) -> Result<&Store, Error> {
         let none = || {
             Error::new(Code::Unsupported, "this member runs in memory and has no indexes")
@@ -253,20 +263,17 @@ impl Engine for DbEngine {
     }
 
     fn build(&self, value: &Db, job: &IndexJob) -> Result<RootRef, Error> {
-        let store = self.store()?;
-        if let Some(base) = value.base() {
-            // The new root reuses segments of the old one, which a newly configured store may not have yet.
-            store.fill(base.hash, false)?;
-        }
-        let build = Build { incarnation: job.incarnation, raft_index: job.build };
-        let mut sink = store.sink();
-        let mut followed = ProgressSink { sink: &mut sink, progress: &job.progress };
-        let built = annals_db::build::build(value, build, job.lineage, &mut followed);
-        // This thread may now be idle, and the allocator would keep the buffers of the job.
+        self.build_all(&[(value.clone(), job.clone())]).pop().expect("one result for each job")
+    }
+
+    fn build_all(&self, jobs: &[(Db, IndexJob)]) -> Vec<Result<RootRef, Error>> {
+        let built = match self.store() {
+            Ok(store) => in_parts(jobs, store.concurrency(), |jobs| batch::build(store, jobs)),
+            Err(error) => return vec![Err(error); jobs.len()],
+        };
+        // This thread may now be idle, and the allocator would keep the buffers of the jobs.
         memory::release_free();
-        let hash = built.map_err(|error| self.write_failed(error))?;
-        store.claim(hash);
-        Ok(RootRef { number: job.number, hash: hash.0, covers_t: value.basis().0, lineage: job.lineage })
+        built.into_iter().map(|root| root.map_err(|error| self.write_failed(error))).collect()
     }
 
     fn rebase(&self, value: &Db, root: &RootRef, name: &str) -> Result<Db, Error> {
@@ -275,7 +282,12 @@ impl Engine for DbEngine {
             log_purge_failure(self.store()?.tidy(&base));
         }
         let value = value.adopt(base)?;
-        self.register_root(value.incarnation(), root, name)?;
+        if self.named().contains(&value.incarnation()) {
+            self.store()?.put_root(value.incarnation(), root.number, &Hash(root.hash))?;
+        } else {
+            self.register_root(value.incarnation(), root, name)?;
+            self.named().insert(value.incarnation());
+        }
         Ok(value)
     }
 

@@ -61,6 +61,23 @@ pub trait SegmentStore: Send + Sync {
     /// No reachable node has a segment; storage errors.
     fn fetch_missing(&self, root: &RootHash, thorough: bool) -> Result<(), Error>;
 
+    /// The number of threads over which the operations for many databases should be spread.
+    fn concurrency(&self) -> usize {
+        1
+    }
+
+    /// Announces calls of [`SegmentStore::fetch_missing`] for these roots, so that the store can do their work in one
+    /// batch. Those calls report any error. Blocks.
+    fn prepare_fetches(&self, roots: &[RootHash]) {
+        let _ = roots;
+    }
+
+    /// Announces the adoption of published roots, each with its database and that one's name, so that the store can
+    /// fetch and register them in one batch. The adoptions report any error. Blocks.
+    fn prepare_adoptions(&self, roots: &[(Incarnation, &str, RootRef)]) {
+        let _ = roots;
+    }
+
     /// Whether a read did not find a segment that the store should contain. A thorough
     /// [`SegmentStore::fetch_missing`] repairs this.
     fn has_missing_segments(&self) -> bool;

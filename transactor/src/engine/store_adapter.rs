@@ -67,6 +67,18 @@ impl<E: Engine> SegmentStore for StoreAdapter<E> {
         self.0.hold(root, thorough)
     }
 
+    fn concurrency(&self) -> usize {
+        self.0.segment_store().concurrency()
+    }
+
+    fn prepare_fetches(&self, roots: &[RootHash]) {
+        self.0.segment_store().prepare_fetches(roots);
+    }
+
+    fn prepare_adoptions(&self, roots: &[(Incarnation, &str, RootRef)]) {
+        self.0.segment_store().prepare_adoptions(roots);
+    }
+
     fn has_missing_segments(&self) -> bool {
         self.0.is_lacking()
     }

@@ -32,17 +32,17 @@ pub(crate) trait MemberCalls: Send + Sync + 'static {
     /// The member's error, or `UNREACHABLE`.
     async fn hold(&self, id: NodeId, roots: &[RootHash], thorough: bool) -> Result<(), Error>;
 
-    /// Has a member write the index that was announced as `build`.
+    /// Has a member write the indexes of some databases, each with the number of its build. Returns their roots in
+    /// order. A member of an earlier release writes only the first.
     ///
     /// # Errors
     /// The member's error, or `UNREACHABLE`.
     async fn build(
         &self,
         id: NodeId,
-        incarnation: Incarnation,
-        build: u64,
+        builds: &[(Incarnation, u64)],
         progress: &JobProgress,
-    ) -> Result<RootRef, Error>;
+    ) -> Result<Vec<RootRef>, Error>;
 }
 
 /// The gRPC implementation.
@@ -88,12 +88,17 @@ impl MemberCalls for GrpcCalls {
     async fn build(
         &self,
         id: NodeId,
-        incarnation: Incarnation,
-        build: u64,
+        builds: &[(Incarnation, u64)],
         progress: &JobProgress,
-    ) -> Result<RootRef, Error> {
+    ) -> Result<Vec<RootRef>, Error> {
         let refused = |status| annals_wire::from_status(&status);
-        let request = v1::BuildIndexRequest { incarnation: incarnation_to_wire(incarnation), build };
+        let mut requests = builds.iter().map(|&(incarnation, build)| v1::BuildIndexRequest {
+            incarnation: incarnation_to_wire(incarnation),
+            build,
+            more: Vec::new(),
+        });
+        let Some(first) = requests.next() else { return Ok(Vec::new()) };
+        let request = v1::BuildIndexRequest { more: requests.collect(), ..first };
         let (mut client, mut deadline) = (self.client(id)?, Instant::now() + STALLED_AFTER);
         let stalled = |_| Error::new(Code::Unreachable, "the member's index job has stalled");
         let opened = timeout_at(deadline, client.build_index(request)).await;
@@ -108,7 +113,7 @@ impl MemberCalls for GrpcCalls {
                 progress.note(answer.written_bytes);
             }
             if !answer.root_hash.is_empty() {
-                return root_of(&answer);
+                return [&answer].into_iter().chain(&answer.more).map(root_of).collect();
             }
         }
     }

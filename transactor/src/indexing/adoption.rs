@@ -1,75 +1,107 @@
 //! Root adoption: each member independently switches to the latest published roots, and discards the novelty and the
 //! log that they cover.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
+use annals_edn::Error;
+use annals_store::parallel::for_each;
+
 use crate::engine::Engine;
-use crate::group::{GroupMember, blocking};
+use crate::group::{GroupMember, Parts, blocking};
+use crate::machine::RootRef;
+use crate::replica::committed::DatabaseSlot;
 
 /// How often the amount of novelty is checked during an adoption.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of roots that are adopted together.
+const BATCH: usize = 128;
 
-/// Adopts every newer root, then truncates the log as far as the roots allow. Returns false if a root could not be
-/// adopted yet.
-pub(crate) async fn adopt_published<E: Engine>(group: &GroupMember<E>) -> bool {
-    let (mut renewed, mut all, mut excised) = (Vec::new(), true, false);
-    for slot in group.committed().all() {
-        let Some(root) = slot.tip().root else { continue };
-        let adopted = group.parts().replica.adopted(slot.incarnation);
-        if adopted.is_some_and(|adopted| adopted.number >= root.number) {
-            continue;
-        }
-        if slot.t() < root.covers_t {
-            all = false;
-            continue;
-        }
-        let (replica, incarnation) = (group.parts().replica.clone(), slot.incarnation);
-        let excises = group.parts().engine.has_excised(&slot.tip().value);
-        let adopted = tokio::select! {
-            biased;
-            adopted = blocking(group, move || replica.adopt(incarnation, root)) => adopted,
-            never = bound_novelty(group) => match never {},
-        };
-        match adopted {
-            Ok(()) => {
-                renewed.push(incarnation);
-                excised |= excises;
-            }
-            Err(error) => {
-                all = false;
-                tracing::warn!(database = slot.name, %error, "could not adopt root; will retry");
+/// Adopts the latest roots of `slots`, then truncates the log as far as the roots allow. Returns false if a root could
+/// not be adopted yet.
+pub(crate) async fn adopt<E: Engine>(group: &GroupMember<E>, slots: &[Arc<DatabaseSlot<E>>]) -> bool {
+    let Parts { replica, engine, raft, .. } = group.parts();
+    let is_new = |(slot, root): &(Arc<DatabaseSlot<E>>, RootRef)| {
+        replica.adopted(slot.incarnation).is_none_or(|adopted| adopted.number < root.number)
+    };
+    let roots = slots.iter().filter_map(|slot| Some((slot.clone(), slot.root()?))).filter(is_new);
+    let (roots, early): (Vec<_>, Vec<_>) = roots.partition(|(slot, root)| slot.t() >= root.covers_t);
+    let (mut renewed, mut all, mut excised) = (BTreeSet::new(), early.is_empty(), false);
+    for some in roots.chunks(BATCH) {
+        let excises: Vec<_> = some.iter().map(|(slot, _)| engine.has_excised(&slot.tip().value)).collect();
+        for (((slot, _), excises), adopted) in
+            some.iter().zip(excises).zip(adopt_batch(group, some.to_vec()).await)
+        {
+            match adopted {
+                Ok(()) => {
+                    renewed.insert(slot.incarnation);
+                    excised |= excises;
+                }
+                Err(error) => {
+                    all = false;
+                    tracing::warn!(database = slot.name, %error, "could not adopt root; will retry");
+                }
             }
         }
     }
     let store = group.store().clone();
     if !all || store.is_absent() {
+        let is_missing = replica.has_unadopted();
         let look = move || {
-            store.update_presence(!all);
+            store.update_presence(is_missing);
             Ok(())
         };
         drop(blocking(group, look).await);
     }
     if excised {
-        group.parts().raft.begin_sweep().await;
+        raft.begin_sweep().await;
     }
     if !renewed.is_empty() {
+        group.index_jobs().want_snapshot();
         // If another database pins the log, there may be no new snapshot to wait for.
-        match group.parts().replica.pinning(0).is_none_or(|slot| renewed.contains(&slot.incarnation)) {
-            true => group.parts().raft.snapshot().await,
-            false => drop(group.parts().raft.request_snapshot().await),
+        truncate_log(group, replica.pinning(0).is_none_or(|slot| renewed.contains(&slot.incarnation))).await;
+        group.index_jobs().adopted.notify_one();
+    }
+    all
+}
+
+/// Takes a snapshot if one is due, and purges the log that an earlier one covers, or this one if it `waits` for it.
+pub(super) async fn truncate_log<E: Engine>(group: &GroupMember<E>, waits: bool) {
+    let raft = &group.parts().raft;
+    if group.index_jobs().take_snapshot_turn(group.committed().count()) {
+        match waits {
+            true => raft.snapshot().await,
+            false => drop(raft.request_snapshot().await),
         }
     }
-    group.parts().raft.trim_log().await;
-    all
+    raft.trim_log().await;
+}
+
+/// Returns a result for each root.
+async fn adopt_batch<E: Engine>(
+    group: &GroupMember<E>,
+    roots: Vec<(Arc<DatabaseSlot<E>>, RootRef)>,
+) -> Vec<Result<(), Error>> {
+    let (replica, store, count) = (group.parts().replica.clone(), group.store().clone(), roots.len());
+    let work = move || {
+        let named = roots.iter().map(|(slot, root)| (slot.incarnation, slot.name.as_str(), *root));
+        store.prepare_adoptions(&Vec::from_iter(named));
+        Ok(for_each(&roots, store.concurrency(), |(slot, root)| replica.adopt(slot.incarnation, *root)))
+    };
+    tokio::select! {
+        biased;
+        adopted = blocking(group, work) => adopted.unwrap_or_else(|error| vec![Err(error); count]),
+        never = bound_novelty(group) => match never {},
+    }
 }
 
 /// Stops applying the log once novelty is far above its maximum, until dropped. The leader's backpressure does not
 /// protect a follower that catches up, or that fetches the segments of a root slowly.
 async fn bound_novelty<E: Engine>(group: &GroupMember<E>) -> Infallible {
     let committed = group.committed();
-    let most = committed.usage().budget.novelty_bytes.saturating_mul(2);
-    while committed.novelty_load() <= most {
+    while committed.novelty_load() <= committed.usage().budget.max_load() {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
     let _paused = group.parts().raft.pause_applying().await;

@@ -27,8 +27,13 @@ use crate::machine::{Command, RootHash};
 
 /// The maximum interval between refreshes of the live roots.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// The maximum number of retirement commands per round.
-const BATCH: usize = 256;
+/// The number of retirement commands in flight.
+const BATCH: usize = 64;
+/// A collection takes time in proportion to the whole store, so the pause after it is this many times as long.
+const PAUSE_FACTOR: u32 = 10;
+/// A collection starts only while no segments are being received, which a busy member checks this many times.
+const START_ATTEMPTS: u32 = 20;
+const START_RETRY: Duration = Duration::from_millis(50);
 /// In a shared store, another process may be writing segments that the collector does not know about.
 const SHARED_STORE_MIN_AGE: Duration = Duration::from_secs(86_400);
 /// A collection skips recent segments, so another one is due after this long even if nothing changes.
@@ -62,11 +67,16 @@ pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) ->
             "this member started too recently to collect garbage; {left} s remaining"
         )));
     }
-    let (roots, _) = refresh(group).await;
-    let store = group.store().clone();
-    let min_age = if store.is_local() { state.retention } else { state.retention.max(SHARED_STORE_MIN_AGE) };
-    let collected = blocking(group, move || store.collect_garbage(&roots, min_age, dry_run)).await?;
-    collected.ok_or_else(|| not_yet("this member is still receiving segments".to_owned()))
+    let is_local = group.store().is_local();
+    let min_age = if is_local { state.retention } else { state.retention.max(SHARED_STORE_MIN_AGE) };
+    for _ in 0..START_ATTEMPTS {
+        let ((roots, _), store) = (refresh(group).await, group.store().clone());
+        match blocking(group, move || store.collect_garbage(&roots, min_age, dry_run)).await? {
+            Some(collected) => return Ok(collected),
+            None => sleep(START_RETRY).await,
+        }
+    }
+    Err(not_yet("this member is still receiving segments".to_owned()))
 }
 
 /// Extends the retention of leased roots. An expired root may be partly deleted, so it is not revived.
@@ -110,6 +120,7 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
     let mut ticks = interval(MAX_POLL_INTERVAL.min(collector.retention.max(Duration::from_secs(1))));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut has_changed, mut collected, mut living) = (false, None, HashSet::new());
+    let mut paused_until = Instant::now();
     loop {
         ticks.tick().await;
         let leads = group.parts().raft.leadership().borrow().is_some();
@@ -119,13 +130,15 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
         if leads {
             retire(group).await;
         }
-        let is_due = has_changed || is_long_ago(collected, Instant::now());
+        let begun = Instant::now();
+        let is_due = begun >= paused_until && (has_changed || is_long_ago(collected, begun));
         if !is_due || collector.warm_up_left().is_some() || !(leads || store.is_local()) {
             continue;
         }
         match collect(group, false).await {
             Ok(Collected { removed, removed_bytes, kept, .. }) => {
                 (has_changed, collected) = (false, Some(Instant::now()));
+                paused_until = Instant::now() + begun.elapsed() * PAUSE_FACTOR;
                 if removed > 0 {
                     tracing::info!(removed, removed_bytes, kept, "deleted unreferenced segments");
                 }
@@ -214,9 +227,11 @@ fn scrub_next(store: &dyn SegmentStore, walk: &mut Walk) -> Result<Option<usize>
 
 /// Removes superseded roots from the replicated state.
 async fn retire<E: Engine>(group: &GroupMember<E>) {
-    for replaced in group.parts().replica.replaced_roots().into_iter().take(BATCH) {
+    let commands: Vec<_> =
+        group.parts().replica.replaced_roots().into_iter().map(Command::RetireRoots).collect();
+    for some in commands.chunks(BATCH) {
         // The next round retries.
-        if group.command(&Command::RetireRoots(replaced)).await.is_err() {
+        if join_all(some.iter().map(|command| group.command(command))).await.iter().any(Result::is_err) {
             return;
         }
     }

@@ -1,18 +1,19 @@
-//! One index job. It is announced in the log, run by a follower if possible, and published once a majority has stored
-//! its segments.
+//! A batch of index jobs. Each is announced in the log, run by a follower if possible, and published once a majority has
+//! stored its segments. The jobs of a batch share their requests and their syncs, but fail independently.
 //!
 //! The leader evaluates, replicates and syncs transactions, and an index job occupies a core for seconds, or for half a
-//! minute when it rewrites a large database. The job therefore runs on the leader's preferred successor. If there is
-//! none, or it fails, the leader runs the job itself.
+//! minute when it rewrites a large database. The jobs therefore run on the leader's preferred successor. If there is
+//! none, or it fails, the leader runs them itself.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::adoption::adopt_published;
+use super::adoption::adopt;
 use crate::engine::job_progress::{CancelOnDrop, JobProgress};
 use crate::engine::{Engine, IndexJob};
 use crate::group::{GroupMember, blocking};
@@ -20,128 +21,183 @@ use crate::machine::{BuildStart, Command, CommandResult, PublishRoot, Refusal, R
 use crate::raft::NodeId;
 use crate::replica::committed::DatabaseSlot;
 
+/// The maximum number of jobs in a batch.
+pub(super) const MAX_JOBS: usize = 128;
 /// The time for a follower to apply what the leader has committed.
 const CATCH_UP: Duration = Duration::from_secs(5);
 
-/// Builds and publishes an index of everything committed. The caller holds the build lock.
-pub(crate) async fn build<E: Engine>(
+/// The state of the job of one database.
+struct Job<E: Engine> {
+    slot: Arc<DatabaseSlot<E>>,
+    base: Option<RootRef>,
+    /// The number of its build, while that is announced.
+    build: Option<u64>,
+    outcome: Option<Result<RootRef, Error>>,
+}
+
+/// Builds and publishes indexes of everything committed to `slots`, up to [`MAX_JOBS`]. It skips the databases that have
+/// a job already or need none, and returns the outcomes of the others. The caller holds the turn of their class.
+pub(super) async fn build<E: Engine>(
     group: &GroupMember<E>,
-    slot: &Arc<DatabaseSlot<E>>,
-) -> Result<RootRef, Error> {
-    let (begun, jobs) = (Instant::now(), group.index_jobs());
-    let built = try_build(group, slot).await;
-    match &built {
-        Ok(_) => jobs.published.add(begun.elapsed()),
-        Err(_) => jobs.failed.add(1),
-    }
-    built
-}
-
-async fn try_build<E: Engine>(group: &GroupMember<E>, slot: &Arc<DatabaseSlot<E>>) -> Result<RootRef, Error> {
-    slot.readable()?;
-    let incarnation = slot.incarnation;
-    let base = slot.tip().root;
-    if let Some(newest) = base.filter(|root| root.covers_t == slot.t()) {
-        // Another build was faster.
-        return Ok(newest);
-    }
-    let base = base.map(|root| root.hash);
-    let mut follower = group.parts().raft.successor();
-    let (build, root) = loop {
-        let start = Command::BuildStart(BuildStart { incarnation, base });
-        let CommandResult::Build(build) = group.command(&start).await? else {
-            return Err(Error::new(Code::Internal, "the index build was rejected"));
-        };
-        let mut leadership = group.parts().raft.leadership();
-        let term = *leadership.borrow();
-        let built = tokio::select! {
-            biased;
-            built = run(group, slot, build, follower) => built,
-            // The root would be rejected.
-            _ = leadership.wait_for(|now| *now != term) => {
-                Err(Error::new(Code::NotLeader, "this member is no longer the leader"))
-            }
-        };
-        let error = match built {
-            Ok(root) => break (build, root),
-            Err(error) => error,
-        };
-        // This only updates the list of running builds, which a new epoch also clears.
-        drop(group.command(&Command::BuildAbort(build)).await);
-        // A retry needs a new build number, or leftover segments would be mistaken for its own.
-        if follower.take().is_none() {
-            return Err(error);
-        }
-        tracing::info!(%error, database = slot.name, "the follower did not build the index; building it on the leader");
+    slots: impl IntoIterator<Item = Arc<DatabaseSlot<E>>>,
+) -> Vec<(Arc<DatabaseSlot<E>>, Result<RootRef, Error>)> {
+    let (begun, shared) = (Instant::now(), group.index_jobs());
+    let claim = |slot: Arc<DatabaseSlot<E>>| {
+        let (claim, base) = (shared.claim(slot.incarnation)?, slot.root());
+        let outcome = slot.readable().err().map(Err);
+        (base.map_or(0, |root| root.covers_t) < slot.t())
+            .then(|| (claim, Job { slot, base, build: None, outcome }))
     };
-    let holders = group.replicate_root(root.hash, false).await?;
-    let publish = PublishRoot { incarnation, build, base, root, holders };
-    match group.command(&Command::PublishRoot(publish)).await? {
-        CommandResult::Done => {}
-        CommandResult::Refused(Refusal::BuildOver) => {
-            return Err(Error::new(Code::NotLeader, "leadership was interrupted during the index build"));
-        }
-        refused => return Err(Error::new(Code::Internal, format!("the root was not accepted: {refused:?}"))),
+    let (_claims, mut jobs): (Vec<_>, Vec<_>) = slots.into_iter().filter_map(claim).take(MAX_JOBS).unzip();
+    if let Some(follower) = group.parts().raft.successor() {
+        attempt(group, &mut jobs, Some(follower)).await;
     }
-    adopt_published(group).await;
-    Ok(root)
+    attempt(group, &mut jobs, None).await;
+    publish(group, &mut jobs).await;
+    let outcomes: Vec<_> = jobs.into_iter().filter_map(|job| Some((job.slot, job.outcome?))).collect();
+    for (_, outcome) in &outcomes {
+        match outcome {
+            Ok(_) => shared.published.add(begun.elapsed()),
+            Err(_) => shared.failed.add(1),
+        }
+    }
+    let published = outcomes.iter().filter(|(_, outcome)| outcome.is_ok());
+    let published: Vec<_> = published.map(|(slot, _)| slot.clone()).collect();
+    adopt(group, &published).await;
+    outcomes
 }
 
-/// Writes the index that was announced as `build`, on a follower or locally.
+/// Announces and runs the jobs that have no outcome. Those that a follower fails to run still have none afterwards.
+async fn attempt<E: Engine>(group: &GroupMember<E>, jobs: &mut [Job<E>], follower: Option<NodeId>) {
+    join_all(jobs.iter_mut().filter(|job| job.outcome.is_none()).map(|job| announce(group, job))).await;
+    let mut jobs: Vec<_> = jobs.iter_mut().filter(|job| job.outcome.is_none()).collect();
+    let builds: Vec<_> = jobs.iter().filter_map(|job| Some((job.slot.clone(), job.build?))).collect();
+    if builds.is_empty() {
+        return;
+    }
+    let mut leadership = group.parts().raft.leadership();
+    let term = *leadership.borrow();
+    let built = tokio::select! {
+        biased;
+        built = run(group, &builds, follower) => built,
+        // The roots would be rejected.
+        _ = leadership.wait_for(|now| *now != term) => {
+            vec![Err(Error::new(Code::NotLeader, "this member is no longer the leader")); builds.len()]
+        }
+    };
+    for (job, built) in jobs.iter_mut().zip(built) {
+        job.outcome = Some(built);
+    }
+    // This only updates the list of running builds, which a new epoch also clears. A retry needs a new build number,
+    // or leftover segments would be mistaken for its own.
+    let failed = jobs.iter_mut().filter(|job| !matches!(job.outcome, Some(Ok(_))));
+    let aborts: Vec<_> = failed.filter_map(|job| job.build.take()).map(Command::BuildAbort).collect();
+    join_all(aborts.iter().map(|abort| group.command(abort))).await;
+}
+
+async fn announce<E: Engine>(group: &GroupMember<E>, job: &mut Job<E>) {
+    let start = BuildStart { incarnation: job.slot.incarnation, base: job.base.map(|root| root.hash) };
+    match group.command(&Command::BuildStart(start)).await {
+        Ok(CommandResult::Build(build)) => job.build = Some(build),
+        Ok(_) => job.outcome = Some(Err(Error::new(Code::Internal, "the index build was rejected"))),
+        Err(error) => job.outcome = Some(Err(error)),
+    }
+}
+
+/// Writes the indexes that were announced, locally or on a follower. The follower's results may be fewer.
 async fn run<E: Engine>(
     group: &GroupMember<E>,
-    slot: &DatabaseSlot<E>,
-    build: u64,
+    builds: &[(Arc<DatabaseSlot<E>>, u64)],
     follower: Option<NodeId>,
-) -> Result<RootRef, Error> {
+) -> Vec<Result<RootRef, Error>> {
     let progress = Arc::new(JobProgress::default());
-    group.parts().engine.follow_job(slot.incarnation, &progress);
-    match follower {
-        Some(id) => group.calls().build(id, slot.incarnation, build, &progress).await,
-        None => write(group, slot, build, progress).await,
-    }
+    builds.iter().for_each(|(slot, _)| group.parts().engine.follow_job(slot.incarnation, &progress));
+    let Some(follower) = follower else { return write(group, builds, progress).await };
+    let numbers: Vec<_> = builds.iter().map(|(slot, build)| (slot.incarnation, *build)).collect();
+    let roots = group.calls().build(follower, &numbers, &progress).await.unwrap_or_else(|error| {
+        let database = &builds[0].0.name;
+        tracing::info!(%error, database, "the follower did not build the index; building it on the leader");
+        Vec::new()
+    });
+    roots.into_iter().map(Ok).collect()
 }
 
-/// Writes an index on behalf of the leader.
+/// Publishes the roots of the jobs that have one, once a majority stores them.
+async fn publish<E: Engine>(group: &GroupMember<E>, jobs: &mut [Job<E>]) {
+    let root_of = |job: &Job<E>| job.outcome.clone()?.ok();
+    let hashes: Vec<_> = jobs.iter().filter_map(root_of).map(|root| root.hash).collect();
+    if hashes.is_empty() {
+        return;
+    }
+    let holders = &group.replicate_roots(&hashes, false).await;
+    join_all(jobs.iter_mut().map(|job| async move {
+        let Some((root, build)) = root_of(job).zip(job.build) else { return };
+        let (incarnation, base) = (job.slot.incarnation, job.base.map(|root| root.hash));
+        let published = match holders.clone() {
+            Ok(holders) => {
+                group
+                    .command(&Command::PublishRoot(PublishRoot { incarnation, build, base, root, holders }))
+                    .await
+            }
+            Err(error) => Err(error),
+        };
+        job.outcome = Some(published.and_then(|result| match result {
+            CommandResult::Done => Ok(root),
+            CommandResult::Refused(Refusal::BuildOver) => {
+                Err(Error::new(Code::NotLeader, "leadership was interrupted during the index build"))
+            }
+            refused => Err(Error::new(Code::Internal, format!("the root was not accepted: {refused:?}"))),
+        }));
+    }))
+    .await;
+}
+
+/// Writes indexes on behalf of the leader, given their databases and the numbers of their builds.
 ///
 /// # Errors
-/// `NOT_READY` if this member is building another index or has not adopted the latest one; store errors.
+/// `NOT_READY` if this member is building other indexes or has not adopted the latest ones; store errors.
 pub(crate) async fn build_for_leader<E: Engine>(
     group: &GroupMember<E>,
-    incarnation: Incarnation,
-    build: u64,
+    builds: &[(Incarnation, u64)],
     progress: Arc<JobProgress>,
-) -> Result<RootRef, Error> {
-    let busy = || Error::new(Code::NotReady, "this member is building another index");
-    let _turn = group.try_build_turn().ok_or_else(busy)?;
-    group.parts().raft.wait_applied(build, CATCH_UP).await?;
-    let unknown = || Error::new(Code::DbNotFound, "this member does not have the database");
-    let slot = group.committed().get(incarnation).ok_or_else(unknown)?;
-    adopt_published(group).await;
-    let adopted = group.parts().replica.adopted(incarnation).map(|root| root.hash);
-    if adopted != slot.tip().root.map(|root| root.hash) {
+) -> Result<Vec<RootRef>, Error> {
+    let busy = |_| Error::new(Code::NotReady, "this member is building another index");
+    let _turn = group.index_jobs().for_leader.try_acquire().map_err(busy)?;
+    let (numbers, replica) = (builds.iter().map(|(_, build)| *build), &group.parts().replica);
+    group.parts().raft.wait_applied(numbers.clone().max().unwrap_or(0), CATCH_UP).await?;
+    let slots: Option<Vec<_>> = builds.iter().map(|(id, _)| group.committed().get(*id)).collect();
+    let slots =
+        slots.ok_or_else(|| Error::new(Code::DbNotFound, "this member does not have the database"))?;
+    adopt(group, &slots).await;
+    if slots.iter().any(|slot| replica.adopted(slot.incarnation) != slot.root()) {
         return Err(Error::new(Code::NotReady, "this member has not adopted the latest index yet"));
     }
-    write(group, &slot, build, progress).await
+    let builds: Vec<_> = slots.into_iter().zip(numbers).collect();
+    write(group, &builds, progress).await.into_iter().collect()
 }
 
 async fn write<E: Engine>(
     group: &GroupMember<E>,
-    slot: &DatabaseSlot<E>,
-    build: u64,
+    builds: &[(Arc<DatabaseSlot<E>>, u64)],
     progress: Arc<JobProgress>,
-) -> Result<RootRef, Error> {
-    slot.readable()?;
-    let tip = slot.tip();
-    let number = tip.root.map_or(0, |root| root.number) + 1;
+) -> Vec<Result<RootRef, Error>> {
     let _cancel = CancelOnDrop::for_job(&progress);
-    let (incarnation, lineage) = (slot.incarnation, tip.lineage);
-    let job = IndexJob { incarnation, build, base: tip.root, number, lineage, progress };
-    let (engine, jobs) = (Arc::clone(&group.parts().engine), Arc::clone(group.index_jobs()));
-    let work = move || {
-        let built = engine.build(&tip.value, &job);
-        jobs.written_bytes.add(job.progress.written());
-        built
+    let job = |(slot, build): &(Arc<DatabaseSlot<E>>, u64)| {
+        let tip = slot.tip();
+        let (incarnation, number) = (slot.incarnation, tip.root.map_or(0, |root| root.number) + 1);
+        let (base, lineage, progress) = (tip.root, tip.lineage, progress.clone());
+        (tip.value, IndexJob { incarnation, build: *build, base, number, lineage, progress })
     };
-    blocking(group, work).await
+    let jobs: Vec<_> = builds.iter().map(job).collect();
+    // Checked after the values were read, because a snapshot that is installed in between can make them invalid.
+    if let Err(error) = builds.iter().try_for_each(|(slot, _)| slot.readable()) {
+        return vec![Err(error); builds.len()];
+    }
+    let (engine, shared) = (Arc::clone(&group.parts().engine), Arc::clone(group.index_jobs()));
+    let work = move || {
+        let built = engine.build_all(&jobs);
+        shared.written_bytes.add(progress.written());
+        Ok(built)
+    };
+    blocking(group, work).await.unwrap_or_else(|error| vec![Err(error); builds.len()])
 }

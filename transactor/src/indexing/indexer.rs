@@ -1,38 +1,43 @@
 //! Schedules the index jobs that turn novelty into segments, and truncates the log that they cover.
 //!
-//! The leader decides when an [index job](super::index_job) runs. Every member then *adopts* the published root
-//! independently: it opens the root, discards the covered novelty, takes a snapshot and purges its log, completely if
+//! The leader decides when a batch of [index jobs](super::index_job) runs. Every member then *adopts* the published
+//! roots independently: it opens them, discards the covered novelty, takes a snapshot and purges its log, completely if
 //! data was excised. A job that fails or loses its leader only leaves garbage in the store.
 //!
-//! Each member runs one indexer task, which stops with the process. Building and adopting run on blocking threads.
+//! Each member runs one indexer task, which stops with the process. It serves the two classes of databases
+//! concurrently, and examines only those that have changed. Building and adopting run on blocking threads.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::Error;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
-use super::adoption::adopt_published;
-use super::index_job::build;
-use super::segment_quorum::{self, CompleteRoots};
+use super::adoption::{adopt, truncate_log};
+use super::index_job::{MAX_JOBS, build};
+use super::segment_quorum;
 use crate::config::IndexConfig;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::machine::RootRef;
+use crate::replica::changes::Changed;
 use crate::replica::committed::DatabaseSlot;
+use crate::replica::ledger::Class;
 
+/// The delay between two rounds, unless the first has published a root.
 const TICK: Duration = Duration::from_millis(200);
 /// How often an idle member checks for missing segments.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// The delay between attempts to build an index that a database needs.
-const RETRY_AFTER: Duration = Duration::from_secs(30);
+/// The maximum delay before a failed job is repeated. The delay doubles from one tick.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The time for the other members to adopt the same root and rotate their log files.
 const SWEEP_PAUSE: Duration = Duration::from_secs(10);
 /// The time until the remains of a deleted database are removed from disk, which requires indexing the others.
 const DROPPED_AFTER: Duration = Duration::from_secs(3_600);
-/// The maximum size of the log, as a multiple of the indexing threshold.
+/// The maximum size of the log with few databases, as a multiple of the indexing threshold.
 const LOG_FACTOR: u64 = 4;
 
 /// Runs until dropped.
@@ -40,114 +45,193 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
     if !group.parts().engine.indexes() {
         return std::future::pending().await;
     }
-    let (mut ticks, mut changes) = (interval(TICK), group.committed().follow());
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut leadership = group.parts().raft.leadership();
-    // Whether each database needs an index.
-    let mut demand = HashMap::new();
-    let (mut idle, mut whole, mut complete) = (false, CompleteRoots::new(), true);
-    // Under load, every other job serves the log, so that neither novelty nor the log can starve.
-    let mut is_logs_turn = false;
+    let sweeps = watch::Sender::new(false);
+    let scheduler = |class| Scheduler {
+        group: &group,
+        config,
+        class,
+        sweeps: sweeps.subscribe(),
+        waiting: BTreeSet::new(),
+        failed: BTreeMap::new(),
+    };
+    tokio::select! {
+        biased;
+        () = scheduler(Class::Small).run() => {}
+        () = scheduler(Class::Large).run() => {}
+        () = maintain(&group, &sweeps) => {}
+    }
+}
+
+/// Adopts the roots of one class of databases, and on the leader runs their index jobs.
+struct Scheduler<'a, E: Engine> {
+    group: &'a GroupMember<E>,
+    config: IndexConfig,
+    class: Class,
+    /// Whether the whole log must be purged.
+    sweeps: watch::Receiver<bool>,
+    /// The databases that need an index regardless of their novelty. Such a job may rewrite a whole database, so it
+    /// runs with those of the large ones.
+    waiting: BTreeSet<Incarnation>,
+    /// When the last job of a database failed, and how long the next one is delayed.
+    failed: BTreeMap<Incarnation, (Instant, Duration)>,
+}
+
+impl<E: Engine> Scheduler<'_, E> {
+    async fn run(mut self) {
+        let group = self.group;
+        let (mut changes, mut leadership) = (group.committed().follow(), group.parts().raft.leadership());
+        let mut led = false;
+        loop {
+            // All are marked as seen first, so that a concurrent change triggers another round.
+            let (changed, leads) = (changes.take(), leadership.borrow_and_update().is_some());
+            let sweeps = *self.sweeps.borrow_and_update();
+            let settled = adopt(group, &group.parts().replica.unadopted(self.class)).await;
+            if leads && self.class == Class::Large {
+                self.examine(if led { changed } else { Changed::Any });
+            }
+            led = leads;
+            let (due, is_idle) = if leads { self.due(sweeps) } else { (Vec::new(), true) };
+            if self.index(due).await && settled {
+                continue;
+            }
+            sleep(TICK).await;
+            if settled && is_idle {
+                // Waiting for an event keeps the cost of idle databases at zero.
+                let woken = tokio::select! {
+                    biased;
+                    changed = changes.changed() => changed,
+                    changed = leadership.changed() => changed,
+                    changed = self.sweeps.changed() => changed,
+                };
+                if woken.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Finds the databases that need an index among those that have changed.
+    fn examine(&mut self, changed: Changed) {
+        let committed = self.group.committed();
+        let mut ids: BTreeSet<_> = match changed {
+            Changed::These(ids) => ids.into_iter().collect(),
+            Changed::Any => committed.all().iter().map(|slot| slot.incarnation).collect(),
+        };
+        ids.append(&mut self.waiting);
+        let waits = |slot: Arc<DatabaseSlot<E>>| {
+            is_behind(&slot)
+                && slot.readable().is_ok()
+                && self.group.parts().engine.awaits_index(&slot.tip().value)
+        };
+        ids.retain(|id| committed.get(*id).is_some_and(waits));
+        self.waiting = ids;
+    }
+
+    /// Chooses the next databases to index: those that need an index; those with the most novelty, if the load exceeds
+    /// the threshold; and those that pin too much of the log, or any of it while the log `sweeps`. Each reason has its
+    /// share of the batch, so that none can starve. Also returns whether there is nothing to do, now or after a delay.
+    fn due(&mut self, sweeps: bool) -> (Vec<Arc<DatabaseSlot<E>>>, bool) {
+        self.failed.retain(|_, (at, _)| at.elapsed() < 2 * MAX_RETRY_DELAY);
+        let ledger = self.group.committed().usage().ledger();
+        let threshold = self.config.threshold_bytes;
+        let max_log = threshold.saturating_mul(LOG_FACTOR).saturating_add(ledger.log_extension());
+        let mut reasons: [Box<dyn Iterator<Item = Incarnation>>; 3] = [
+            Box::new(self.waiting.iter().copied()),
+            Box::new(ledger.largest(self.class).take_while(|_| ledger.load(self.class) >= threshold)),
+            Box::new(ledger.pinning(self.class, if sweeps { 0 } else { max_log }).map(|(_, id)| id)),
+        ];
+        let (mut due, mut is_idle) = (Vec::new(), true);
+        while due.len() < MAX_JOBS {
+            let next: Vec<_> = reasons.iter_mut().filter_map(Iterator::next).collect();
+            if next.is_empty() {
+                break;
+            }
+            is_idle = false;
+            let is_ready =
+                |id: &Incarnation| self.failed.get(id).is_none_or(|(at, delay)| at.elapsed() >= *delay);
+            due.extend(next.into_iter().filter(is_ready));
+        }
+        drop(reasons);
+        drop(ledger);
+        (due.into_iter().filter_map(|id| self.group.committed().get(id)).collect(), is_idle)
+    }
+
+    /// Runs a batch of jobs. Returns whether any has published a root.
+    async fn index(&mut self, due: Vec<Arc<DatabaseSlot<E>>>) -> bool {
+        let Some(first) = due.iter().find(|slot| is_behind(slot)) else { return false };
+        tracing::info!(database = first.name, "index build started");
+        let turn = self.group.index_jobs().turn(self.class).await;
+        let outcomes = build(self.group, due).await;
+        drop(turn);
+        for (slot, outcome) in &outcomes {
+            let last = self.failed.remove(&slot.incarnation);
+            if outcome.is_err() {
+                let delay = last.map_or(TICK, |(_, delay)| (2 * delay).min(MAX_RETRY_DELAY));
+                self.failed.insert(slot.incarnation, (Instant::now(), delay));
+            }
+        }
+        report(&outcomes);
+        outcomes.iter().any(|(_, outcome)| outcome.is_ok())
+    }
+}
+
+/// Whether a database has transactions that its latest root does not cover.
+fn is_behind<E: Engine>(slot: &DatabaseSlot<E>) -> bool {
+    slot.root().map_or(0, |root| root.covers_t) < slot.t()
+}
+
+/// Logs the first success and the first failure of a batch, each with the number of jobs that had this outcome.
+fn report<E: Engine>(outcomes: &[(Arc<DatabaseSlot<E>>, Result<RootRef, Error>)]) {
+    let (published, failed): (Vec<_>, Vec<_>) = outcomes.iter().partition(|(_, outcome)| outcome.is_ok());
+    if let Some((slot, Ok(root))) = published.first() {
+        let jobs = published.len();
+        tracing::info!(database = slot.name, t = root.covers_t, number = root.number, jobs, "root published");
+    }
+    if let Some((slot, Err(error))) = failed.first() {
+        tracing::warn!(database = slot.name, %error, jobs = failed.len(), "index build failed");
+    }
+}
+
+/// Keeps the store complete and the log short, and sets `sweeps` while excised or deleted data must leave the log.
+async fn maintain<E: Engine>(group: &GroupMember<E>, sweeps: &watch::Sender<bool>) {
+    let (raft, replica, mut changes) =
+        (&group.parts().raft, &group.parts().replica, group.committed().follow());
     // Since when the log has contained data that must be removed from disk.
     let mut unswept: Option<Instant> = None;
     // Since when data of a deleted database has been retained.
     let mut dropped: Option<Instant> = None;
     loop {
-        ticks.tick().await;
-        if idle {
-            // Waiting for an event keeps the cost of idle databases at zero.
-            let woken = tokio::select! {
-                changed = changes.changed() => changed,
-                changed = leadership.changed() => changed,
-                () = wait_for_maintenance(&group, complete, dropped) => Ok(()),
-            };
-            if woken.is_err() {
-                return;
-            }
-        }
-        // Both are marked as seen first, so that a concurrent change triggers another round.
-        drop((changes.take(), leadership.borrow_and_update()));
-        let settled = adopt_published(&group).await;
-        complete = segment_quorum::complete(&group, &mut whole).await;
-        let keeps = group.parts().replica.keeps_dropped();
+        changes.take();
+        let complete = segment_quorum::complete(group).await;
+        truncate_log(group, false).await;
+        let keeps = replica.keeps_dropped();
         dropped = dropped.filter(|_| keeps).or_else(|| keeps.then(Instant::now));
         if is_due(dropped) {
-            group.parts().raft.begin_sweep().await;
+            raft.begin_sweep().await;
             dropped = None;
         }
-        let sweeping = group.parts().raft.is_sweeping();
-        match group.parts().raft.is_swept().await {
+        let sweeping = raft.is_sweeping();
+        match raft.is_swept().await {
             true if sweeping => {
                 // The snapshot is newer than the root that omits the excised data.
-                group.parts().replica.forget_snapshots();
+                replica.forget_snapshots();
                 unswept = None;
             }
             true => unswept = None,
             false => drop(unswept.get_or_insert_with(Instant::now)),
         }
-        let sweeps = unswept.is_some_and(|since| since.elapsed() > SWEEP_PAUSE);
-        let next = if leads(&group) { next(&group, config, &mut demand, sweeps, is_logs_turn) } else { None };
-        let waits = leads(&group) && demand.values().any(|demand| demand.waits);
-        idle = settled && unswept.is_none() && next.is_none() && !waits;
-        if let Some(slot) = next {
-            tracing::info!(database = slot.name, "index build started");
-            let turn = group.build_turn().await;
-            report(&slot, build(&group, &slot).await);
-            drop(turn);
-            is_logs_turn = !is_logs_turn;
+        let is_overdue = unswept.is_some_and(|since| since.elapsed() > SWEEP_PAUSE);
+        sweeps.send_if_modified(|sweeps| std::mem::replace(sweeps, is_overdue) != is_overdue);
+        sleep(TICK).await;
+        if unswept.is_none() && !group.index_jobs().wants_snapshot() {
+            tokio::select! {
+                biased;
+                changed = changes.changed() => if changed.is_err() { return },
+                () = group.index_jobs().adopted.notified() => {}
+                () = wait_for_maintenance(group, complete, dropped) => {}
+            }
         }
     }
-}
-
-/// Chooses the next database to index: first one that needs an index; then the one with the most novelty, if the total
-/// exceeds the threshold; then one that pins too much of the log, or any of it while the log `sweeps`. The last
-/// two change places if it `is_logs_turn`.
-fn next<E: Engine>(
-    group: &GroupMember<E>,
-    config: IndexConfig,
-    demand: &mut HashMap<Incarnation, IndexDemand>,
-    sweeps: bool,
-    is_logs_turn: bool,
-) -> Option<Arc<DatabaseSlot<E>>> {
-    let (replica, slots) = (&group.parts().replica, group.committed().all());
-    if demand.len() > slots.len() {
-        demand.retain(|id, _| group.committed().get(*id).is_some());
-    }
-    if let Some(slot) = slots.into_iter().find(|slot| awaits_index(group, slot, demand)) {
-        return Some(slot);
-    }
-    let pinning = replica.pinning(if sweeps { 0 } else { config.threshold_bytes.saturating_mul(LOG_FACTOR) });
-    if group.committed().novelty_load() < config.threshold_bytes || (is_logs_turn && pinning.is_some()) {
-        return pinning;
-    }
-    replica.novelty().into_iter().next().map(|(slot, _)| slot)
-}
-
-/// Whether a database needed an index when it was last checked.
-struct IndexDemand {
-    t: u64,
-    at: Instant,
-    waits: bool,
-}
-
-/// Checks once for each t. A database that still needs an index is checked again after a delay, so that a failed build
-/// is not retried immediately.
-fn awaits_index<E: Engine>(
-    group: &GroupMember<E>,
-    slot: &DatabaseSlot<E>,
-    demand: &mut HashMap<Incarnation, IndexDemand>,
-) -> bool {
-    let t = slot.t();
-    let is_known =
-        |demand: &IndexDemand| demand.t == t && (!demand.waits || demand.at.elapsed() < RETRY_AFTER);
-    if demand.get(&slot.incarnation).is_some_and(is_known) {
-        return false;
-    }
-    let tip = slot.tip();
-    let is_behind = tip.root.map_or(0, |root| root.covers_t) < t;
-    let waits = is_behind && slot.readable().is_ok() && group.parts().engine.awaits_index(&tip.value);
-    demand.insert(slot.incarnation, IndexDemand { t, at: Instant::now(), waits });
-    waits
 }
 
 fn is_due(dropped: Option<Instant>) -> bool {
@@ -166,18 +250,5 @@ async fn wait_for_maintenance<E: Engine>(group: &GroupMember<E>, complete: bool,
         {
             return;
         }
-    }
-}
-
-fn leads<E: Engine>(group: &GroupMember<E>) -> bool {
-    group.parts().raft.leadership().borrow().is_some()
-}
-
-fn report<E: Engine>(slot: &DatabaseSlot<E>, outcome: Result<RootRef, Error>) {
-    match outcome {
-        Ok(root) => {
-            tracing::info!(database = slot.name, t = root.covers_t, number = root.number, "root published")
-        }
-        Err(error) => tracing::warn!(database = slot.name, %error, "index build failed"),
     }
 }

@@ -7,7 +7,7 @@ use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_wire::db::not_found;
 
-use super::index_job::build;
+use super::index_job::{MAX_JOBS, build};
 use crate::engine::{Engine, Restored};
 use crate::group::{GroupMember, blocking, check_name};
 use crate::machine::{Command, CommandResult, Refusal, RestoreDb, RootHash};
@@ -15,6 +15,7 @@ use crate::replica::committed::DatabaseSlot;
 
 /// The time for a new leader to apply what its predecessor committed.
 const CATCH_UP: Duration = Duration::from_secs(60);
+const RETRY: Duration = Duration::from_millis(50);
 
 impl<E: Engine> GroupMember<E> {
     /// Publishes an index of everything committed to a database so far.
@@ -30,9 +31,27 @@ impl<E: Engine> GroupMember<E> {
             let message = format!("database '{name}' has no transactions");
             return Err(Error::new(Code::InvalidArgument, message).with("database", name));
         }
-        let _turn = self.build_turn().await;
-        if slot.tip().root.is_none_or(|root| root.covers_t < t) {
-            build(self, &slot).await?;
+        let (jobs, id) = (self.index_jobs(), slot.incarnation);
+        let is_indexed = || slot.root().is_some_and(|root| root.covers_t >= t);
+        while !is_indexed() {
+            // Whoever gets the turn also serves the callers that wait for it.
+            jobs.requested().insert(id);
+            let class = self.committed().usage().ledger().class(id);
+            let turn = jobs.turn(class).await;
+            let is_of_class = |other: &Incarnation| self.committed().usage().ledger().class(*other) == class;
+            jobs.requested().remove(&id);
+            if is_indexed() {
+                break;
+            }
+            let others: Vec<_> = jobs.requested().extract_if(.., is_of_class).take(MAX_JOBS - 1).collect();
+            let others: Vec<_> = others.into_iter().filter_map(|other| self.committed().get(other)).collect();
+            let outcomes = build(self, [slot.clone()].into_iter().chain(others)).await;
+            drop(turn);
+            match outcomes.into_iter().find(|(built, _)| built.incarnation == id) {
+                Some((_, outcome)) => drop(outcome?),
+                // A job of the other class has it.
+                None => tokio::time::sleep(RETRY).await,
+            }
         }
         Ok(slot)
     }
@@ -63,7 +82,7 @@ impl<E: Engine> GroupMember<E> {
         let store = self.store().clone();
         let restored = blocking(self, move || store.restore_root(incarnation, &root)).await?;
         let Restored { root, options, next_counter, last_instant } = restored;
-        self.replicate_root(root.hash, true).await?;
+        self.replicate_roots(&[root.hash], true).await?;
         let restore =
             RestoreDb { incarnation, name: name.to_owned(), options, root, next_counter, last_instant };
         match self.command(&Command::RestoreDb(restore)).await? {

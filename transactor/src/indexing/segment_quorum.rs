@@ -4,21 +4,25 @@
 //! share a store find the segments there, and copy them when they migrate to another store. With local stores, a
 //! majority of the new voters must also have the latest roots before the voters change.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_store::parallel::for_each;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use crate::engine::Engine;
+use crate::engine::{Engine, SegmentStore};
 use crate::group::{GroupMember, blocking};
-use crate::machine::RootHash;
+use crate::machine::{RootHash, RootRef};
 use crate::raft::{NodeId, number_of};
+use crate::replica::committed::DatabaseSlot;
 
 /// The delay between rounds in which too few members stored a root.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The number of roots that are fetched together.
+const BATCH: usize = 128;
 
 impl<E: Engine> GroupMember<E> {
     /// Waits until a majority of `voters` has all segments under `roots`, and returns those members.
@@ -58,24 +62,26 @@ impl<E: Engine> GroupMember<E> {
     async fn store_on(&self, id: NodeId, roots: &[RootHash], thorough: bool) -> Result<(), Error> {
         let parts = self.parts();
         if id == parts.raft.node_id() {
-            let (store, roots) = (self.store().clone(), roots.to_vec());
-            let hold = move || roots.iter().try_for_each(|root| store.fetch_missing(root, thorough));
-            return blocking(self, hold).await;
+            return hold(self, roots.to_vec(), thorough).await;
         }
         self.calls().hold(id, roots, thorough).await
     }
 
-    /// Retries until a majority stores a new root, while this member is the leader. Set `thorough` if the segments are
-    /// older than the root, because some may have been collected.
+    /// Retries until a majority stores new roots, while this member is the leader. Set `thorough` if the segments are
+    /// older than the roots, because some may have been collected.
     ///
     /// # Errors
     /// `NOT_LEADER`.
-    pub(crate) async fn replicate_root(&self, root: RootHash, thorough: bool) -> Result<Vec<NodeId>, Error> {
+    pub(crate) async fn replicate_roots(
+        &self,
+        roots: &[RootHash],
+        thorough: bool,
+    ) -> Result<Vec<NodeId>, Error> {
         let raft = &self.parts().raft;
         let term = *raft.leadership().borrow();
         let mut rounds = 0_u32;
         while term.is_some() && *raft.leadership().borrow() == term {
-            match self.store_on_majority(&raft.voters(), &[root], thorough).await {
+            match self.store_on_majority(&raft.voters(), roots, thorough).await {
                 Ok(holders) => return Ok(holders),
                 Err(error) => {
                     rounds += 1;
@@ -91,50 +97,76 @@ impl<E: Engine> GroupMember<E> {
 
     /// The newest root of every database.
     pub(crate) fn newest_roots(&self) -> Vec<RootHash> {
-        self.committed().all().iter().filter_map(|slot| slot.tip().root).map(|root| root.hash).collect()
+        self.committed().all().iter().filter_map(|slot| slot.root()).map(|root| root.hash).collect()
     }
 }
 
-/// The latest root of each database that this process has verified to be complete in its store.
-pub(crate) type CompleteRoots = HashMap<Incarnation, RootHash>;
+/// Fetches the missing segments of `roots` into this member's store. With `thorough`, checks every segment.
+///
+/// # Errors
+/// No reachable node has a segment; storage errors.
+pub(crate) async fn hold<E: Engine>(
+    group: &GroupMember<E>,
+    roots: Vec<RootHash>,
+    thorough: bool,
+) -> Result<(), Error> {
+    let store = group.store().clone();
+    let hold = move || {
+        roots.chunks(BATCH).try_for_each(|roots| {
+            store.prepare_fetches(roots);
+            for_each(roots, store.concurrency(), |root| store.fetch_missing(root, thorough))
+                .into_iter()
+                .collect()
+        })
+    };
+    blocking(group, hold).await
+}
 
 /// Ensures that the store has the segments and registrations of all adopted roots. They can be missing after a snapshot
 /// was installed, after a disk lost data, or in a new shared store. Returns false if anything is still missing.
-pub(crate) async fn complete<E: Engine>(group: &GroupMember<E>, whole: &mut CompleteRoots) -> bool {
+pub(crate) async fn complete<E: Engine>(group: &GroupMember<E>) -> bool {
     let (store, replica) = (group.store(), &group.parts().replica);
-    if !group.parts().engine.indexes() {
-        return true;
-    }
-    let owns = store.is_local();
     let is_lacking = store.has_missing_segments();
     if is_lacking {
-        whole.clear();
+        replica.mark_unchecked(group.committed().all().iter().map(|slot| slot.incarnation));
     }
+    let with_root = |id| Some((group.committed().get(id)?, replica.adopted(id)?));
+    let unchecked: Vec<_> = replica.take_unchecked().into_iter().filter_map(with_root).collect();
     let mut all = true;
-    for slot in group.committed().all() {
-        let Some(root) = replica.adopted(slot.incarnation) else { continue };
-        let known = whole.get(&slot.incarnation);
-        if known == Some(&root.hash) {
-            continue;
-        }
-        let (store, thorough, held) = (store.clone(), known.is_none(), slot.clone());
-        let hold = move || {
-            if !owns && !is_lacking && store.is_registered(held.incarnation, &root)? {
-                return Ok(());
-            }
-            store.fetch_missing(&root.hash, if owns { thorough } else { is_lacking })?;
-            store.register_root(held.incarnation, &root, &held.name)
-        };
-        match blocking(group, hold).await {
-            Ok(()) => drop(whole.insert(slot.incarnation, root.hash)),
-            Err(error) => {
+    for some in unchecked.chunks(BATCH) {
+        let (store, roots) = (store.clone(), some.to_vec());
+        let checked = blocking(group, move || Ok(check(&*store, &roots, is_lacking))).await;
+        for ((slot, _), checked) in
+            some.iter().zip(checked.unwrap_or_else(|error| vec![Err(error); some.len()]))
+        {
+            if let Err(error) = checked {
                 all = false;
+                replica.mark_unchecked([slot.incarnation]);
                 tracing::warn!(database = slot.name, %error, "part of the index is missing on this member");
             }
         }
     }
-    if all && group.committed().all().iter().all(|slot| !slot.is_stranded()) {
+    if all && !replica.has_stranded() {
         store.finish_migration();
     }
     all
+}
+
+/// Completes and registers some roots. Returns a result for each.
+fn check<E: Engine>(
+    store: &dyn SegmentStore,
+    roots: &[(Arc<DatabaseSlot<E>>, RootRef)],
+    is_lacking: bool,
+) -> Vec<Result<(), Error>> {
+    let owns = store.is_local();
+    if owns {
+        store.prepare_fetches(&Vec::from_iter(roots.iter().map(|(_, root)| root.hash)));
+    }
+    for_each(roots, store.concurrency(), |(slot, root)| {
+        if !owns && !is_lacking && store.is_registered(slot.incarnation, root)? {
+            return Ok(());
+        }
+        store.fetch_missing(&root.hash, owns || is_lacking)?;
+        store.register_root(slot.incarnation, root, &slot.name)
+    })
 }

@@ -20,6 +20,10 @@ impl Throttle {
     /// index job starts at `threshold`.
     pub(super) fn take(&self, novelty: u64, threshold: u64, max: u64) -> Option<Duration> {
         let delay = delay(novelty, threshold, max);
+        // A request that is not to be delayed must not sleep for those of other databases.
+        if delay.is_zero() {
+            return None;
+        }
         if delay >= LEAST_SLEEP {
             return Some(delay);
         }

@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use super::LogPosition;
 use super::apply::{Machine, apply};
 use super::command::{Command, Section};
-use super::state::{Database, Lineage, RootRef, State, get_incarnation, get_root, put_incarnation, put_root};
+use super::state::{Lineage, RootRef, State, get_incarnation, get_root, put_incarnation, put_root};
 use crate::encoding::{Malformed, Reader, put_count};
 
 /// A compact summary of what one entry changed.
@@ -41,6 +41,8 @@ pub(super) struct Journal {
     base: State,
     base_position: LogPosition,
     changes: VecDeque<Entry>,
+    /// The last deletion of each database among the changes.
+    drops: BTreeMap<Incarnation, LogPosition>,
     /// The size of the log entries after the base.
     bytes: usize,
 }
@@ -55,7 +57,7 @@ struct Entry {
 
 impl Journal {
     pub(super) fn starting_at(base_position: LogPosition, base: State) -> Self {
-        Self { base, base_position, changes: VecDeque::new(), bytes: 0 }
+        Self { base, base_position, ..Self::default() }
     }
 
     pub(super) fn skip(&mut self, position: LogPosition) {
@@ -64,6 +66,9 @@ impl Journal {
 
     /// Records a command that is not a batch.
     pub(super) fn record(&mut self, position: LogPosition, bytes: usize, command: Command) {
+        if let Command::DropDb(incarnation) = command {
+            self.drops.insert(incarnation, position);
+        }
         self.push(position, bytes, Change::Command(Box::new(command)));
     }
 
@@ -95,47 +100,41 @@ impl Journal {
         self.push(position, bytes, Change::Advanced(advanced));
     }
 
-    /// Moves the base to the latest covered index. O(changes + databases), except for the rare commands other than
-    /// batches.
+    /// Moves the base to the latest covered index. O(databases + entries up to the first that pins the log).
     fn settle(&mut self, adopted: &BTreeMap<Incarnation, RootRef>) {
-        let uncovered = |incarnation: &Incarnation, database: &Database| {
-            database.t > adopted.get(incarnation).map_or(0, |root| root.covers_t)
-        };
-        let mut state = self.base.clone();
-        let mut open: BTreeSet<Incarnation> = state
-            .databases
-            .iter()
-            .filter(|(id, database)| uncovered(id, database))
-            .map(|(id, _)| *id)
-            .collect();
-        let mut covered = None;
-        for (count, Entry { position, change, .. }) in self.changes.iter().enumerate() {
-            redo(&mut state, *position, change);
-            let is_open =
-                |id: &Incarnation| state.databases.get(id).is_some_and(|database| uncovered(id, database));
-            match change {
-                Change::Nothing => {}
-                Change::Command(_) => open.retain(is_open),
+        let uncovered = |id: &Incarnation, t: u64| t > adopted.get(id).map_or(0, |root| root.covers_t);
+        let based = self.base.databases.iter().filter(|(id, database)| uncovered(id, database.t));
+        // The databases that have an uncovered transaction. Only their deletion makes a later index covered.
+        let mut open: BTreeSet<Incarnation> = based.map(|(id, _)| *id).collect();
+        let mut is_pinned = open.iter().any(|id| !self.drops.contains_key(id));
+        let mut covered = 0;
+        for (count, entry) in self.changes.iter().enumerate() {
+            match &entry.change {
+                _ if is_pinned => break,
                 Change::Advanced(advances) => {
-                    for id in advances.iter().map(|advance| advance.incarnation) {
-                        if is_open(&id) {
-                            open.insert(id);
-                        } else {
-                            open.remove(&id);
-                        }
+                    for advance in advances.iter().filter(|it| uncovered(&it.incarnation, it.t)) {
+                        open.insert(advance.incarnation);
+                        is_pinned |=
+                            self.drops.get(&advance.incarnation).is_none_or(|at| *at < entry.position);
                     }
                 }
+                Change::Command(command) => {
+                    if let Command::DropDb(id) = &**command {
+                        open.remove(id);
+                    }
+                }
+                Change::Nothing => {}
             }
             if open.is_empty() {
-                covered = Some(count + 1);
+                covered = count + 1;
             }
         }
-        // Replayed a second time, because copying the state at each covered index would cost O(databases × changes).
-        for Entry { position, bytes, change } in self.changes.drain(..covered.unwrap_or_default()) {
+        for Entry { position, bytes, change } in self.changes.drain(..covered) {
             self.bytes -= bytes;
             redo(&mut self.base, position, &change);
             self.base_position = position;
         }
+        self.drops.retain(|_, position| *position > self.base_position);
     }
 
     /// Returns the first database with an uncovered transaction, which prevents truncating the log beyond it.

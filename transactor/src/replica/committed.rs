@@ -108,6 +108,11 @@ impl<E: Engine> DatabaseSlot<E> {
         self.reached.subscribe()
     }
 
+    /// The newest published root.
+    pub(crate) fn root(&self) -> Option<RootRef> {
+        self.read_tip().root
+    }
+
     /// Describes the database at its latest committed state.
     pub(crate) fn info(&self) -> v1::DatabaseInfo {
         let tip = self.tip();
@@ -184,8 +189,6 @@ pub struct Committed<E: Engine> {
     rules: watch::Sender<Arc<Rules>>,
     /// Notifications of transactions, roots, and created and deleted databases.
     changes: Changes,
-    /// Bytes of committed bodies that no adopted root covers yet, over all databases.
-    novelty_bytes: AtomicU64,
     usage: MemoryUsage,
 }
 
@@ -209,21 +212,20 @@ impl<E: Engine> Catalog<E> {
 
 impl<E: Engine> Default for Committed<E> {
     fn default() -> Self {
-        Self {
-            catalog: RwLock::default(),
-            epoch: AtomicU64::new(0),
-            rules: watch::Sender::default(),
-            changes: Changes::default(),
-            novelty_bytes: AtomicU64::new(0),
-            usage: MemoryUsage::default(),
-        }
+        Self::within(MemoryBudget::default())
     }
 }
 
 impl<E: Engine> Committed<E> {
     /// An empty catalog, whose databases will share `budget`.
     pub(crate) fn within(budget: MemoryBudget) -> Self {
-        Self { usage: MemoryUsage::new(budget), ..Self::default() }
+        Self {
+            catalog: RwLock::default(),
+            epoch: AtomicU64::new(0),
+            rules: watch::Sender::default(),
+            changes: Changes::default(),
+            usage: MemoryUsage::new(budget),
+        }
     }
 
     pub(crate) fn usage(&self) -> &MemoryUsage {
@@ -232,7 +234,7 @@ impl<E: Engine> Committed<E> {
 
     /// The amount of novelty that the thresholds for indexing and backpressure apply to, in bytes.
     pub(crate) fn novelty_load(&self) -> u64 {
-        self.novelty_bytes().max(self.usage.least_novelty_bytes())
+        self.usage.ledger().highest_load()
     }
 
     /// The database of that incarnation.
@@ -278,22 +280,7 @@ impl<E: Engine> Committed<E> {
 
     /// Bytes of committed bodies that no adopted root covers.
     pub fn novelty_bytes(&self) -> u64 {
-        self.novelty_bytes.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn add_novelty_bytes(&self, bytes: u64) {
-        self.novelty_bytes.fetch_add(bytes, Ordering::Relaxed);
-    }
-
-    /// Subtracts the novelty of a deleted database, which will never be indexed.
-    pub(crate) fn take_novelty_bytes(&self, bytes: u64) {
-        let less = |known: u64| Some(known.saturating_sub(bytes));
-        // This cannot fail, because the closure always returns a value.
-        let _ = self.novelty_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
-    }
-
-    pub(crate) fn set_novelty_bytes(&self, bytes: u64) {
-        self.novelty_bytes.store(bytes, Ordering::Relaxed);
+        self.usage.ledger().bytes()
     }
 
     pub(crate) fn set_epoch(&self, epoch: u64) {

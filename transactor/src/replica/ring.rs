@@ -67,23 +67,25 @@ impl Ring {
 
     /// Evicts all covered frames regardless of size, after an excision.
     pub fn forget_covered(&mut self) {
-        let count = self.frames.partition_point(|frame| frame.t <= self.covered_t);
-        self.bytes -= self.frames.drain(..count).map(|frame| frame.encoded.len()).sum::<usize>();
+        self.evict(u64::MAX, 0);
     }
 
-    /// The size of the frames that the adopted root covers. O(uncovered frames).
-    pub(super) fn covered_bytes(&self) -> u64 {
+    /// The size of the frames up to `t` that the adopted root does not cover. O(uncovered frames).
+    pub(super) fn bytes_to_cover(&self, t: u64) -> u64 {
         let uncovered = self.frames.iter().rev().take_while(|frame| frame.t > self.covered_t);
-        (self.bytes - uncovered.map(|frame| frame.encoded.len()).sum::<usize>()) as u64
+        uncovered.filter(|frame| frame.t <= t).map(|frame| frame.encoded.len() as u64).sum()
     }
 
-    /// Evicts the oldest covered frames, until at most `bytes` of them remain.
-    pub(super) fn keep_covered(&mut self, bytes: u64) {
-        let mut covered = self.covered_bytes();
-        while let Some(frame) = self.frames.pop_front_if(|_| covered > bytes) {
-            covered -= frame.encoded.len() as u64;
-            self.bytes -= frame.encoded.len();
+    /// Evicts the covered frames up to `t`, except the newest of them that fit into `kept` bytes.
+    pub(super) fn evict(&mut self, t: u64, mut kept: u64) {
+        let mut count = self.frames.partition_point(|frame| frame.t <= t.min(self.covered_t));
+        while count > 0
+            && let Some(left) = kept.checked_sub(self.frames[count - 1].encoded.len() as u64)
+        {
+            (count, kept) = (count - 1, left);
         }
+        self.bytes -= self.frames.drain(..count).map(|frame| frame.encoded.len()).sum::<usize>();
+        self.frames.shrink_to(2 * self.frames.len());
     }
 
     /// The bytes held.
@@ -187,12 +189,12 @@ mod tests {
         assert_eq!(ring.bytes(), 70 << 20, "nothing is covered yet");
         ring.cover(3);
         assert_eq!(ring.bytes(), 67 << 20);
-        ring.keep_covered(0);
+        ring.evict(70, 0);
         assert_eq!(ring.bytes(), 67 << 20, "the budget evicts no uncovered frame");
         ring.cover(70);
         assert_eq!(ring.bytes(), KEEP_BYTES);
         assert!(matches!(ring.read(0, lineages[0], (70, lineages[70]), 9), Read::Behind));
-        ring.keep_covered(5 << 19);
+        ring.evict(70, 5 << 19);
         assert_eq!(ring.bytes(), 2 << 20);
         ring.forget_covered();
         assert_eq!(ring.bytes(), 0);

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_wire::v1::segment_service_server::SegmentService;
 use annals_wire::{to_status, v1};
@@ -19,6 +20,7 @@ use crate::engine::job_progress::JobProgress;
 use crate::group::{GroupMember, blocking};
 use crate::indexing::collector;
 use crate::indexing::index_job::build_for_leader;
+use crate::indexing::segment_quorum::hold;
 use crate::machine::{Lineage, RootHash, RootRef};
 use crate::replica::ring::Read;
 
@@ -133,10 +135,7 @@ impl<E: Engine> SegmentService for Service<E> {
     async fn hold(&self, request: Request<v1::HoldRequest>) -> Result<Response<v1::HoldResponse>, Status> {
         let v1::HoldRequest { roots, thorough } = request.into_inner();
         let roots = names(&roots).map_err(|error| to_status(&error))?;
-        let store = self.group.store().clone();
-        let held = blocking(&self.group, move || {
-            roots.iter().try_for_each(|root| store.fetch_missing(root, thorough))
-        });
+        let held = hold(&self.group, roots, thorough);
         held.await.map(|()| Response::new(v1::HoldResponse {})).map_err(|error| to_status(&error))
     }
 
@@ -160,15 +159,12 @@ impl<E: Engine> SegmentService for Service<E> {
         &self,
         request: Request<v1::BuildIndexRequest>,
     ) -> Result<Response<Self::BuildIndexStream>, Status> {
-        let v1::BuildIndexRequest { incarnation, build } = request.into_inner();
-        let incarnation = incarnation_of(&incarnation).map_err(|error| to_status(&error))?;
-        let incarnation =
-            incarnation.ok_or_else(|| Status::invalid_argument("the request does not specify a database"))?;
+        let builds = builds_of(request.get_ref()).map_err(|error| to_status(&error))?;
         let (group, draining) = (self.group.clone(), self.draining.clone());
         let (send, receive) = mpsc::channel(AHEAD);
         tokio::spawn(async move {
             let progress = Arc::new(JobProgress::default());
-            let mut job = pin!(build_for_leader(&group, incarnation, build, progress.clone()));
+            let mut job = pin!(build_for_leader(&group, &builds, progress.clone()));
             let (mut ticks, mut status) = (interval(PROGRESS_INTERVAL), group.parts().raft.status());
             let term = status.borrow().term;
             loop {
@@ -188,16 +184,35 @@ impl<E: Engine> SegmentService for Service<E> {
     }
 }
 
-/// The final response of an index job.
-fn told(progress: &JobProgress, root: Result<RootRef, Error>) -> Result<v1::BuildIndexResponse, Status> {
-    let root = root.map_err(|error| to_status(&error))?;
-    Ok(v1::BuildIndexResponse {
-        written_bytes: progress.written(),
-        root_hash: Bytes::copy_from_slice(&root.hash),
-        root_t: root.covers_t,
-        lineage: Bytes::copy_from_slice(&root.lineage.0),
-        root_number: root.number,
-    })
+/// The databases of a request, each with the number of its build.
+fn builds_of(request: &v1::BuildIndexRequest) -> Result<Vec<(Incarnation, u64)>, Error> {
+    let invalid = |message| Error::new(Code::InvalidArgument, message);
+    if request.more.len() >= MAX_HASHES {
+        return Err(invalid("the request has too many index jobs"));
+    }
+    let build = |job: &v1::BuildIndexRequest| match incarnation_of(&job.incarnation)? {
+        Some(incarnation) => Ok((incarnation, job.build)),
+        None => Err(invalid("the request does not specify a database")),
+    };
+    [request].into_iter().chain(&request.more).map(build).collect()
+}
+
+/// The final response of a batch of index jobs.
+fn told(
+    progress: &JobProgress,
+    roots: Result<Vec<RootRef>, Error>,
+) -> Result<v1::BuildIndexResponse, Status> {
+    let mut roots =
+        roots.map_err(|error| to_status(&error))?.into_iter().map(|root| v1::BuildIndexResponse {
+            written_bytes: progress.written(),
+            root_hash: Bytes::copy_from_slice(&root.hash),
+            root_t: root.covers_t,
+            lineage: Bytes::copy_from_slice(&root.lineage.0),
+            root_number: root.number,
+            more: Vec::new(),
+        });
+    let first = roots.next().unwrap_or_default();
+    Ok(v1::BuildIndexResponse { more: roots.collect(), ..first })
 }
 
 fn names(hashes: &[Bytes]) -> Result<Vec<RootHash>, Error> {

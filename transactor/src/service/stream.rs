@@ -90,6 +90,6 @@ impl<E: Engine> StreamWriter for IntakeWriter<E> {
     }
 
     fn pause(&self) -> Option<Duration> {
-        self.group.parts().intake.pause()
+        self.group.parts().intake.pause_for(self.slot.incarnation)
     }
 }

@@ -12,6 +12,7 @@ use super::node::Node;
 use crate::engine::job_progress::JobProgress;
 use crate::group::member_calls::MemberCalls;
 use crate::indexing::index_job::build_for_leader;
+use crate::indexing::segment_quorum::hold;
 use crate::machine::{RootHash, RootRef};
 
 /// What takes longer is given up, and done by the leader.
@@ -43,22 +44,19 @@ impl Calls {
 impl MemberCalls for Calls {
     async fn hold(&self, id: Id, roots: &[RootHash], thorough: bool) -> Result<(), Error> {
         let roots = roots.to_vec();
-        let serve = move |node: Arc<Node>| {
-            let held = roots.iter().try_for_each(|root| node.group.store().fetch_missing(root, thorough));
-            async move { held }
-        };
+        let serve = move |node: Arc<Node>| async move { hold(&node.group, roots, thorough).await };
         self.ask(id, serve).await
     }
 
     async fn build(
         &self,
         id: Id,
-        incarnation: Incarnation,
-        build: u64,
+        builds: &[(Incarnation, u64)],
         _: &JobProgress,
-    ) -> Result<RootRef, Error> {
+    ) -> Result<Vec<RootRef>, Error> {
+        let builds = builds.to_vec();
         let serve = move |node: Arc<Node>| async move {
-            build_for_leader(&node.group, incarnation, build, Default::default()).await
+            build_for_leader(&node.group, &builds, Default::default()).await
         };
         let built = self.ask(id, serve).await;
         self.history.book().built_by_followers += usize::from(built.is_ok());

@@ -21,8 +21,10 @@ use crate::engine::{Engine, Request};
 use crate::raft::number_of;
 use crate::replica::ring;
 
-/// The databases of a run.
-pub(super) const DATABASES: [Incarnation; 2] = [Incarnation(1), Incarnation(2)];
+/// The databases of a run. In every fourth there are many, so that their index jobs run in batches.
+pub(super) fn databases(seed: u64) -> Vec<Incarnation> {
+    (1..=if seed % 4 == 3 { 24 } else { 2 }).map(Incarnation).collect()
+}
 
 /// Longer than a member works on a call.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -40,6 +42,7 @@ const REVOKE_EVERY: u128 = 20;
 pub(super) struct Clients {
     pub(super) net: Net,
     pub(super) history: History,
+    pub(super) databases: Vec<Incarnation>,
     /// Who can be asked.
     pub(super) members: Vec<Id>,
     /// Members to come, each in the place of the one that has its number.
@@ -54,7 +57,7 @@ pub(super) struct Clients {
 impl Clients {
     /// Starts them all, on the runtime of the clients' process.
     pub(super) fn start(&self, rng: &mut fastrand::Rng) {
-        for (number, db) in DATABASES.into_iter().enumerate() {
+        for (number, db) in self.databases.iter().copied().enumerate() {
             tokio::spawn(self.clone().create(db, rng.fork()));
             tokio::spawn(self.clone().follow(number, db, rng.fork()));
         }
@@ -91,7 +94,7 @@ impl Clients {
             self.under_way.fetch_add(1, Ordering::Relaxed);
             let (this, mut rng) = (self.clone(), rng.fork());
             tokio::spawn(async move {
-                let db = DATABASES[rng.usize(..DATABASES.len())];
+                let db = this.databases[rng.usize(..this.databases.len())];
                 match rng.u32(..10) {
                     _ if id % REVOKE_EVERY == 0 => this.revoke(id, &mut rng).await,
                     0..6 => this.write(db, id, format!("add {}", rng.u32(1..100)), &mut rng).await,

@@ -18,7 +18,7 @@ use super::history::History;
 use super::links::Links;
 use super::net::{Id, Net};
 use super::planted::{Planted, Tested, made_to_fit};
-use crate::config::IndexConfig;
+use crate::config::{IndexConfig, MemoryBudget};
 use crate::engine::Request;
 use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
 use crate::indexing::indexer;
@@ -40,6 +40,18 @@ const ELECTION_MS: (u64, u64) = (75, 150);
 const KEPT_ENTRIES: u64 = 25;
 /// Small, so that roots are published all the time.
 const INDEX: IndexConfig = IndexConfig { threshold_bytes: 2_000, max_bytes: 1 << 20, retain_seconds: 900 };
+
+/// Small enough that both classes of databases are indexed, and that a long log does not fit when it is replayed.
+fn budget() -> MemoryBudget {
+    let threshold_bytes = INDEX.threshold_bytes;
+    MemoryBudget {
+        threshold_bytes,
+        novelty_bytes: 1_000,
+        small_bytes: 400,
+        reserve_bytes: 2_000,
+        ..MemoryBudget::default()
+    }
+}
 /// How long a call is worked on at a member.
 const CALL_TIME: Duration = Duration::from_millis(400);
 
@@ -69,7 +81,7 @@ impl Node {
         let Seat { id, disk, snapshot, engine, net, history } = seat;
         let planted = engine.planted;
         let engine = Arc::new(engine);
-        let committed = Arc::new(Committed::default());
+        let committed = Arc::new(Committed::within(budget()));
         let replica = Replica::new(Arc::clone(&engine), Arc::clone(&committed));
         let machine = Observed { id, replica: replica.clone(), history: history.clone(), planted };
         let mut config = RaftConfig::new("simulation", id, None);

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use annals_db::Incarnation;
 use annals_edn::Error;
 
-use super::clients::{Clients, DATABASES};
+use super::clients::{Clients, databases};
 use super::disk::Disk;
 use super::faults::Faults;
 use super::history::History;
@@ -73,6 +73,7 @@ pub(super) struct World {
     pub(super) net: Net,
     pub(super) places: BTreeMap<Id, Place>,
     pub(super) history: History,
+    databases: Vec<Incarnation>,
     clients: Process,
     closing: Arc<AtomicBool>,
     under_way: Arc<AtomicUsize>,
@@ -83,7 +84,7 @@ pub(super) struct World {
 pub(super) fn run(seed: u64, planted: Option<Planted>) -> Outcome {
     fastrand::seed(seed);
     let mut rng = fastrand::Rng::with_seed(seed);
-    let mut world = World::new(&mut rng, planted);
+    let mut world = World::new(&mut rng, databases(seed), planted);
     world.run_until(CALM_MS);
     let mut faults = Faults::new(rng.fork());
     while world.now_ms < CALM_MS + TROUBLE_MS {
@@ -120,7 +121,7 @@ pub(super) fn run(seed: u64, planted: Option<Planted>) -> Outcome {
 }
 
 impl World {
-    fn new(rng: &mut fastrand::Rng, planted: Option<Planted>) -> Self {
+    fn new(rng: &mut fastrand::Rng, databases: Vec<Incarnation>, planted: Option<Planted>) -> Self {
         let (net, history) = (Net::new(rng.u64(..)), History::default());
         let sums = Sums { store: Some(Default::default()) };
         let disks = rng.u64(..);
@@ -140,12 +141,14 @@ impl World {
         let places = members.iter().copied().map(place).collect();
         let clients = Process::start();
         let (closing, under_way, retired) = (Arc::default(), Arc::default(), Arc::default());
-        let mut this = Self { now_ms: 0, net, places, history, clients, closing, under_way, retired };
+        let mut this =
+            Self { now_ms: 0, net, places, history, databases, clients, closing, under_way, retired };
         members.iter().for_each(|id| this.start(*id));
         this.net.up(CLIENTS, 1);
         let group = Clients {
             net: this.net.clone(),
             history: this.history.clone(),
+            databases: this.databases.clone(),
             members,
             spares,
             retired: Arc::clone(&this.retired),
@@ -284,7 +287,7 @@ impl World {
             && !members.is_empty()
             && members.iter().all(|id| {
                 let has = |db| self.node(*id)?.group.committed().get(db).map(|slot| slot.t());
-                DATABASES.into_iter().all(|db| has(db) == Some(newest(db)))
+                self.databases.iter().all(|db| has(*db) == Some(newest(*db)))
             })
             && self.rules().values().map(|rules| rules.revision()).collect::<BTreeSet<_>>().len() == 1
     }
@@ -307,7 +310,8 @@ impl World {
     fn state(&self) -> String {
         let of = |id: &Id| {
             let Some(node) = self.node(*id) else { return format!("\n  member {id}: {:?}", self.fault(*id)) };
-            let reached = DATABASES.map(|db| node.group.committed().get(db).map(|slot| slot.t()));
+            let reached =
+                Vec::from_iter(self.databases.iter().map(|db| Some(node.group.committed().get(*db)?.t())));
             let status = node.raft.status().borrow().clone();
             let phase = *node.group.parts().intake.phase().borrow();
             format!("\n  member {id}: t {reached:?}, {phase:?}, {status:?}")

@@ -4,8 +4,6 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use annals_db::Incarnation;
-use annals_db::build::{Pace, SegmentSink};
-use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::engine::job_progress::JobProgress;
@@ -44,39 +42,10 @@ impl IndexJobs {
     }
 }
 
-/// A segment sink that records the progress of a job.
-pub(super) struct ProgressSink<'j> {
-    pub(super) sink: &'j mut dyn SegmentSink,
-    pub(super) progress: &'j JobProgress,
-}
-
-impl SegmentSink for ProgressSink<'_> {
-    fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<(), Error> {
-        self.progress.add(stored.len())?;
-        self.sink.put(hash, stored)
-    }
-
-    fn flush(&mut self) -> Result<(), Error> {
-        self.sink.flush()
-    }
-
-    fn pace(&self) -> Pace {
-        Pace::new(annals_transport::process::runtime::give_way)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::job_progress::CancelOnDrop;
-
-    struct Nowhere;
-
-    impl SegmentSink for Nowhere {
-        fn put(&mut self, _: Hash, _: &[u8]) -> Result<(), Error> {
-            Ok(())
-        }
-    }
 
     #[test]
     fn a_refusal_tells_how_far_the_job_is_that_it_waits_for() {
@@ -85,12 +54,11 @@ mod tests {
         let hint = |error: Error| error.hint_text().map(str::to_owned).unwrap_or_default();
         let job = Arc::new(JobProgress::default());
         jobs.follow(database, &job);
-        let mut followed = ProgressSink { sink: &mut Nowhere, progress: &job };
-        followed.put(Hash([0; 32]), &[0; 3 << 20]).expect("it takes all");
+        job.add(3 << 20).expect("it is not cancelled");
         assert!(hint(jobs.with_progress(refusal(), database)).ends_with("written 3 MiB"));
         assert!(hint(jobs.with_progress(refusal(), Incarnation(8))).contains("will start automatically"));
         drop(CancelOnDrop::for_job(&job));
-        assert_eq!(followed.put(Hash([1; 32]), &[1]).unwrap_err().code(), Code::Cancelled);
+        assert_eq!(job.add(1).unwrap_err().code(), Code::Cancelled);
         drop(job);
         assert!(hint(jobs.with_progress(refusal(), database)).contains("will start automatically"));
         assert_eq!(hint(jobs.with_progress(Error::new(Code::Overloaded, "too much"), database)), "");

@@ -65,6 +65,29 @@ impl SegmentStore for DbEngine {
         self.store()?.fill(Hash(*root), thorough)
     }
 
+    fn concurrency(&self) -> usize {
+        self.store.as_ref().map_or(1, Store::concurrency)
+    }
+
+    fn prepare_fetches(&self, roots: &[RootHash]) {
+        // A shared store already has them.
+        if let Some(store) = self.store.as_ref().filter(|store| store.is_own() && roots.len() > 1) {
+            drop(store.fill_all(&Vec::from_iter(roots.iter().copied().map(Hash)), false));
+        }
+    }
+
+    fn prepare_adoptions(&self, roots: &[(Incarnation, &str, RootRef)]) {
+        // In a bucket, a batch saves no request.
+        let Some(store) = self.store.as_ref().filter(|store| store.concurrency() == 1 && roots.len() > 1)
+        else {
+            return;
+        };
+        let named: Vec<_> =
+            roots.iter().map(|(id, name, root)| (*id, *name, root.number, Hash(root.hash))).collect();
+        let filled = store.fill_all(&Vec::from_iter(named.iter().map(|(.., hash)| *hash)), false);
+        drop(filled.and_then(|()| store.take_for_cluster()).and_then(|()| store.put_named_roots(&named)));
+    }
+
     fn has_missing_segments(&self) -> bool {
         self.store.as_ref().is_some_and(Store::is_lacking)
     }
@@ -80,6 +103,7 @@ impl SegmentStore for DbEngine {
     }
 
     fn unregister_database(&self, incarnation: Incarnation) -> Result<(), Error> {
+        self.named().remove(&incarnation);
         self.store()?.unname(incarnation)
     }
 

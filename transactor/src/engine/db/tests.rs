@@ -13,7 +13,7 @@ use super::*;
 use crate::config::IndexConfig;
 use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
 use crate::indexing::collector::{scrub, unregister_dropped};
-use crate::indexing::segment_quorum::{self, CompleteRoots};
+use crate::indexing::segment_quorum;
 use crate::intake::{Answer, Intake, Phase};
 use crate::machine::{
     BuildStart, Command, CommandResult, LogPosition, OpenEpoch, PublishRoot, RestoreDb, Section,
@@ -117,7 +117,8 @@ async fn a_member_names_the_roots_that_it_reads_and_holds_what_they_need() {
 
     let lose_names = || std::fs::remove_dir_all(dir.path().join("store/roots")).unwrap();
     lose_names();
-    assert!(segment_quorum::complete(&running, &mut CompleteRoots::new()).await);
+    running.parts().replica.mark_unchecked([DB]);
+    assert!(segment_quorum::complete(&running).await);
     assert_eq!(store.newest_root(DB, 1).unwrap(), Some((1, Hash(root))));
     // The second call finds what a first one has left that was cut off.
     for _ in 0..2 {

@@ -1,0 +1,103 @@
+//! The state that the index jobs of one member share. The tasks that run them are in `indexing`.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use annals_db::Incarnation;
+use annals_transport::telemetry::metrics::{Counter, Durations};
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
+
+use crate::replica::ledger::Class;
+
+/// A snapshot holds up commits for a time that grows with the number of databases. The interval between snapshots grows
+/// likewise, by this much for every hundred, so that their share of the time is constant.
+const SNAPSHOT_INTERVAL_PER_HUNDRED: Duration = Duration::from_millis(100);
+
+/// The index jobs of one member.
+pub(crate) struct IndexJobs {
+    /// One batch of each class runs at a time, so that a long job does not hold up the small databases.
+    turns: [tokio::sync::Mutex<()>; 2],
+    /// The same limit, for the batches that this member builds for a leader.
+    pub(crate) for_leader: Semaphore,
+    /// The databases that have a job, because two builds of one database would invalidate each other.
+    running: Mutex<BTreeSet<Incarnation>>,
+    /// The databases for whose index a caller is waiting.
+    requested: Mutex<BTreeSet<Incarnation>>,
+    /// When the last snapshot was requested, and whether a root has been adopted since.
+    snapshot: Mutex<(Option<Instant>, bool)>,
+    /// Signals that roots were adopted.
+    pub(crate) adopted: Notify,
+    /// The durations of the jobs that published a root.
+    pub(crate) published: Durations,
+    pub(crate) failed: Counter,
+    /// The bytes written by this member, on behalf of any leader.
+    pub(crate) written_bytes: Counter,
+}
+
+/// The exclusive right to index a database, until it is dropped.
+pub(crate) struct Claim<'a>(&'a IndexJobs, Incarnation);
+
+impl Default for IndexJobs {
+    fn default() -> Self {
+        Self {
+            turns: Default::default(),
+            for_leader: Semaphore::new(2),
+            running: Mutex::default(),
+            requested: Mutex::default(),
+            snapshot: Mutex::default(),
+            adopted: Notify::new(),
+            published: Durations::default(),
+            failed: Counter::default(),
+            written_bytes: Counter::default(),
+        }
+    }
+}
+
+impl IndexJobs {
+    /// Waits until no other batch of `class` runs.
+    pub(crate) async fn turn(&self, class: Class) -> tokio::sync::MutexGuard<'_, ()> {
+        self.turns[class as usize].lock().await
+    }
+
+    /// Claims a database, unless it has a job.
+    pub(crate) fn claim(&self, incarnation: Incarnation) -> Option<Claim<'_>> {
+        let is_free = lock(&self.running).insert(incarnation);
+        is_free.then(|| Claim(self, incarnation))
+    }
+
+    pub(crate) fn requested(&self) -> MutexGuard<'_, BTreeSet<Incarnation>> {
+        lock(&self.requested)
+    }
+
+    /// Records that a snapshot would allow more of the log to be purged.
+    pub(crate) fn want_snapshot(&self) {
+        lock(&self.snapshot).1 = true;
+    }
+
+    pub(crate) fn wants_snapshot(&self) -> bool {
+        lock(&self.snapshot).1
+    }
+
+    /// Whether the caller should take a snapshot of this many databases now.
+    pub(crate) fn take_snapshot_turn(&self, databases: usize) -> bool {
+        let mut snapshot = lock(&self.snapshot);
+        let interval = SNAPSHOT_INTERVAL_PER_HUNDRED.saturating_mul((databases / 100) as u32);
+        let is_due = snapshot.1 && snapshot.0.is_none_or(|last| last.elapsed() >= interval);
+        if is_due {
+            *snapshot = (Some(Instant::now()), false);
+        }
+        is_due
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.running).remove(&self.1);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("the locks of the index jobs are not poisoned")
+}
