@@ -8972,7 +8972,7 @@ pub struct HoldRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HoldResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BuildIndexRequest {
     /// The incarnation of the database (16 bytes).
     #[prost(bytes = "bytes", tag = "1")]
@@ -8981,8 +8981,11 @@ pub struct BuildIndexRequest {
     /// entry.
     #[prost(uint64, tag = "2")]
     pub build: u64,
+    /// Further jobs, to be run together with this one. Their own `more` is ignored. At most 1,023.
+    #[prost(message, repeated, tag = "3")]
+    pub more: ::prost::alloc::vec::Vec<BuildIndexRequest>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BuildIndexResponse {
     /// The number of bytes written so far.
     #[prost(uint64, tag = "1")]
@@ -8998,6 +9001,9 @@ pub struct BuildIndexResponse {
     pub lineage: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "5")]
     pub root_number: u64,
+    /// The roots of the further jobs, in order. Empty if the member runs a release that ignores them.
+    #[prost(message, repeated, tag = "6")]
+    pub more: ::prost::alloc::vec::Vec<BuildIndexResponse>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadTailRequest {
