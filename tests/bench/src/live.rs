@@ -21,6 +21,7 @@ use crate::opponents::Opponents;
 use crate::point_queries::runtime;
 use crate::report::Report;
 use server::Server;
+pub use server::total;
 use subscriber::{Subject, Subscribers};
 use tasks::Tasks;
 use writes::{Load, Writer};
@@ -41,7 +42,7 @@ const SETTLE: Duration = Duration::from_secs(5);
 pub struct Options {
     /// The duration of each measurement, after a warm-up of a fifth of it
     #[arg(long, value_name = "N", default_value = "20", value_parser = positive())]
-    seconds: usize,
+    pub seconds: usize,
     /// The number of subscriptions in the parts `many` and `shared`
     #[arg(long, value_name = "N", default_value = "10000", value_parser = positive())]
     subscriptions: usize,
@@ -65,7 +66,7 @@ pub struct Options {
     rounds: usize,
     /// A setting for `annals dev --set`; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
-    set: Vec<String>,
+    pub set: Vec<String>,
 }
 
 /// Runs the selected parts. `before` is a release without live queries, to compare with.
@@ -204,6 +205,7 @@ impl Options {
     }
 }
 
-fn positive() -> RangedU64ValueParser<usize> {
+/// Parses a number above zero.
+pub fn positive() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..)
 }

@@ -24,6 +24,7 @@ mod orders;
 mod overload;
 mod places;
 mod point_queries;
+mod postgres;
 #[path = "../../suite/src/harness/process.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod process;
@@ -34,6 +35,7 @@ mod storage;
 mod store;
 mod stored;
 mod suites;
+mod tenants;
 mod wire;
 mod workload;
 
@@ -148,6 +150,8 @@ struct Run {
     workload: workload::Options,
     #[command(flatten)]
     live: live::Options,
+    #[command(flatten)]
+    tenants: tenants::Options,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -194,6 +198,9 @@ enum Suite {
     Group,
     /// failover time, catch-up time of a new member, and the cost of 10,000 databases
     Operation,
+    /// 10,000 active databases, compared with PostgreSQL schemas; --only selects among cpu, backup, neighbours,
+    /// failover, writes and soak
+    Tenants,
 }
 
 fn main() -> Result<()> {
@@ -222,7 +229,9 @@ fn run(run: &Run) -> Result<()> {
     let timing =
         Timing { warm_up: Duration::from_millis(run.warm_up), batch: Duration::from_millis(run.batch) };
     let work = run.work.clone().map_or_else(opponents::default_work_dir, Ok)?;
-    let opponents = run.opponents.then(|| install_opponents(run, &mut report, &work, timing)).transpose()?;
+    // The tenants suite starts its own baseline.
+    let needs_install = run.opponents && run.suites != [Suite::Tenants];
+    let opponents = needs_install.then(|| install_opponents(run, &mut report, &work, timing)).transpose()?;
     let systems = opponents.as_ref().map(Opponents::systems).unwrap_or_default();
     let setup = Setup { options: &run.workload, timing, datoms: run.largest, work: &work, systems };
     // Suite by suite, so that what is compared runs within minutes of each other.
@@ -251,13 +260,14 @@ fn run(run: &Run) -> Result<()> {
                 group::group(&mut report, opponents.as_ref().and_then(Opponents::etcd).as_deref())?;
             }
             Suite::Operation => group::operation(&mut report, run.largest, run.before.as_deref())?,
+            Suite::Tenants => tenants::tenants(&mut report, &run.tenants, &run.live, run.opponents)?,
         }
         if let Some(opponents) = &opponents {
             let name = suite.to_possible_value().map(|value| value.get_name().to_string());
             opponents.run(&mut report, &name.unwrap_or_default())?;
         }
     }
-    if opponents.is_some() {
+    if run.opponents {
         let table = report.comparison();
         report.table(&table);
     }

@@ -27,6 +27,7 @@ pub struct Node {
 }
 
 /// A transactor of a group, or a peer server.
+#[derive(Clone)]
 pub struct Server {
     /// the command that runs it
     role: &'static str,
@@ -153,18 +154,31 @@ impl Node {
 
     /// Starts a server that has ended, and waits until it is ready.
     pub async fn run(&self, server: &Server) -> Result<()> {
+        self.run_with(server, &[]).await.map(drop)
+    }
+
+    /// The same with `settings` as for `annals dev --set`. Returns the process id.
+    pub async fn run_with(&self, server: &Server, settings: &[String]) -> Result<u32> {
         let log = File::options().append(true).open(self.log())?;
         let mut command = Command::new(&self.annals);
         command
             .args([server.role, "--stop-with-input", "--config"])
             .arg(self.data_of(server).with_extension("toml"));
+        for setting in settings {
+            match setting.split_once('.') {
+                Some((role, setting)) if role == server.role => command.args(["--set", setting]),
+                Some(("transactor" | "peer-server", _)) => continue,
+                _ => command.args(["--set", setting]),
+            };
+        }
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn()?;
         self.inputs.lock().expect("no holder panics").extend(child.stdin.take());
         let process = tokio::task::spawn_blocking(|| Process::of(child).ready()).await?;
         let process = process.with_context(|| format!("{} did not start", server.name))?;
+        let pid = process.pid();
         // Without a wait, it would remain a zombie after its exit.
         std::thread::spawn(|| process.wait());
-        Ok(())
+        Ok(pid)
     }
 
     /// The data directory of a transactor.

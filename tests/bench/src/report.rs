@@ -45,7 +45,12 @@ impl Report {
 
     /// Whether the query `row` is to be measured.
     pub fn wants(&self, row: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|only| only == row)
+        self.only.is_empty() || self.names(row)
+    }
+
+    /// Whether `row` was selected by name.
+    pub fn names(&self, row: &str) -> bool {
+        self.only.iter().any(|only| only == row)
     }
 
     /// One of our figures.

@@ -1,4 +1,4 @@
-//! One HTTPS connection to a peer server, without a pool, retries or a client certificate.
+//! One HTTPS connection to a server, without a pool or retries.
 
 use std::sync::Arc;
 
@@ -10,9 +10,10 @@ use http::{Request, Version};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rustls::pki_types::CertificateDer;
+use rustls::client::WantsClientCert;
 use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -28,18 +29,26 @@ pub enum HttpConnection {
 }
 
 impl HttpConnection {
-    /// Connects to the main port of the first peer server.
+    /// Connects to the main port of the first peer server, without a client certificate.
     pub async fn open(node: &Node, version: Version) -> Result<HttpConnection> {
-        let Profile { endpoints, ca, .. } = Profile::load(&node.profile())?;
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(ca)?)?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-        let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+        let profile = Profile::load(&node.profile())?;
+        let endpoint = profile.endpoints.first().context("there is no peer server")?;
+        HttpConnection::connect(trusting(&profile)?.with_no_client_auth(), endpoint, version).await
+    }
+
+    /// Connects to the main port of any server, with HTTP/1.1 and the certificate of `profile`.
+    pub async fn with_certificate(profile: &Profile, endpoint: &str) -> Result<HttpConnection> {
+        let chain = CertificateDer::pem_file_iter(&profile.cert)?.collect::<Result<_, _>>()?;
+        let config =
+            trusting(profile)?.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(&profile.key)?)?;
+        HttpConnection::connect(config, endpoint, Version::HTTP_11).await
+    }
+
+    async fn connect(mut config: ClientConfig, endpoint: &str, version: Version) -> Result<HttpConnection> {
         if version == Version::HTTP_2 {
             config.alpn_protocols = vec![b"h2".to_vec()];
         }
-        let socket = TcpStream::connect(endpoints.first().context("there is no peer server")?).await?;
+        let socket = TcpStream::connect(endpoint).await?;
         socket.set_nodelay(true)?;
         let io =
             TokioIo::new(TlsConnector::from(Arc::new(config)).connect(LOOPBACK.try_into()?, socket).await?);
@@ -83,4 +92,12 @@ impl HttpConnection {
         }
         Ok(())
     }
+}
+
+fn trusting(profile: &Profile) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(&profile.ca)?)?;
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(builder.with_root_certificates(roots))
 }

@@ -118,7 +118,7 @@ impl LiveCall {
 }
 
 /// The sum of all series of a metric. A series appears only after its first event.
-fn total(text: &str, name: &str) -> Result<f64> {
+pub fn total(text: &str, name: &str) -> Result<f64> {
     let series = text.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
     series.filter_map(|line| line.rsplit(' ').next()).map(|value| Ok(value.parse::<f64>()?)).sum()
 }

@@ -15,9 +15,9 @@ use anyhow::{Result, ensure};
 use crate::cases;
 use crate::measure::{Figure, Timing, measure};
 use crate::places::{Place, Places};
+use crate::postgres::Postgres;
 use crate::report::Report;
 use crate::store::Store;
-use postgres::Postgres;
 
 const SUITE: &str = "policies";
 const LISTS: usize = 800;
@@ -121,7 +121,7 @@ pub fn policies(report: &mut Report, timing: Timing, places: &[Place]) -> Result
         "| read | system | no policy, us | tenant | tenant value | membership | computed |\n".to_owned();
     table.push_str("|---|---|---:|---:|---:|---:|---:|\n");
     let postgres =
-        Postgres::start().inspect_err(|error| report.note(SUITE, &format!("SKIPPED postgres: {error}")));
+        Postgres::with_roles().inspect_err(|error| report.note(SUITE, &format!("SKIPPED postgres: {error}")));
     for (tenants, suffix) in [(8, ""), (1, " all")] {
         let places = Places::of(&load(tenants)?, places)?;
         if let Ok(postgres) = &postgres {

@@ -1,36 +1,27 @@
 //! The same data and policies in a PostgreSQL server of its own, measured by pgbench with prepared statements over a
 //! Unix socket. Its figures include the round trip, which the in-process figures do not.
 
-use std::path::PathBuf;
-use std::process::Command;
-
-use anyhow::{Context, Result, ensure};
-use tempfile::TempDir;
+use anyhow::{Result, ensure};
 
 use super::{LISTS, MEMBERS, Read, TODOS};
 use crate::measure::Figure;
+use crate::postgres::Postgres;
 
 /// The roles for the columns of the table: the owner, to whom no policy applies, and those with a policy.
 const ROLES: [Option<&str>; 5] = [Some("bench"), None, Some("by_tenant"), Some("by_member"), None];
 
-const LAUNCHER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/opponents/postgres");
-const SETTINGS: [&str; 4] =
-    ["fsync=off", "shared_buffers=512MB", "max_parallel_workers_per_gather=0", "jit=off"];
-
-/// A running server, which is stopped when this is dropped.
-pub(super) struct Postgres {
-    programs: PathBuf,
-    scratch: TempDir,
-}
+const SETTINGS: [&str; 6] = [
+    "fsync=off",
+    "shared_buffers=512MB",
+    "max_parallel_workers_per_gather=0",
+    "jit=off",
+    "app.tenant=t0",
+    "app.sub=u0-0",
+];
 
 impl Postgres {
-    pub(super) fn start() -> Result<Postgres> {
-        let programs = output(Command::new(LAUNCHER).arg("programs"))?.trim().into();
-        let postgres = Postgres { programs, scratch: tempfile::tempdir()? };
-        let directory = postgres.scratch.path();
-        output(
-            Command::new(LAUNCHER).arg("start").arg(directory.join("data")).arg(directory).args(SETTINGS),
-        )?;
+    pub(super) fn with_roles() -> Result<Postgres> {
+        let postgres = Postgres::start(&SETTINGS)?;
         postgres.sql("bench", "create role by_tenant login; create role by_member login")?;
         Ok(postgres)
     }
@@ -65,49 +56,14 @@ impl Postgres {
 
     /// Microseconds per request for each column of the table that PostgreSQL has.
     pub(super) fn measure(&self, read: &Read, tenants: usize) -> Result<Vec<Option<Figure>>> {
-        let script = self.scratch.path().join("read.sql");
-        std::fs::write(
-            &script,
-            format!("\\set id random(0, {}) * {tenants}\n{};\n", LISTS / tenants - 1, read.sql),
-        )?;
+        let script = format!("\\set id random(0, {}) * {tenants}\n{};", LISTS / tenants - 1, read.sql);
         let of_role = |role: &str| -> Result<Figure> {
             let expected = read.rows.unwrap_or(if role == "bench" { TODOS } else { TODOS / tenants });
             let found =
                 self.sql(role, &format!("select count(*) from ({}) r", read.sql.replace(":id", "0")))?;
             ensure!(found.trim() == expected.to_string(), "{found} rows instead of {expected} for {role}");
-            let mut pgbench = self.client("pgbench", role);
-            let text = output(pgbench.args(["-n", "-M", "prepared", "-T", "1", "-f"]).arg(&script))?;
-            let rate = text.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next());
-            Ok(Figure::of(vec![1e6 / rate.context("pgbench printed no rate")?.parse::<f64>()?]))
+            Ok(Figure::of(vec![1e6 / self.pgbench(role, &script, "-M prepared -T 1")?]))
         };
         ROLES.into_iter().map(|role| role.map(of_role).transpose()).collect()
     }
-
-    fn sql(&self, role: &str, statements: &str) -> Result<String> {
-        output(self.client("psql", role).args(["-X", "-A", "-t", "-q", "-c", statements]))
-    }
-
-    fn client(&self, program: &str, role: &str) -> Command {
-        let mut command = Command::new(self.programs.join(program));
-        command
-            .env_clear()
-            .env("PGHOST", self.scratch.path())
-            .env("PGUSER", role)
-            .env("PGDATABASE", "postgres");
-        command.env("PGOPTIONS", "-c app.tenant=t0 -c app.sub=u0-0");
-        command
-    }
-}
-
-impl Drop for Postgres {
-    fn drop(&mut self) {
-        let _ = Command::new(LAUNCHER).arg("stop").arg(self.scratch.path().join("data")).output();
-    }
-}
-
-fn output(command: &mut Command) -> Result<String> {
-    let program = command.get_program().to_string_lossy().into_owned();
-    let output = command.output().with_context(|| format!("cannot run {program}"))?;
-    ensure!(output.status.success(), "{program} failed: {}", String::from_utf8_lossy(&output.stderr).trim());
-    Ok(String::from_utf8(output.stdout)?)
 }
