@@ -32,6 +32,17 @@ const ASKED: Duration = Duration::from_secs(1);
 const NAME: &str = "faults";
 const PORT: u16 = 7100;
 const DISK: &str = "size=256m,nr_inodes=4096";
+/// Each index job writes several files, and they are retained for longer than a scenario takes.
+const DISK_WITH_TENANTS: &str = "size=2g,nr_inodes=500k";
+
+/// What a scenario needs of its cluster.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Setup {
+    /// Whether all processes use one store. Otherwise each transactor has its own.
+    pub shares_store: bool,
+    /// The number of further databases that clients use.
+    pub tenants: usize,
+}
 
 /// A process and what it was started with.
 struct Process {
@@ -53,8 +64,7 @@ pub struct Cluster {
     authority: Authority,
     client: TlsFiles,
     founders: Vec<Machine>,
-    /// Whether all processes use one store. Otherwise each transactor has its own.
-    shares_store: bool,
+    setup: Setup,
     processes: BTreeMap<Machine, Process>,
 }
 
@@ -71,7 +81,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If `annals` is not built, or this process may not make machines.
-    pub fn start(folder: &Path, transactors: u8, peers: u8, shares_store: bool) -> Result<Cluster> {
+    pub fn start(folder: &Path, transactors: u8, peers: u8, setup: Setup) -> Result<Cluster> {
         let sibling = std::env::current_exe()?.with_file_name("annals");
         let binary = std::env::var_os("ANNALS").map_or(sibling, PathBuf::from);
         ensure!(binary.exists(), "{} is missing: cargo build --bin annals", binary.display());
@@ -86,7 +96,7 @@ impl Cluster {
             authority,
             client,
             founders: (1..=transactors).collect(),
-            shares_store,
+            setup,
             processes: BTreeMap::new(),
         };
         let machines = (1..=transactors).chain(FIRST_PEER..FIRST_PEER + peers);
@@ -100,7 +110,8 @@ impl Cluster {
         self.network.add(machine)?;
         let disk = self.disk(machine);
         fs::create_dir_all(&disk)?;
-        network::run(Command::new("mount").args(["-t", "tmpfs", "-o", DISK, "none"]).arg(&disk))?;
+        let size = if self.setup.tenants > 0 { DISK_WITH_TENANTS } else { DISK };
+        network::run(Command::new("mount").args(["-t", "tmpfs", "-o", size, "none"]).arg(&disk))?;
         let id = if machine < FIRST_PEER { machine.to_string() } else { format!("peer-{machine}") };
         let name = self.folder.join(format!("m{machine}"));
         let hosts = [network::name(machine)];
@@ -127,7 +138,7 @@ impl Cluster {
             tls.cert,
             tls.key
         );
-        if self.shares_store {
+        if self.setup.shares_store {
             common += &format!("store = \"file://{}/store\"\n", self.folder.display());
         }
         if machine >= FIRST_PEER {
@@ -141,7 +152,7 @@ impl Cluster {
             format!("join = {:?}\nadvertise = {:?}\n", self.endpoints(&self.transactors()), endpoint(machine))
         };
         // Small enough that roots are published all the time.
-        let threshold = if self.shares_store { 20_000 } else { 100_000 };
+        let threshold = if self.setup.shares_store || self.setup.tenants > 0 { 20_000 } else { 100_000 };
         let data = self.disk(machine).join("data");
         format!(
             "{common}{group}node_id = {id}\ndata_dir = {data:?}\nindex = {{ threshold_bytes = {threshold} }}\n"
@@ -411,7 +422,7 @@ impl Cluster {
         self.caught_up().await?;
         let (mut ends, until) = (Vec::new(), Instant::now() + PATIENCE);
         for machine in self.transactors() {
-            while self.shares_store
+            while self.setup.shares_store
                 && self.database(machine).await.is_none_or(|database| database.root_t == 0)
             {
                 ensure!(Instant::now() < until, "machine {machine} has no index");

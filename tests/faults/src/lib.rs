@@ -3,8 +3,8 @@
 //!
 //! The environment is [`namespace`] (isolation), [`network`] (hosts and partitions), [`wire`] (unreliable links),
 //! [`shim`] (disk and clock faults), [`cluster`] (certificates, configuration and processes) and [`fault`]. The clients
-//! are [`script`] and [`load`], and they record a [`history`]. [`mod@check`] validates it, [`plant`] tests the checker,
-//! and [`porcupine`] is an independent checker. [`scenario`] has the named tests.
+//! are [`script`], [`load`] and [`tenants`], and they record a [`history`]. [`mod@check`] validates it, [`plant`] tests
+//! the checker, and [`porcupine`] is an independent checker. [`scenario`] has the named tests.
 
 // What a run does and finds is told to whoever started it.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
@@ -21,4 +21,5 @@ pub mod porcupine;
 pub mod scenario;
 pub mod script;
 pub mod shim;
+pub mod tenants;
 pub mod wire;

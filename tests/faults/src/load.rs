@@ -1,6 +1,7 @@
 //! Client load: each session makes one call at a time through the peer servers and records the response.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use crate::cluster::PATIENCE;
 use crate::history::{Answer, Call, Change, Commit, Event, Fact, History, Key};
 use crate::script::Script;
 
-/// The database that the clients use.
+/// The database that the clients of every scenario use.
 pub const DATABASE: &str = "cells";
 const SCHEMA: &str = "[
  {:db/ident :cell/key :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
@@ -25,7 +26,7 @@ const SCHEMA: &str = "[
 /// How long a client tries for an answer.
 const TIMEOUT: Duration = Duration::from_secs(8);
 /// Between two calls of a session: the checks want many sessions, not many calls.
-const PAUSE_MS: std::ops::Range<u64> = 2..8;
+pub const PAUSE_MS: Range<u64> = 2..8;
 /// The part of a transaction's entity id that is its t.
 const T_BITS: u64 = (1 << 42) - 1;
 
@@ -37,6 +38,8 @@ pub struct Load {
 }
 
 struct Shared {
+    database: String,
+    pause_ms: Range<u64>,
     begun: Instant,
     stop: AtomicBool,
     calls: AtomicU64,
@@ -54,17 +57,24 @@ struct Pauses {
 }
 
 impl Load {
-    /// Makes the database, and starts a session on each of `clients`.
+    /// Creates `database`, and starts a session on each of `clients`, which pauses for `pause_ms` between its calls.
     ///
     /// # Errors
     /// If the database cannot be made.
-    pub async fn start(clients: Vec<Client>, seed: u64) -> Result<Load> {
+    pub async fn start(
+        database: &str,
+        clients: Vec<Client>,
+        pause_ms: Range<u64>,
+        seed: u64,
+    ) -> Result<Load> {
         let first = clients.first().context("no client")?;
-        first.create_database(DATABASE, v1::DatabaseOptions::default(), true).await?;
-        first.sync(DATABASE, None, PATIENCE).await?;
-        first.transact(DATABASE, SCHEMA).await?;
+        first.create_database(database, v1::DatabaseOptions::default(), true).await?;
+        first.sync(database, None, PATIENCE).await?;
+        first.transact(database, SCHEMA).await?;
         let now = Instant::now();
         let shared = Arc::new(Shared {
+            database: database.to_owned(),
+            pause_ms,
             begun: now,
             stop: AtomicBool::new(false),
             calls: AtomicU64::new(1),
@@ -75,7 +85,7 @@ impl Load {
         let opening = shared.call(first, clients.len(), 0, Script::opening()).await;
         ensure!(matches!(opening.answer, Answer::Committed(..)), "the accounts are not made: {opening:?}");
         for client in &clients {
-            client.sync(DATABASE, None, PATIENCE).await?;
+            client.sync(database, None, PATIENCE).await?;
         }
         let mut sessions = JoinSet::new();
         for (number, client) in clients.into_iter().enumerate() {
@@ -143,9 +153,10 @@ impl Load {
             events.extend(recorded?);
         }
         events.sort_by_key(|event| event.id);
-        resend(client, &events).await?;
-        client.sync(DATABASE, None, PATIENCE).await?;
-        Ok(History { events, log: log(client).await? })
+        let database = &self.shared.database;
+        resend(client, database, &events).await?;
+        client.sync(database, None, PATIENCE).await?;
+        Ok(History { events, log: log(client, database).await? })
     }
 }
 
@@ -156,7 +167,7 @@ async fn session(shared: Arc<Shared>, client: Client, number: usize, mut script:
         let event = shared.call(&client, number, id, script.next(id)).await;
         script.heard(&event);
         events.push(event);
-        tokio::time::sleep(Duration::from_millis(fastrand::u64(PAUSE_MS))).await;
+        tokio::time::sleep(Duration::from_millis(fastrand::u64(shared.pause_ms.clone()))).await;
     }
     events
 }
@@ -169,8 +180,8 @@ impl Shared {
     async fn call(&self, client: &Client, session: usize, id: u64, call: Call) -> Event {
         let invoked = self.now();
         let answer = match &call {
-            Call::Write(changes) => write(client, id, changes).await,
-            Call::Read { keys, strict } => read(client, keys, *strict).await,
+            Call::Write(changes) => write(client, &self.database, id, changes).await,
+            Call::Read { keys, strict } => read(client, &self.database, keys, *strict).await,
         };
         let returned = self.now();
         let answer = answer.unwrap_or_else(|error| {
@@ -205,13 +216,13 @@ fn tx_id(call: u64) -> TxId {
 }
 
 /// Sends every seventh committed transaction again. Each must be reported as a replay, with its original t.
-async fn resend(client: &Client, events: &[Event]) -> Result<()> {
+async fn resend(client: &Client, database: &str, events: &[Event]) -> Result<()> {
     let committed = events.iter().filter_map(|event| match (&event.call, &event.answer) {
         (Call::Write(changes), Answer::Committed(t, _)) => Some((event.id, changes, *t)),
         _ => None,
     });
     for (id, changes, t) in committed.step_by(7) {
-        let report = client.transact_as(DATABASE, &tx_data(id, changes), tx_id(id), PATIENCE).await?;
+        let report = client.transact_as(database, &tx_data(id, changes), tx_id(id), PATIENCE).await?;
         ensure!(report.replayed && report.t == t, "call {id} of t {t} is not replayed: {report:?}");
     }
     Ok(())
@@ -227,8 +238,8 @@ fn tx_data(id: u64, changes: &[Change]) -> String {
     format!("[[:db/add \"annals.tx\" :call/id {id}] {forms}]")
 }
 
-async fn write(client: &Client, id: u64, changes: &[Change]) -> Result<Answer, Error> {
-    match client.transact_as(DATABASE, &tx_data(id, changes), tx_id(id), TIMEOUT).await {
+async fn write(client: &Client, database: &str, id: u64, changes: &[Change]) -> Result<Answer, Error> {
+    match client.transact_as(database, &tx_data(id, changes), tx_id(id), TIMEOUT).await {
         Ok(report) => {
             let named = report.tempids.iter().filter_map(|(name, entity)| Some((Key::parse(name)?, *entity)));
             Ok(Answer::Committed(report.t, named.collect()))
@@ -238,9 +249,9 @@ async fn write(client: &Client, id: u64, changes: &[Change]) -> Result<Answer, E
     }
 }
 
-async fn read(client: &Client, keys: &[Key], strict: bool) -> Result<Answer, Error> {
+async fn read(client: &Client, database: &str, keys: &[Key], strict: bool) -> Result<Answer, Error> {
     if strict {
-        client.sync(DATABASE, None, TIMEOUT).await?;
+        client.sync(database, None, TIMEOUT).await?;
     }
     let attribute = keys[0].family.attribute();
     let query =
@@ -248,7 +259,7 @@ async fn read(client: &Client, keys: &[Key], strict: bool) -> Result<Answer, Err
     let names: Vec<String> = keys.iter().map(|key| format!("\"{key}\"")).collect();
     let mut asked = Read::default();
     asked.options.timeout_ms = TIMEOUT.as_millis() as u32;
-    let results = client.query(DATABASE, &query, &[format!("[{}]", names.join(" "))], &asked).await?;
+    let results = client.query(database, &query, &[format!("[{}]", names.join(" "))], &asked).await?;
     let basis = results.header().basis_t;
     let rows = rows(results).await?;
     let facts = rows.iter().filter_map(|row| {
@@ -272,9 +283,9 @@ async fn rows(mut results: Results) -> Result<Vec<Vec<Edn>>, Error> {
 }
 
 /// Every transaction of the database, by what it says of itself.
-async fn log(client: &Client) -> Result<Vec<Commit>> {
+async fn log(client: &Client, database: &str) -> Result<Vec<Commit>> {
     let mut log: Vec<Commit> = Vec::new();
-    for row in rows(client.log(DATABASE, None, None, &Read::default()).await?).await? {
+    for row in rows(client.log(database, None, None, &Read::default()).await?).await? {
         let (Node::Long(t), Node::Keyword(attribute)) = (&row[0].node, &row[2].node) else {
             bail!("a row of the log is {row:?}");
         };

@@ -56,7 +56,7 @@ fn run(mut arguments: Vec<String>) -> Result<bool> {
         std::fs::create_dir_all(histories).with_context(|| histories.display().to_string())?;
     }
     println!("seed {seed}");
-    let rooms = chosen.chunk_by(|one, next| !arguments.is_empty() && one.shares_store == next.shares_store);
+    let rooms = chosen.chunk_by(|one, next| !arguments.is_empty() && one.setup == next.setup);
     let mut held = true;
     for room in rooms {
         let names = room.iter().map(|scenario| scenario.name.to_owned());

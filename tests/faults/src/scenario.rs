@@ -8,12 +8,13 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use crate::check::check;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Setup};
 use crate::fault::{Fault, Impossible};
 use crate::history::History;
-use crate::load::Load;
+use crate::load::{DATABASE, Load, PAUSE_MS};
 use crate::network::Machine;
 use crate::plant::Planted;
+use crate::tenants::Tenants;
 
 pub use all::ALL;
 
@@ -60,8 +61,8 @@ pub struct Scenario {
     pub name: &'static str,
     /// whether it is part of the short form
     pub short: bool,
-    /// Whether its cluster keeps all segments in one store.
-    pub shares_store: bool,
+    /// Only scenarios with the same setup share a cluster.
+    pub setup: Setup,
     steps: fn(&Roles) -> Vec<Step>,
 }
 
@@ -70,9 +71,11 @@ pub struct Scenario {
 /// # Errors
 /// What did not hold.
 pub async fn run(folder: &Path, scenarios: &[&Scenario], seed: u64) -> Result<()> {
-    let mut cluster = Cluster::start(folder, 3, 2, scenarios.iter().any(|scenario| scenario.shares_store))?;
+    let setup = scenarios.first().context("no scenario is selected")?.setup;
+    let mut cluster = Cluster::start(folder, 3, 2, setup)?;
     let clients: Result<Vec<_>> = (0..SESSIONS).map(|number| cluster.client(number / 4)).collect();
-    let load = Load::start(clients?, seed).await?;
+    let load = Load::start(DATABASE, clients?, PAUSE_MS, seed).await?;
+    let tenants = Tenants::start(&cluster, setup.tenants, seed).await?;
     for scenario in scenarios {
         let started = Instant::now();
         match one(scenario, &mut cluster, &load).await {
@@ -91,6 +94,7 @@ pub async fn run(folder: &Path, scenarios: &[&Scenario], seed: u64) -> Result<()
     let told = load.errors();
     let history = load.stop(&cluster.client(0)?).await?;
     std::fs::write(folder.join(HISTORY), history.lines())?;
+    tenants.check(&cluster).await?;
     cluster.alike().await?;
     judge(&history)?;
     println!("{} calls in {} transactions break no rule", history.events.len(), history.log.len());

@@ -3,20 +3,27 @@
 use std::time::Duration;
 
 use super::{Roles, Scenario, Step, Until};
+use crate::cluster::Setup;
 use crate::fault::{EIO, ENOSPC, EROFS, Fault, Spoil};
 use crate::network::{CLIENTS, Machine};
 use crate::wire::Wire;
 
+const PLAIN: Setup = Setup { shares_store: false, tenants: 0 };
+
 const fn gate(name: &'static str, steps: fn(&Roles) -> Vec<Step>) -> Scenario {
-    Scenario { name, short: true, shares_store: false, steps }
+    Scenario { name, short: true, setup: PLAIN, steps }
 }
 
 const fn long(name: &'static str, steps: fn(&Roles) -> Vec<Step>) -> Scenario {
-    Scenario { name, short: false, shares_store: false, steps }
+    Scenario { name, short: false, setup: PLAIN, steps }
 }
 
 const fn on_one_store(name: &'static str, steps: fn(&Roles) -> Vec<Step>) -> Scenario {
-    Scenario { name, short: false, shares_store: true, steps }
+    Scenario { name, short: false, setup: Setup { shares_store: true, ..PLAIN }, steps }
+}
+
+const fn with_tenants(name: &'static str, steps: fn(&Roles) -> Vec<Step>) -> Scenario {
+    Scenario { name, short: false, setup: Setup { tenants: 200, ..PLAIN }, steps }
 }
 
 /// Faults under which every client is answered.
@@ -60,6 +67,11 @@ pub const ALL: &[Scenario] = &[
         let single = |machine| through(300, vec![Fault::Killed(machine)]);
         let pair = || briefly(vec![Fault::Killed(3), Fault::Killed(1)]);
         (0..3).flat_map(|_| [single(1), single(2), through(300, Vec::new()), pair()]).collect()
+    }),
+    with_tenants("servers_are_killed_while_hundreds_of_databases_are_written", |roles| {
+        // Each round kills every transactor, and so at least one leader.
+        let round = [roles.transactors(), roles.peers.clone()].concat();
+        round.repeat(2).into_iter().map(|machine| through(1_000, vec![Fault::Killed(machine)])).collect()
     }),
     long("a_follower_that_fell_far_behind_is_killed_while_it_is_filled", |roles| {
         let follower = roles.followers[0];
