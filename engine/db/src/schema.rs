@@ -5,6 +5,7 @@ pub(crate) mod attribute;
 pub mod bootstrap;
 pub mod built_in;
 mod checks;
+mod fingerprint;
 mod names;
 
 use std::sync::Arc;
@@ -20,6 +21,8 @@ use crate::transaction::TxBody;
 pub use attribute::{Attribute, Cardinality, TupleKind, Unique};
 use built_in::attr;
 pub(crate) use checks::Checks;
+pub use fingerprint::Fingerprint;
+use fingerprint::LazyFingerprint;
 pub(crate) use names::IdentNames;
 
 /// Attributes and idents. Cheap to share (`Arc<Schema>`), rebuilt only by transactions that touch it.
@@ -34,6 +37,7 @@ pub struct Schema {
     pub(crate) composites: Vec<AttrId>,
     pub(crate) checks: Checks,
     pub(crate) revision: u64,
+    pub(crate) fingerprint: LazyFingerprint,
 }
 
 impl Schema {
@@ -72,7 +76,7 @@ impl Schema {
         self.attributes.values()
     }
 
-    /// Increases with every schema change; used as a key of the plan cache.
+    /// Increases with every schema change.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision

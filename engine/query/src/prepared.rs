@@ -1,32 +1,33 @@
 //! Prepared queries, which are parsed, validated and lowered once and can be run many times. Plans are cached by shape.
 //!
 //! A plan never contains a literal. It depends on the query, the schemas, the shapes of the arguments, and the order of
-//! magnitude of each range that the planner counted. [`Prepared`] uses these as the cache key.
+//! magnitude of each range that the planner counted. [`Prepared`] uses these as the cache key. It holds no facts, so
+//! databases with equal schemas share it ([`argument_shape`]), and [`planning`] keeps their statistics apart.
 
 pub mod answer;
+mod argument_shape;
 pub(crate) mod bind;
 pub(crate) mod nested_queries;
 pub(crate) mod plan_cache;
+mod planning;
 pub(crate) mod prepared_cell;
+mod shared_plans;
 pub(crate) mod size;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use annals_db::segment::Reads;
-use annals_db::{Db, Incarnation};
 use annals_edn::{Edn, Error, Node as Form, Span};
 
 use crate::explain::{Actual, Explain, Explanation, Inner, Planned};
 use crate::plan::logical::lower::lower;
 use crate::plan::logical::point_query::is_point;
 use crate::plan::logical::{Call, CallArg, LogicalPlan};
-use crate::plan::result_order::wanted_order;
-use crate::plan::search::{self, SeededChoices};
-use crate::plan::statistics::Statistics;
-use crate::plan::steps::Plan;
-use crate::prepared::nested_queries::{NestedCell, NestedQuery, NestedQueryRunner};
-use crate::prepared::plan_cache::PlanCaches;
+use crate::plan::search::SeededChoices;
+use crate::prepared::argument_shape::{ArgumentShape, has_shape, shapes};
+use crate::prepared::nested_queries::NestedQueryRunner;
+use crate::prepared::planning::Plans;
 use crate::result::rows::{Position, Rows, RowsStart};
 use crate::result::shape::ShapedPlan;
 use crate::result::shaper::Shaper;
@@ -40,7 +41,6 @@ use crate::syntax::parse::{parse, parse_inputs, parse_text};
 use crate::syntax::stored::link::{Linked, calls_unknown, link};
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
-use crate::values::variable::VarSet;
 
 /// A query that can run on any arguments of the shape it was prepared for.
 pub struct Prepared {
@@ -49,13 +49,10 @@ pub struct Prepared {
     shapes: Vec<ArgumentShape>,
     /// the stored functions that it calls, each with the index of the database argument that defines it
     stored: Vec<(usize, annals_db::Function)>,
-    plans: PlanCaches,
-    /// the plans of [`LogicalPlan::fallback`]
-    fallback_plans: PlanCaches,
+    /// its plans and nested queries
+    plans: Plans,
     /// it is a point query, which needs only one plan
     point: bool,
-    /// its nested queries
-    nested: Arc<NestedCell>,
     /// the shared cores and spill space that its runs may use
     resources: Option<Arc<Resources>>,
     /// the estimated memory of what does not change after it is prepared
@@ -63,34 +60,7 @@ pub struct Prepared {
 }
 
 annals_db::thread_safe! {
-    Prepared: checked, logic, shapes, stored, plans, fallback_plans, point, nested, resources, fixed_bytes
-}
-
-/// The properties of an argument that a prepared query depends on.
-#[derive(Clone, Debug, PartialEq)]
-enum ArgumentShape {
-    Db(DbShape),
-    Rules(Edn),
-    Data,
-}
-
-/// The properties of a database that a prepared query depends on.
-#[derive(Clone, Debug, PartialEq)]
-struct DbShape {
-    incarnation: Incarnation,
-    schema: u64,
-    history: bool,
-    /// it may contain facts that violate the current schema's constraints
-    loose: bool,
-}
-
-impl DbShape {
-    fn of(db: &Db) -> DbShape {
-        let (incarnation, schema, history) = (db.incarnation(), db.schema().revision(), db.view().history);
-        // If this cannot be read, assume no constraints. The run will report the store error.
-        let loose = db.is_older_than_constraints().unwrap_or(true);
-        DbShape { incarnation, schema, history, loose }
-    }
+    Prepared: checked, logic, shapes, stored, plans, point, resources, fixed_bytes
 }
 
 impl Prepared {
@@ -104,7 +74,7 @@ impl Prepared {
     }
 
     fn of(parsed: Parsed, args: &[Argument]) -> Result<Prepared, Error> {
-        let Parsed { query: parsed, rules, stored } = parsed;
+        let Parsed { query: parsed, rules, stored, depends_on_facts } = parsed;
         let shape = |argument: &Argument| match argument {
             Argument::Db(db) => InputShape::Db(db.schema().clone()),
             _ => InputShape::Data,
@@ -112,9 +82,8 @@ impl Prepared {
         let inputs: Vec<InputShape> = args.iter().map(shape).collect();
         let checked = Arc::new(check(&parsed, rules.as_ref(), &inputs)?);
         let logic = Arc::new(lower(&checked, &bind::databases(&checked.query, args))?);
-        let shapes = shapes(&parsed, args);
+        let shapes = shapes(&parsed, args, depends_on_facts || logic.depends_on_facts);
         let point = is_point(&logic);
-        let (plans, fallback_plans, nested) = Default::default();
         let forms = shapes.iter().map(|shape| match shape {
             ArgumentShape::Rules(form) => size::compiled_bytes(form),
             ArgumentShape::Db(_) | ArgumentShape::Data => size_of::<ArgumentShape>(),
@@ -122,35 +91,37 @@ impl Prepared {
         let bodies = stored.iter().map(|(_, function)| function.body.len() * size::BYTES_PER_TEXT_BYTE);
         // The logical plan may get a fallback of the same size.
         let fixed_bytes = 2 * size::logic_bytes(&logic) + forms.chain(bodies).sum::<usize>();
-        let resources = None;
         Ok(Prepared {
             checked,
             logic,
             shapes,
             stored,
-            plans,
-            fallback_plans,
+            plans: Plans::new(false),
             point,
-            nested,
-            resources,
+            resources: None,
             fixed_bytes,
         })
     }
 
     /// The estimated memory of the query, with the plans and nested queries that its runs have cached so far.
     pub(crate) fn bytes(&self) -> usize {
-        let nested = self.nested.bytes_with_notes(NestedQuery::bytes);
-        self.fixed_bytes + self.plans.bytes() + self.fallback_plans.bytes() + nested
+        self.fixed_bytes + self.plans.bytes()
+    }
+
+    /// True if it fits only the databases that it was prepared for.
+    pub(crate) fn is_private(&self) -> bool {
+        self.shapes.iter().any(ArgumentShape::is_private)
     }
 
     /// Lets the query use the idle cores of `resources` if that is faster, and their disk if it runs out of memory.
     /// This does not change the result.
     #[must_use]
     pub fn using(self, resources: Arc<Resources>) -> Prepared {
-        Prepared { resources: Some(resources), nested: Arc::default(), ..self }
+        Prepared { resources: Some(resources), plans: Plans::new(false), ..self }
     }
 
-    /// Whether the query can run on `args`. If not, it must be prepared again.
+    /// Whether the query can run on `args`. If not, it must be prepared again. It usually fits other databases with
+    /// the same schema and stored functions.
     #[must_use]
     pub fn fits(&self, args: &[Argument]) -> bool {
         Linked::still_holds(&self.stored, args)
@@ -221,7 +192,7 @@ impl Prepared {
             let lead = self.partitioning_column().map(|at| self.checked.query.find.elements[at].var());
             bound.sources.window = lead.map(|lead| (lead, ids));
         }
-        let (plan, _) = self.planned(&bound, seed.map(SeededChoices))?;
+        let plan = self.planned(&bound, seed.map(SeededChoices))?;
         Ok(self.rows(plan, bound, args, ctx, None))
     }
 
@@ -234,7 +205,7 @@ impl Prepared {
         columns: &[DatumColumn],
     ) -> Result<Rows<'a>, Error> {
         let bound = bind::bind_rows(&self.checked, &self.logic, args, input, columns)?;
-        let (plan, _) = self.planned(&bound, None)?;
+        let plan = self.planned(&bound, None)?;
         Ok(self.rows(plan, bound, args, ctx, None))
     }
 
@@ -259,7 +230,7 @@ impl Prepared {
     pub fn explain(&self, args: &[Argument], timer: Option<Timer<'_>>) -> Result<Explanation, Error> {
         let started = timer.map_or(0, |timer| timer.elapsed());
         let bound = bind::sketch(&self.checked, &self.logic, args)?;
-        let (plan, cached) = self.planned(&bound, None)?;
+        let (plan, cached) = self.planned_for_display(&bound)?;
         let planned = timer.map(|timer| Planned { cached, nanos: timer.elapsed().saturating_sub(started) });
         let nested = |call: &Call| nested(&self.checked.query, call, &bound, args);
         let explain = Explain::new(&self.checked, self.logic_of(&bound), &plan.plan, None, &nested);
@@ -283,7 +254,7 @@ impl Prepared {
         let ctx = QueryCtx { timer: Some(timer), reads: Some(&reads), ..ctx };
         let started = timer.elapsed();
         let bound = bind::bind(&self.checked, &self.logic, &args)?;
-        let (plan, cached) = self.planned(&bound, None)?;
+        let (plan, cached) = self.planned_for_display(&bound)?;
         let planned = Planned { cached, nanos: timer.elapsed().saturating_sub(started) };
         let mut rows = self.rows(plan, bound, &args, ctx, Some(position));
         let mut shaper =
@@ -317,7 +288,7 @@ impl Prepared {
         dice: Option<SeededChoices>,
     ) -> Result<Rows<'a>, Error> {
         let bound = bind::bind(&self.checked, &self.logic, args)?;
-        let (plan, _) = self.planned(&bound, dice)?;
+        let plan = self.planned(&bound, dice)?;
         Ok(self.rows(plan, bound, args, ctx, position))
     }
 
@@ -329,64 +300,15 @@ impl Prepared {
         ctx: QueryCtx<'a>,
         position: Option<&Position>,
     ) -> Rows<'a> {
-        let nested = Box::new(NestedQueryRunner::new(ctx, self.nested.clone(), self.resources.clone()));
+        let cell = self.plans.nested(&bound.sources).clone();
+        let nested = Box::new(NestedQueryRunner::new(ctx, cell, self.resources.clone()));
         let (checked, logic, resources) = (&self.checked, self.logic_of(&bound), self.resources.clone());
         Rows::new(RowsStart { checked, logic, plan, bound, args, ctx, nested, resources, position })
-    }
-
-    /// The plan for these arguments, and whether it was cached.
-    fn planned(
-        &self,
-        bound: &BoundArguments<'_>,
-        dice: Option<SeededChoices>,
-    ) -> Result<(ShapedPlan, bool), Error> {
-        if bound.nothing {
-            return Ok((self.shaped(Plan::nothing()), false));
-        }
-        let (logic, plans) =
-            (self.logic_of(bound), if bound.fallback { &self.fallback_plans } else { &self.plans });
-        let cache = plans.of(&bound.sources).filter(|_| dice.is_none());
-        if let Some(plan) = cache.and_then(|cache| cache.point.get()) {
-            return Ok((plan.clone(), true));
-        }
-        let loose = |shape: &ArgumentShape| matches!(shape, ArgumentShape::Db(DbShape { loose: true, .. }));
-        let mut statistics = Statistics::new(&bound.sources, &bound.fixed);
-        statistics.inputs =
-            bound.inputs.iter().map(|rows| rows.as_ref().map_or(0, |rows| rows.rows)).collect();
-        statistics.loose = self.shapes.iter().any(loose);
-        let Some(cache) = cache else {
-            return Ok((self.shaped(self.search(logic, &mut statistics, dice)?), false));
-        };
-        if self.point && !bound.fallback {
-            let plan = self.shaped(self.search(logic, &mut statistics, None)?);
-            return Ok((cache.point.get_or_init(|| plan).clone(), false));
-        }
-        if let Some(plan) = cache.find(&statistics, bound)? {
-            return Ok((plan, true));
-        }
-        let plan = self.shaped(self.search(logic, &mut statistics, None)?);
-        cache.insert(&plan, statistics.counted(), bound)?;
-        Ok((plan, false))
     }
 
     /// The logical form whose variables `bound` holds.
     fn logic_of(&self, bound: &BoundArguments<'_>) -> &Arc<LogicalPlan> {
         self.logic.fallback.get().filter(|_| bound.fallback).unwrap_or(&self.logic)
-    }
-
-    fn shaped(&self, plan: Plan) -> ShapedPlan {
-        ShapedPlan::new(&self.checked, plan)
-    }
-
-    fn search(
-        &self,
-        logic: &LogicalPlan,
-        statistics: &mut Statistics<'_>,
-        dice: Option<SeededChoices>,
-    ) -> Result<Plan, Error> {
-        let basis = self.checked.query.basis();
-        let out: VarSet = basis.iter().copied().collect();
-        search::plan(logic, statistics, &out, wanted_order(&self.checked, logic), dice)
     }
 }
 
@@ -427,6 +349,8 @@ struct Parsed {
     query: Query,
     rules: Option<Edn>,
     stored: Vec<(usize, annals_db::Function)>,
+    /// as [`Linked::depends_on_facts`]
+    depends_on_facts: bool,
 }
 
 fn parsed(query: &Edn, args: &[Argument]) -> Result<Parsed, Error> {
@@ -453,12 +377,13 @@ fn parsed(query: &Edn, args: &[Argument]) -> Result<Parsed, Error> {
         true => link(form, &mut rules, args)?,
         false => None,
     };
+    let depends_on_facts = linked.as_ref().is_some_and(|linked| linked.depends_on_facts);
     let (spelled, stored) = linked.map(|linked| (linked.query, linked.found)).unzip();
     let query = match known {
         Some(query) => query,
         None => whole(spelled.as_ref().unwrap_or(form))?,
     };
-    Ok(Parsed { query, rules, stored: stored.unwrap_or_default() })
+    Ok(Parsed { query, rules, stored: stored.unwrap_or_default(), depends_on_facts })
 }
 
 /// Reads a query given as a string. If the string is part of a larger text, its spans are dropped, because they would
@@ -480,41 +405,5 @@ fn rules(query: &Query, text: &Edn, args: &[Argument]) -> Option<Edn> {
         Argument::Form(form) => Some(form.clone().without_spans()),
         Argument::Data(datum) => Some(datum.to_edn()),
         _ => None,
-    }
-}
-
-fn shapes(query: &Query, args: &[Argument]) -> Vec<ArgumentShape> {
-    let shape = |(i, argument): (usize, &Argument)| match argument {
-        Argument::Db(db) => ArgumentShape::Db(DbShape::of(db)),
-        Argument::Form(form) if takes_form(query, i) => ArgumentShape::Rules(form.clone()),
-        Argument::Data(datum) if takes_rules(query, i) => ArgumentShape::Rules(datum.to_edn()),
-        _ => ArgumentShape::Data,
-    };
-    args.iter().enumerate().map(shape).collect()
-}
-
-/// True if input `i` takes rules or a pull pattern.
-fn takes_form(query: &Query, i: usize) -> bool {
-    matches!(query.inputs.get(i), Some(Input::Rules(_) | Input::Pull(..)))
-}
-
-/// True if input `i` takes rules, which are part of the prepared query in whatever form they are passed.
-fn takes_rules(query: &Query, i: usize) -> bool {
-    matches!(query.inputs.get(i), Some(Input::Rules(_)))
-}
-
-/// True if argument `i` has this shape.
-fn has_shape(query: &Query, i: usize, argument: &Argument, shape: &ArgumentShape) -> bool {
-    match (argument, shape) {
-        (Argument::Db(db), ArgumentShape::Db(shape)) => DbShape::of(db) == *shape,
-        (Argument::Form(form), ArgumentShape::Rules(known)) => takes_form(query, i) && form.stands_as(known),
-        (Argument::Data(datum), ArgumentShape::Rules(known)) => {
-            takes_rules(query, i) && datum.to_edn().stands_as(known)
-        }
-        (Argument::Db(_), _) => false,
-        (Argument::Form(_), ArgumentShape::Data) => !takes_form(query, i),
-        (Argument::Data(_), ArgumentShape::Data) => !takes_rules(query, i),
-        (_, ArgumentShape::Data) => true,
-        _ => false,
     }
 }

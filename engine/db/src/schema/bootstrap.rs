@@ -109,7 +109,7 @@ fn build_schema() -> Schema {
         next_element: FIRST_ELEMENT,
         composites: Vec::new(),
         checks: Checks::default(),
-        revision: 0,
+        ..Schema::default()
     }
 }
 

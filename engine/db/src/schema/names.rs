@@ -73,6 +73,11 @@ impl IdentNames {
         self.by_ident.iter().filter(former).map(|(ident, e)| (ident, *e))
     }
 
+    /// All idents that resolve, in unspecified order.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&Keyword, EntityId)> {
+        self.by_ident.iter().map(|(ident, e)| (ident, *e))
+    }
+
     /// How many idents resolve.
     pub(crate) fn len(&self) -> usize {
         self.by_ident.size()

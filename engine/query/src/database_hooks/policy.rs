@@ -8,19 +8,22 @@ mod feed;
 mod read;
 mod write;
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock, Weak};
 
 use annals_db::database::Stamp;
-use annals_db::{Actor, Batch, Datom, Db, Incarnation, View};
+use annals_db::{Actor, Batch, Datom, Db, Incarnation, Schema, View};
 use annals_edn::{Code, Edn, Error};
 
-use super::predicate::{DatomPredicate, OnFailure, Purpose, States, is_transient};
+use super::predicate::shared::SharedPredicates;
+use super::predicate::{DatomPredicate, OnFailure, States, is_transient};
 use crate::governor::weighted_cache::WeightedCache;
 pub use feed::FeedReader;
 use read::ReadPolicy;
 
 /// The capacity of the cache of compiled predicates.
 const CACHE_BYTES: usize = 32 << 20;
+/// The size of an entry of that cache without its predicate.
+const ENTRY_BYTES: usize = 512;
 
 /// The policy of one caller for one database.
 #[derive(Clone, Copy)]
@@ -36,15 +39,26 @@ pub struct Policy<'a> {
 /// Evaluates policies, and caches their compiled predicates. One instance serves all databases of a process.
 pub struct Policies {
     compiled: RwLock<WeightedCache<(Incarnation, Edn), CachedPredicate>>,
+    shared: SharedPredicates,
 }
 
-/// A predicate, with the last database value in which its definition was found unchanged.
-type CachedPredicate = (Arc<DatomPredicate>, Stamp);
+/// A predicate that is valid for one database. Others may use it too.
+struct CachedPredicate {
+    compiled: Arc<DatomPredicate>,
+    /// compared by address, because equal schemas can have different histories of idents
+    schema: Weak<Schema>,
+    /// the last database value in which its definition was found unchanged
+    stamp: Stamp,
+}
 
 impl Default for Policies {
     fn default() -> Policies {
-        let weigh = |_: &(Incarnation, Edn), (compiled, _): &CachedPredicate| compiled.bytes();
-        Policies { compiled: RwLock::new(WeightedCache::new(CACHE_BYTES, weigh)) }
+        let weigh = |_: &(Incarnation, Edn), CachedPredicate { compiled, .. }: &CachedPredicate| {
+            // The databases that share a predicate divide its size among them.
+            ENTRY_BYTES + compiled.name().len() + compiled.bytes() / Arc::strong_count(compiled)
+        };
+        let compiled = RwLock::new(WeightedCache::new(CACHE_BYTES, weigh));
+        Policies { compiled, shared: SharedPredicates::default() }
     }
 }
 
@@ -110,16 +124,20 @@ impl Policies {
         let known = {
             let all = self.compiled.read().unwrap_or_else(PoisonError::into_inner);
             match all.get(&key) {
-                Some((compiled, stamp)) if present.has_stamp(stamp) => return Ok(compiled.clone()),
-                known => known.map(|(compiled, _)| compiled.clone()),
+                Some(known) if present.has_stamp(&known.stamp) => return Ok(known.compiled.clone()),
+                Some(known) if std::ptr::eq(known.schema.as_ptr(), Arc::as_ptr(present.schema())) => {
+                    Some(known.compiled.clone())
+                }
+                _ => None,
             }
         };
         let compiled = match known {
-            Some(compiled) if compiled.is_current(present)? => compiled,
-            _ => Arc::new(DatomPredicate::compile(present, predicate, Purpose::Policy)?),
+            Some(compiled) if compiled.has_functions_of(present)? => compiled,
+            _ => self.shared.compile(present, predicate)?,
         };
+        let (schema, stamp) = (Arc::downgrade(present.schema()), present.stamp());
         let mut all = self.compiled.write().unwrap_or_else(PoisonError::into_inner);
-        all.insert(key, (compiled.clone(), present.stamp()));
+        all.insert(key, CachedPredicate { compiled: compiled.clone(), schema, stamp });
         Ok(compiled)
     }
 }

@@ -4,7 +4,7 @@
 //! then evaluated on batches. Every predicate has a query that defines its meaning ([`call`], [`by_query`]). One that
 //! only follows references from the datom to constants also has a [`shape`], which is evaluated by index lookups
 //! ([`by_lookups`]) and gives the same result much faster. [`memo`] remembers verdicts. [`safety`] makes a policy fail
-//! closed.
+//! closed, and [`shared`] lets databases with the same definitions use one compiled policy.
 
 mod by_lookups;
 mod by_query;
@@ -12,21 +12,24 @@ mod call;
 pub(super) mod memo;
 mod safety;
 mod shape;
+pub(super) mod shared;
 
 use std::sync::Arc;
 
-use annals_db::{Actor, Batch, Columns, Db, Function, Schema, Value};
+use annals_db::schema::Fingerprint;
+use annals_db::{Actor, Batch, Columns, Db, Function, Value};
 use annals_edn::{Edn, Error, Kind};
 use smallvec::SmallVec;
 
 use crate::functions::Function as Callee;
 use crate::functions::policies::with_keywords;
+use crate::prepared::prepared_cell::PreparedCell;
 use crate::syntax::ast::{Binding, Input, SourceId};
 use crate::syntax::check::{CheckedQuery, Role};
 use crate::values::datum::Datum;
 use crate::values::identify;
 use by_lookups::{Lookups, Test};
-use by_query::{KnownVerdicts, PreparedQueries};
+use by_query::KnownVerdicts;
 use call::{CallQuery, Given};
 pub(super) use safety::Reads;
 use safety::Safety;
@@ -63,11 +66,11 @@ pub(super) struct DatomPredicate {
     name: String,
     purpose: Purpose,
     call: CallQuery,
-    schema: Arc<Schema>,
+    schema: Fingerprint,
     /// for each input that identifies an entity, the source in which it is resolved
     identifiers: Vec<Option<SourceId>>,
     shape: Option<Shape>,
-    prepared: PreparedQueries,
+    prepared: PreparedCell,
     /// its body may call `annals/principal` or `annals/claim`
     reads_actor: bool,
     /// only a policy has this
@@ -116,8 +119,17 @@ impl DatomPredicate {
     /// `INVALID_VIEW` if it is not a datom predicate, `UNKNOWN_FUNCTION`, `NOT_A_DATA_FUNCTION`, `ARGS_MISMATCH`, or an
     /// error in the function body.
     pub(super) fn compile(present: &Db, predicate: &Edn, purpose: Purpose) -> Result<DatomPredicate, Error> {
+        DatomPredicate::compile_call(present, predicate, purpose, CallQuery::of(present, predicate, purpose)?)
+    }
+
+    fn compile_call(
+        present: &Db,
+        predicate: &Edn,
+        purpose: Purpose,
+        call: CallQuery,
+    ) -> Result<DatomPredicate, Error> {
         let of_call = |call| DatomPredicate::of_call(present, predicate, purpose, call);
-        let written = of_call(CallQuery::of(present, predicate, purpose)?)?;
+        let written = of_call(call)?;
         if purpose == Purpose::Filter {
             return Ok(written);
         }
@@ -139,10 +151,10 @@ impl DatomPredicate {
             name: predicate.to_string(),
             purpose,
             call,
-            schema: present.schema().clone(),
+            schema: present.schema().fingerprint(),
             identifiers: Vec::new(),
             shape: None,
-            prepared: PreparedQueries::default(),
+            prepared: PreparedCell::default(),
             reads_actor: true,
             safety: None,
             former: Vec::new(),
@@ -156,7 +168,7 @@ impl DatomPredicate {
         let resolves = purpose == Purpose::Policy || inputs.iter().all(is_plain);
         let source = |input| identifier_source(checked, input).filter(|_| resolves);
         compiled.identifiers = inputs.iter().map(source).collect();
-        compiled.shape = Shape::of(checked, &compiled.schema, rows, &compiled.call.parts);
+        compiled.shape = Shape::of(checked, present.schema(), rows, &compiled.call.parts);
         let is_personal = |function| matches!(function, Callee::Principal | Callee::Claim | Callee::Query);
         compiled.reads_actor = checked.query.find_call(is_personal).is_some();
         Ok(compiled)
@@ -216,14 +228,11 @@ impl DatomPredicate {
         Ok(warnings)
     }
 
-    /// True if `present` has the schema and the functions that this was compiled with.
+    /// True if `present` has the functions that this was compiled with.
     ///
     /// # Errors
     /// Store errors.
-    pub(super) fn is_current(&self, present: &Db) -> Result<bool, Error> {
-        if !Arc::ptr_eq(&self.schema, present.schema()) {
-            return Ok(false);
-        }
+    pub(super) fn has_functions_of(&self, present: &Db) -> Result<bool, Error> {
         for function in &self.call.functions {
             if Function::find(present, &function.name)?.as_ref() != Some(function) {
                 return Ok(false);
@@ -294,7 +303,7 @@ impl DatomPredicate {
 
     /// True if `states` are one database value in which the compiled schema holds.
     fn allows_lookups(&self, States { db, around }: States<'_>) -> Result<bool, Error> {
-        Ok(Arc::ptr_eq(&self.schema, db.schema())
+        Ok(self.schema == db.schema().fingerprint()
             && (around.is_none() || self.call.sources == 1)
             && !db.view().history
             && !db.is_older_than_constraints()?)

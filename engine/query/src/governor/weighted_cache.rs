@@ -9,6 +9,11 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Each cache of a process gets at most its memory limit divided by this.
 const SHARE: u64 = 64;
 
+/// All entries are weighed again after this many uses per entry.
+const USES_PER_WEIGHING: usize = 16;
+/// An insertion counts as this many uses.
+const USES_PER_INSERTION: usize = 128;
+
 static MAX_CAPACITY_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
 
 /// Fits the caches of compiled functions, policies and regular expressions into the memory limit of the process.
@@ -19,8 +24,8 @@ pub fn limit_compiled_caches(memory_limit_bytes: u64) {
 /// A map that evicts its least recently used entries when their total size exceeds its capacity. The most recently used
 /// entry stays, whatever its size.
 ///
-/// Values may grow while they are cached. Replacing an entry weighs it again, and adding one weighs all of them, in
-/// linear time.
+/// Values may grow while they are cached. Replacing an entry weighs it again, and all are weighed again whenever an
+/// eighth of them are new, so an insertion takes amortized constant time.
 pub struct WeightedCache<K, V> {
     entries: HashMap<K, Entry<V>>,
     weigh: fn(&K, &V) -> usize,
@@ -28,6 +33,8 @@ pub struct WeightedCache<K, V> {
     bytes: usize,
     /// Counts the uses of all entries.
     clock: AtomicU64,
+    /// The uses that have been counted since all entries were weighed.
+    unweighed_uses: usize,
 }
 
 struct Entry<V> {
@@ -40,7 +47,14 @@ impl<K: Eq + Hash, V> WeightedCache<K, V> {
     /// Creates an empty cache. `weigh` estimates the memory of an entry, in bytes.
     #[must_use]
     pub fn new(capacity_bytes: usize, weigh: fn(&K, &V) -> usize) -> Self {
-        WeightedCache { entries: HashMap::new(), weigh, capacity_bytes, bytes: 0, clock: AtomicU64::new(0) }
+        WeightedCache {
+            entries: HashMap::new(),
+            weigh,
+            capacity_bytes,
+            bytes: 0,
+            clock: AtomicU64::new(0),
+            unweighed_uses: 0,
+        }
     }
 
     /// The value for `key`, which becomes the most recently used.
@@ -56,14 +70,39 @@ impl<K: Eq + Hash, V> WeightedCache<K, V> {
         Some(&entry.value)
     }
 
+    /// Like [`WeightedCache::get`], for values that grow although nothing is inserted. Amortized constant time.
+    pub(crate) fn get_and_weigh<Q: Eq + Hash + ?Sized>(&mut self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
+        self.maintain(1);
+        self.get(key)
+    }
+
     /// Adds or replaces an entry, and evicts others if necessary.
     pub fn insert(&mut self, key: K, value: V) {
         let bytes = (self.weigh)(&key, &value);
-        match self.entries.insert(key, Entry { value, bytes, last_used: self.tick().into() }) {
-            Some(replaced) => self.bytes = self.bytes - replaced.bytes + bytes,
-            None => self.weigh_all(),
+        let replaced = self.entries.insert(key, Entry { value, bytes, last_used: self.tick().into() });
+        self.bytes = self.bytes + bytes - replaced.as_ref().map_or(0, |replaced| replaced.bytes);
+        self.maintain(if replaced.is_some() { 0 } else { USES_PER_INSERTION });
+    }
+
+    /// The total size of the entries when they were last weighed.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The values, in unspecified order.
+    pub(crate) fn values(&self) -> impl ExactSizeIterator<Item = &V> {
+        self.entries.values().map(|entry| &entry.value)
+    }
+
+    fn maintain(&mut self, uses: usize) {
+        self.unweighed_uses += uses;
+        if self.unweighed_uses >= self.entries.len() * USES_PER_WEIGHING {
+            self.weigh_all();
         }
-        if self.bytes > self.capacity() {
+        if self.bytes > self.capacity() && self.entries.len() > 1 {
             self.evict();
         }
     }
@@ -77,7 +116,7 @@ impl<K: Eq + Hash, V> WeightedCache<K, V> {
     }
 
     fn weigh_all(&mut self) {
-        self.bytes = 0;
+        (self.bytes, self.unweighed_uses) = (0, 0);
         for (key, entry) in &mut self.entries {
             entry.bytes = (self.weigh)(key, &entry.value);
             self.bytes += entry.bytes;
@@ -131,6 +170,26 @@ mod tests {
         cache.get(&0).unwrap().set(95);
         cache.insert(2, Cell::new(10));
         assert_eq!(keys(&cache), [2]);
+    }
+
+    #[test]
+    fn an_insertion_weighs_a_constant_number_of_entries() {
+        let mut cache = WeightedCache::<usize, Cell<usize>>::new(1 << 20, |_, weighings| {
+            weighings.set(weighings.get() + 1);
+            1
+        });
+        (0..5000).for_each(|key| cache.insert(key, Cell::new(0)));
+        assert_eq!(cache.bytes(), 5000);
+        assert!(cache.values().map(Cell::get).sum::<usize>() < 5000 * 12);
+    }
+
+    #[test]
+    fn growth_is_noticed_without_insertions() {
+        let mut cache = cache(&[10, 10]);
+        for _ in 0..=2 * USES_PER_WEIGHING {
+            cache.get_and_weigh(&1).unwrap().set(95);
+        }
+        assert_eq!(keys(&cache), [1]);
     }
 
     #[test]

@@ -55,6 +55,8 @@ pub(crate) struct LogicalPlan {
     pub written: Vec<WrittenClause>,
     /// maps each variable introduced by lowering to the original variable
     pub names: FxHashMap<VarId, VarId>,
+    /// an attribute may have been identified by a lookup ref, so this form depends on the facts of its databases
+    pub depends_on_facts: bool,
 }
 
 /// A clause as it was written.

@@ -4,8 +4,9 @@
 //! ([`value_sample`]).
 //!
 //! Every counted range is recorded. The next run of the query counts these ranges again, and is replanned only if a
-//! count has changed by an order of magnitude.
+//! count has changed by an order of magnitude. A plan that several databases share is based on [`rounded`] statistics.
 
+pub(crate) mod rounded;
 pub(crate) mod value_sample;
 
 use std::ops::Bound;
@@ -17,6 +18,7 @@ use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use super::logical::{AttributeTerm, DataPattern, Node};
+use super::statistics::rounded::{Rounding, Statistic};
 use super::statistics::value_sample::ValueSample;
 use crate::batches::frame::DataFrame;
 use crate::sources::QuerySources;
@@ -83,6 +85,8 @@ pub(crate) struct Statistics<'a> {
     /// cached distinct counts by attribute; the flag selects values rather than entities
     samples: FxHashMap<(SourceId, u32, bool), f64>,
     value_samples: ValueSamples,
+    /// set if the planner may see only orders of magnitude
+    pub(crate) rounding: Option<Rounding>,
 }
 
 /// The variables from which a plan should start if it is to read little.
@@ -117,6 +121,7 @@ impl<'a> Statistics<'a> {
             anchors: None,
             samples: FxHashMap::default(),
             value_samples: ValueSamples::default(),
+            rounding: None,
         }
     }
 
@@ -137,21 +142,32 @@ impl<'a> Statistics<'a> {
 
     /// Rows of a relation.
     pub(crate) fn relation_rows(&self, source: SourceId) -> f64 {
-        self.sources.rows(source)
+        self.rounded(Statistic::Relation(source)).unwrap_or_else(|| self.sources.rows(source))
     }
 
     /// The row count of an input, or a default if it is not known yet.
     pub(crate) fn input_rows(&self, input: usize) -> f64 {
+        self.rounded(Statistic::Input(input)).unwrap_or_else(|| self.exact_input_rows(input))
+    }
+
+    fn exact_input_rows(&self, input: usize) -> f64 {
         self.inputs.get(input).filter(|rows| **rows > 0).map_or(SOME_ROWS, |rows| *rows as f64)
     }
 
     /// The value of a fixed variable.
-    pub(crate) fn fixed(&self, var: VarId) -> Option<&Datum> {
+    fn fixed(&self, var: VarId) -> Option<&Datum> {
         self.fixed.constant(var)
     }
 
     /// True when the fixed variable can bound a scan of the attribute's values.
     pub(crate) fn bounds_values(&self, source: SourceId, attribute: &Attribute, var: VarId) -> bool {
+        match self.rounded(Statistic::IsBound(source, attribute.id, var)) {
+            Some(is_bound) => is_bound > 1.0,
+            None => self.is_bound(source, attribute, var),
+        }
+    }
+
+    fn is_bound(&self, source: SourceId, attribute: &Attribute, var: VarId) -> bool {
         let value = self.fixed(var).and_then(Datum::value).cloned();
         self.db(source).zip(value).is_some_and(|(db, value)| {
             identify::bound(db, attribute, Bound::Included(value), true) != Bound::Unbounded
@@ -164,6 +180,9 @@ impl<'a> Statistics<'a> {
         if attribute.cardinality == annals_db::Cardinality::One {
             return Ok(datoms.max(1.0));
         }
+        if let Some(entities) = self.rounded(Statistic::Entities(source, attribute.id)) {
+            return Ok(entities.min(datoms));
+        }
         self.sampled((source, attribute.id.0, false), datoms, |db| {
             Ok(db.distinct_entities(attribute.id) as f64)
         })
@@ -174,6 +193,9 @@ impl<'a> Statistics<'a> {
         let datoms = self.attribute(source, attribute)?;
         if matches!(attribute.unique, Some(Unique::Identity | Unique::Value)) {
             return Ok(datoms.max(1.0));
+        }
+        if let Some(values) = self.rounded(Statistic::Values(source, attribute.id)) {
+            return Ok(values.min(datoms));
         }
         // For an attribute in trees, the root has the number, and a sample would only cost reads of leaves.
         let is_in_trees = |db: &Db| db.is_mostly_in_trees(attribute.id);
@@ -204,6 +226,9 @@ impl<'a> Statistics<'a> {
         source: SourceId,
         attribute: &Arc<Attribute>,
     ) -> Result<f64, Error> {
+        if self.rounding.is_some() {
+            return Ok(self.attribute(source, attribute)? / self.values(source, attribute)?);
+        }
         Ok(self.value_sample(source, attribute)?.datoms_per_shared_value())
     }
 
@@ -272,7 +297,9 @@ impl<'a> Statistics<'a> {
             _ => None,
         };
         let key = CountKey { source, attribute: attribute.map(|a| a.id.0), e, v, bounds };
-        if let Some(attribute) = attribute.filter(|a| key.by_value() && !self.finds_values(source, a)) {
+        if let Some(attribute) = attribute.filter(|a| key.by_value() && !self.finds_values(source, a))
+            && self.rounding.is_none()
+        {
             self.value_sample(source, attribute)?;
         }
         self.count(key)
@@ -282,7 +309,10 @@ impl<'a> Statistics<'a> {
         if let Some(count) = self.counts.get(&key) {
             return Ok(*count);
         }
-        let count = self.measured(&key, &self.value_samples)?;
+        let count = match self.rounded(Statistic::Count(key.clone())) {
+            Some(count) => count,
+            None => self.measured(&key, &self.value_samples)?,
+        };
         self.asked.push(key.clone());
         self.counts.insert(key, count);
         Ok(count)

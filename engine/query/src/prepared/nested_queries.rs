@@ -19,6 +19,7 @@ use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::identity::{packed, shared_tuples};
 use crate::functions::{Evaluated, Nested, Operand, stops};
 use crate::prepared::Prepared;
+use crate::prepared::planning::Plans;
 use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
 use crate::result::rows::{RowBatch, Rows};
 use crate::run::budget::{Budget, Counters, QueryCtx};
@@ -46,19 +47,27 @@ const RUN: f64 = 15_000.0;
 const PREPARING: f64 = 100_000.0;
 
 /// Nested queries, prepared once for all runs of the outer one.
-pub(crate) type NestedCell = PreparedCell<NestedQuery>;
+pub(crate) struct NestedCell {
+    queries: PreparedCell<NestedQuery>,
+    /// runs on different databases use it
+    is_shared: bool,
+}
 
 /// The note stored with a prepared nested query.
-pub(crate) struct NestedQuery {
+struct NestedQuery {
     form: Edn,
     /// the batched form, prepared on first use
     at_once: OnceLock<AtOnce>,
 }
 
-impl NestedQuery {
-    /// The estimated memory of the batched form, if that has been prepared.
+impl NestedCell {
+    pub(super) fn new(is_shared: bool) -> NestedCell {
+        NestedCell { queries: PreparedCell::default(), is_shared }
+    }
+
+    /// The estimated memory of the queries, with the batched forms that have been prepared.
     pub(super) fn bytes(&self) -> usize {
-        self.at_once.get().map_or(0, AtOnce::bytes)
+        self.queries.bytes_with_notes(|note| note.at_once.get().map_or(0, AtOnce::bytes))
     }
 }
 
@@ -308,7 +317,7 @@ impl NestedQueryRunner<'_> {
         if singly < PREPARING && kept.note.at_once.get().is_none() {
             return Ok(None);
         }
-        let new = || AtOnce::new(asked.query, asked.args, &args, self.resources.clone());
+        let new = || AtOnce::new(asked.query, asked.args, &args, |prepared| self.adopt(prepared));
         let (known, other) = (kept.note.at_once.get_or_init(new), OnceLock::new());
         let at_once = if known.is_for(asked.args) { known } else { other.get_or_init(new) };
         let questions = at_once.input(columns(asked.args).map(|column| column.gather(asked.rows)).collect());
@@ -333,9 +342,14 @@ impl NestedQueryRunner<'_> {
     fn prepared(&self, query: &Edn, args: &[Argument]) -> Result<Arc<PreparedWithNote<NestedQuery>>, Error> {
         let prepare = || {
             let note = NestedQuery { form: query.clone(), at_once: OnceLock::new() };
-            Ok((Prepared { resources: self.resources.clone(), ..Prepared::new(query, args)? }, note))
+            Ok((self.adopt(Prepared::new(query, args)?), note))
         };
-        self.prepared.get(args, |known| known.form == *query, prepare)
+        self.prepared.queries.get(args, |known| known.form == *query, prepare)
+    }
+
+    /// Makes a new query use the resources of the outer one, and share its plans if the outer one does.
+    fn adopt(&self, prepared: Prepared) -> Prepared {
+        Prepared { resources: self.resources.clone(), plans: Plans::new(self.prepared.is_shared), ..prepared }
     }
 
     /// The context with the limits that remain for this run's nested queries.

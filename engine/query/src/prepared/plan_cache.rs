@@ -1,4 +1,4 @@
-//! The plan cache of a prepared query, keyed by the order of magnitude of each range that the planner counted.
+//! The plans of a query for one database, keyed by the order of magnitude of each range that the planner counted.
 //!
 //! Every run reads the cache without a lock, and it is written only when a new plan is created. A run counts only
 //! the ranges whose arguments differ from those of the last full count. All ranges are counted again once enough facts
@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use annals_db::{Db, Incarnation, T, Value, View};
+use annals_db::{Db, T, Value, View};
 use annals_edn::Error;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -98,7 +98,6 @@ struct CountedRange {
 
 /// The state that determines a database's cardinalities.
 struct DatabaseState {
-    incarnation: Incarnation,
     view: View,
     /// the t of the index root
     indexed: Option<T>,
@@ -230,7 +229,7 @@ impl RecentCounts {
     /// True if these are counts of the ranges of `plans`, in nearly the same databases.
     fn apply_to(&self, plans: &CachedPlans, bound: &BoundArguments<'_>) -> bool {
         let is_near = |(then, now): (&DatabaseState, DatabaseState)| {
-            (then.incarnation, then.view, then.indexed) == (now.incarnation, now.view, now.indexed)
+            (then.view, then.indexed) == (now.view, now.indexed)
                 && then.novelty.abs_diff(now.novelty) <= self.tolerance
         };
         Arc::ptr_eq(&self.asked, &plans.asked)
@@ -261,12 +260,7 @@ impl RecentCounts {
 impl DatabaseState {
     fn of(db: &Db) -> DatabaseState {
         let indexed = db.base().map(|base| base.t());
-        DatabaseState {
-            incarnation: db.incarnation(),
-            view: db.view(),
-            indexed,
-            novelty: db.novelty_datoms(),
-        }
+        DatabaseState { view: db.view(), indexed, novelty: db.novelty_datoms() }
     }
 }
 

@@ -1,17 +1,35 @@
 //! Queries that are prepared on first use, and reused for as long as they are valid for their arguments.
+//!
+//! Queries are grouped by the schemas of their databases, so a lookup takes constant time however many there are. The
+//! keys only narrow the search: [`Prepared::fits`] decides whether a query is valid.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::hash::{Hash, Hasher};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use annals_edn::Error;
+use rustc_hash::FxHasher;
 
+use crate::governor::weighted_cache::WeightedCache;
 use crate::prepared::Prepared;
 use crate::values::argument::Argument;
 
-/// The maximum number of queries per cell.
-const MOST: usize = 8;
+/// The capacity of a cell, which is a typical query for over a hundred different schemas.
+const CACHE_BYTES: usize = 4 << 20;
+/// The maximum number of queries with one key. They differ in views, rules, stored functions or notes.
+const MAX_GROUP: usize = 8;
+/// The size of a cell with more groups is not computed on every request.
+const MAX_EXACT_GROUPS: usize = 4;
 
-/// A cache of the most recently prepared queries, each with a note from its owner.
-pub struct PreparedCell<Note = ()>(Mutex<Vec<Arc<PreparedWithNote<Note>>>>);
+/// A cache of the most recently used prepared queries, each with a note from its owner. It is bounded in bytes.
+pub struct PreparedCell<Note = ()>(Mutex<Queries<Note>>);
+
+struct Queries<Note> {
+    groups: WeightedCache<u64, Group<Note>>,
+    newest: Option<Arc<Prepared>>,
+}
+
+/// The queries with one key, oldest first.
+type Group<Note> = Arc<[Arc<PreparedWithNote<Note>>]>;
 
 /// A prepared query and its owner's note.
 pub struct PreparedWithNote<Note> {
@@ -23,15 +41,15 @@ pub struct PreparedWithNote<Note> {
 
 impl<Note> Default for PreparedCell<Note> {
     fn default() -> Self {
-        PreparedCell(Mutex::new(Vec::new()))
+        let groups = WeightedCache::new(CACHE_BYTES, |_, group| group_bytes::<Note>(group, |_| 0));
+        PreparedCell(Mutex::new(Queries { groups, newest: None }))
     }
 }
 
 impl<Note> PreparedCell<Note> {
     /// The most recently prepared query, if any.
     pub fn newest(&self) -> Option<Arc<Prepared>> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.last().map(|known| known.prepared.clone())
+        self.lock().newest.clone()
     }
 
     /// The estimated memory of the cached queries and their plans, in bytes. It grows as they run.
@@ -41,8 +59,11 @@ impl<Note> PreparedCell<Note> {
 
     /// Like [`PreparedCell::bytes`], for notes whose memory `note_bytes` estimates.
     pub(super) fn bytes_with_notes(&self, note_bytes: fn(&Note) -> usize) -> usize {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.iter().map(|known| known.prepared.bytes() + note_bytes(&known.note)).sum()
+        let queries = self.lock();
+        match queries.groups.values().len() > MAX_EXACT_GROUPS {
+            true => queries.groups.bytes(),
+            false => queries.groups.values().map(|group| group_bytes(group, note_bytes)).sum(),
+        }
     }
 
     /// Returns a cached query that fits `args` and whose note satisfies `holds`. If there is none, calls `prepare` and
@@ -56,19 +77,53 @@ impl<Note> PreparedCell<Note> {
         holds: impl Fn(&Note) -> bool,
         prepare: impl FnOnce() -> Result<(Prepared, Note), Error>,
     ) -> Result<Arc<PreparedWithNote<Note>>, Error> {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let fits = |known: &&Arc<PreparedWithNote<Note>>| holds(&known.note) && known.prepared.fits(args);
-        if let Some(known) = lock().iter().rev().find(fits) {
-            return Ok(known.clone());
+        // The lock is not held while the store is read, so concurrent callers may both prepare the same query.
+        let find = |key: u64| {
+            let group = self.lock().groups.get_and_weigh(&key)?.clone();
+            group.iter().rev().find(|known| holds(&known.note) && known.prepared.fits(args)).cloned()
+        };
+        if let Some(known) = find(key(args, false)).or_else(|| find(key(args, true))) {
+            return Ok(known);
         }
-        // The lock is not held while preparing, so concurrent callers may both prepare the same query.
         let (prepared, note) = prepare()?;
         let made = Arc::new(PreparedWithNote { prepared: Arc::new(prepared), note });
-        let mut kept = lock();
-        if kept.len() == MOST {
-            kept.remove(0);
+        let mut queries = self.lock();
+        queries.newest = Some(made.prepared.clone());
+        // Databases with one schema can need more variants than a group holds, so they then get their own groups too.
+        if made.prepared.is_private() || queries.add(key(args, false), &made) {
+            queries.add(key(args, true), &made);
         }
-        kept.push(made.clone());
         Ok(made)
     }
+
+    fn lock(&self) -> MutexGuard<'_, Queries<Note>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<Note> Queries<Note> {
+    /// Adds `query` to the group of `key`. True if that has displaced another.
+    fn add(&mut self, key: u64, query: &Arc<PreparedWithNote<Note>>) -> bool {
+        let known = self.groups.get(&key).map_or(&[][..], |group| &group[..]);
+        let is_full = known.len() == MAX_GROUP;
+        let group = known.iter().skip(usize::from(is_full)).chain([query]).cloned().collect();
+        self.groups.insert(key, group);
+        is_full
+    }
+}
+
+/// The key for the schemas of the databases among `args`, and with `is_private` also for their incarnations.
+fn key(args: &[Argument], is_private: bool) -> u64 {
+    let mut hasher = FxHasher::default();
+    is_private.hash(&mut hasher);
+    for argument in args {
+        if let Argument::Db(db) = argument {
+            (db.schema().fingerprint(), is_private.then(|| db.incarnation())).hash(&mut hasher);
+        }
+    }
+    hasher.finish()
+}
+
+fn group_bytes<Note>(group: &Group<Note>, note_bytes: fn(&Note) -> usize) -> usize {
+    group.iter().map(|known| known.prepared.bytes() + note_bytes(&known.note)).sum()
 }

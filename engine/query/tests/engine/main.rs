@@ -37,5 +37,6 @@ mod shapes;
 mod spread;
 mod stream;
 mod support;
+mod tenants;
 mod views;
 mod write_policy;

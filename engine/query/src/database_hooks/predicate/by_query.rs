@@ -4,14 +4,13 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_db::range::BATCH_ROWS;
-use annals_db::{Batch, Column, Columns, Schema, Value};
+use annals_db::{Batch, Column, Columns, Value};
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use super::{DatomPredicate, OnFailure, Purpose, States, is_transient};
 use crate::batches::radix_sort;
 use crate::prepared::Prepared;
-use crate::prepared::prepared_cell::PreparedCell;
 use crate::run::budget::{QueryCtx, QueryLimits};
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
@@ -22,9 +21,6 @@ const MAX_KNOWN: usize = 1 << 16;
 const POLICY_BYTES: usize = 64 << 20;
 /// The maximum number of rows that one such run reads or produces. A read can be cancelled only between runs.
 const POLICY_ROWS: u64 = 20_000_000;
-
-/// The query of a predicate, prepared for the schemas of `$`, `$before` and `$after`.
-pub(super) type PreparedQueries = PreparedCell<[Arc<Schema>; 3]>;
 
 /// The parts of a datom that a predicate uses, indexed by part, and zero for the others.
 type Words = [u64; 5];
@@ -45,19 +41,19 @@ pub(super) struct Run<'a> {
 impl DatomPredicate {
     /// The query, prepared for `states`.
     pub(super) fn prepare(&self, states: States<'_>) -> Result<Arc<Prepared>, Error> {
-        self.prepared_for(states, &self.arguments(states, &vec![Datum::Nil; self.call.given.len()]))
+        self.prepared_for(&self.arguments(states, &vec![Datum::Nil; self.call.given.len()]))
     }
 
     /// Fails if the query would fail with these inputs on any datoms.
     pub(super) fn check_inputs(&self, states: States<'_>, inputs: &[Datum]) -> Result<(), Error> {
         let args = self.arguments(states, inputs);
-        self.prepared_for(states, &args)?.run(&args, QueryCtx::default()).map(drop)
+        self.prepared_for(&args)?.run(&args, QueryCtx::default()).map(drop)
     }
 
     /// As [`DatomPredicate::check_inputs`], where nil stands for any valid value.
     pub(super) fn check_known_inputs(&self, states: States<'_>, inputs: &[Datum]) -> Result<(), Error> {
         let args = self.arguments(states, inputs);
-        self.prepared_for(states, &args)?.explain(&args, None).map(drop)
+        self.prepared_for(&args)?.explain(&args, None).map(drop)
     }
 
     /// The arguments of the query, with no rows.
@@ -67,12 +63,9 @@ impl DatomPredicate {
         databases.chain(shared).chain(inputs.iter().cloned().map(Argument::Data)).collect()
     }
 
-    fn prepared_for(&self, states: States<'_>, args: &[Argument]) -> Result<Arc<Prepared>, Error> {
-        // Revisions do not suffice, because two speculations can have different schemas with the same revision.
-        let schemas = states.all().map(|db| db.schema().clone());
-        let is_same = |known: &[Arc<Schema>; 3]| known.iter().zip(&schemas).all(|(x, y)| Arc::ptr_eq(x, y));
-        let prepare = || Ok((Prepared::new(&self.call.query, args)?, schemas.clone()));
-        Ok(self.prepared.get(args, is_same, prepare)?.prepared.clone())
+    fn prepared_for(&self, args: &[Argument]) -> Result<Arc<Prepared>, Error> {
+        let prepare = || Ok((Prepared::new(&self.call.query, args)?, ()));
+        Ok(self.prepared.get(args, |()| true, prepare)?.prepared.clone())
     }
 }
 
@@ -170,7 +163,7 @@ impl Run<'_> {
         if self.is_policy() {
             limits = QueryLimits { rows: POLICY_ROWS, datoms: POLICY_ROWS, bytes: POLICY_BYTES, ..limits };
         }
-        let prepared = self.predicate.prepared_for(self.states, &args)?;
+        let prepared = self.predicate.prepared_for(&args)?;
         let ctx = QueryCtx { limits, ..QueryCtx::default() };
         let mut result = prepared.run_on_columns(&args, ctx, call.rows_input(), &columns)?;
         let mut found = Vec::new();

@@ -68,6 +68,11 @@ impl Safety {
         Ok((Safety { flow, claims, renames }, replacements))
     }
 
+    /// True if the history of the idents in `present` has the same effect on `call` as in the analyzed database.
+    pub(super) fn has_renames_of(&self, present: &Db, call: &CallQuery) -> bool {
+        Renames::of(present, call, &self.flow).is_ok_and(|renames| renames == self.renames)
+    }
+
     /// False if the predicate must be false for this caller. `written` are its arguments, and `inputs` are the same
     /// with identifiers resolved.
     pub(super) fn admits(&self, db: &Db, actor: Option<&Actor>, written: &[Datum], inputs: &[Datum]) -> bool {

@@ -4,6 +4,7 @@
 mod binding;
 mod names;
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use annals_db::identify::unwrapped_lookup_ref;
@@ -19,8 +20,6 @@ use super::{
 use crate::functions::Function;
 use crate::syntax::ast::{self, Arg, Binding, Clause, ConstId, Query, RuleCall, SourceId, Term};
 use crate::syntax::check::{CheckedQuery, Given, Identifier};
-use crate::values::datum::Datum;
-use crate::values::identify;
 use crate::values::variable::{VarId, VarSet};
 use names::{OuterNames, has_bigint};
 
@@ -69,6 +68,7 @@ fn lower_with(
         component: None,
         params: Vec::new(),
         calls: 0,
+        depends_on_facts: Cell::new(false),
     };
     let mut main = lowering.inputs();
     let scope = Scope { names: FxHashMap::default(), caller: SourceId::CALLER, open: true };
@@ -76,10 +76,20 @@ fn lower_with(
         lowering.clause(clause, &scope, &mut main)?;
     }
     lowering.resolve_names(&mut main, &OuterNames::default());
-    let Lowering { width, fixed, written, names, .. } = lowering;
+    let (width, depends_on_facts) = (lowering.width as usize, lowering.depends_on_facts.get());
+    let Lowering { fixed, written, names, .. } = lowering;
     let (computed, assumed_types, fallback) = Default::default();
-    let mut logic =
-        LogicalPlan { main, width: width as usize, fixed, computed, assumed_types, fallback, written, names };
+    let mut logic = LogicalPlan {
+        main,
+        width,
+        fixed,
+        computed,
+        assumed_types,
+        fallback,
+        written,
+        names,
+        depends_on_facts,
+    };
     rewrite::rewrite(&mut logic, query, databases, optimistic);
     Ok(logic)
 }
@@ -108,6 +118,7 @@ struct Lowering<'a> {
     params: Vec<Vec<RuleParam>>,
     /// the number of calls added by lowering
     calls: u32,
+    depends_on_facts: Cell<bool>,
 }
 
 /// The variable scope of one body.
@@ -365,8 +376,7 @@ impl Lowering<'_> {
         let known = match pattern.a() {
             Term::Const(id) => {
                 let form = self.query.constant(id);
-                let found = Datum::from_edn(form).and_then(|datum| identify::attribute(db, &datum));
-                Some(found.map_err(|error| {
+                Some(self.attribute(db, form).map_err(|error| {
                     let hint = match pattern.e() {
                         Term::Const(key) => unwrapped_lookup_ref(db, self.query.constant(key), form),
                         _ => None,

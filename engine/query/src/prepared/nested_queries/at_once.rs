@@ -23,7 +23,6 @@ use crate::result::group::is_random;
 use crate::result::rows::Rows;
 use crate::result::shape::{Mode, ShapedPlan};
 use crate::run::budget::QueryCtx;
-use crate::run::resources::Resources;
 use crate::syntax::ast::{At, Binding, Clause, FindElem, FindShape, Input, Query, Term, Var, VarId};
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
@@ -52,19 +51,19 @@ impl AtOnce {
         self.prepared.as_ref().map_or(0, Prepared::bytes)
     }
 
-    /// Prepares the batched form of `query`. `args` are the arguments of one row.
+    /// Prepares the batched form of `query`. `args` are the arguments of one row. `adopt` configures the result.
     pub(super) fn new(
         query: &Edn,
         operands: &[Operand<'_>],
         args: &[Argument],
-        resources: Option<Arc<Resources>>,
+        adopt: impl FnOnce(Prepared) -> Prepared,
     ) -> AtOnce {
         let (varying, scaled): (Vec<usize>, Vec<usize>) =
             (varying(operands).collect(), scaled(operands).collect());
         // Errors are reported when the query runs for a single row.
         let prepared = Prepared::over_scaled_rows(query, &without(args, &varying), &varying, &scaled);
         let (prepared, part) = prepared.ok().flatten().unzip();
-        let prepared = prepared.map(|prepared| Prepared { resources, ..prepared });
+        let prepared = prepared.map(adopt);
         AtOnce { prepared, varying, scaled, part: part.unwrap_or_default() }
     }
 
@@ -99,7 +98,7 @@ impl AtOnce {
         }
         let args = without(args, &self.varying);
         let bound = bind::bind_rows(&prepared.checked, &prepared.logic, &args, *input, questions)?;
-        let (mut plan, _) = prepared.planned(&bound, None)?;
+        let mut plan = prepared.planned(&bound, None)?;
         let wanted = self.part.skip.saturating_add(self.part.most);
         if wanted < usize::MAX && plan.shape.mode == Mode::Whole && !plan.shape.aggregates {
             let keys = if self.scaled.is_empty() { self.varying.len() } else { 1 };
@@ -186,13 +185,13 @@ impl Prepared {
         varying: &[usize],
         scaled: &[usize],
     ) -> Result<Option<(Prepared, AnswerPart)>, Error> {
-        let Parsed { query, rules, stored } = parsed(query, args)?;
+        let Parsed { query, rules, stored, depends_on_facts } = parsed(query, args)?;
         let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
         let most = query.limit.unwrap_or(u64::MAX).min(if once { 1 } else { u64::MAX });
         let count = |rows: u64| usize::try_from(rows).unwrap_or(usize::MAX);
         let part = AnswerPart { skip: count(query.offset), most: count(most) };
         let Some(query) = taking_rows(query, varying, scaled) else { return Ok(None) };
-        let prepared = Prepared::of(Parsed { query, rules, stored }, args)?;
+        let prepared = Prepared::of(Parsed { query, rules, stored, depends_on_facts }, args)?;
         Ok(Some((prepared, part)))
     }
 
@@ -202,7 +201,7 @@ impl Prepared {
     /// As [`Prepared::run`].
     pub(crate) fn expected(&self, args: &[Argument]) -> Result<f64, Error> {
         let bound = bind::bind(&self.checked, &self.logic, args)?;
-        let ShapedPlan { plan, shape } = self.planned(&bound, None)?.0;
+        let ShapedPlan { plan, shape } = self.planned(&bound, None)?;
         let query = &self.checked.query;
         let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
         let most = if once { 1 } else { query.limit.unwrap_or(u64::MAX) };

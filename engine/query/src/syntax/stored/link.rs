@@ -18,6 +18,8 @@ pub(crate) struct Linked {
     pub(crate) query: Edn,
     /// the functions found, each with the index of the database argument that defines it
     pub(crate) found: Vec<(usize, Stored)>,
+    /// a name is the ident of an entity without a function, which another database may have defined
+    pub(crate) depends_on_facts: bool,
 }
 
 impl Linked {
@@ -41,12 +43,12 @@ pub(crate) fn link(query: &Edn, rules: &mut Option<Edn>, args: &[Argument]) -> R
         return Ok(None);
     }
     let Some((at, db)) = default_database(query, args)? else { return Ok(None) };
-    let mut linker = Linker { db, at, found: Vec::new() };
+    let mut linker = Linker { db, at, found: Vec::new(), depends_on_facts: false };
     let query = linker.form(query)?;
     if let Some(form) = rules {
         *form = linker.form(form)?;
     }
-    Ok(Some(Linked { query, found: linker.found }))
+    Ok(Some(Linked { query, found: linker.found, depends_on_facts: linker.depends_on_facts }))
 }
 
 /// The database `$`. A history view has several versions of a function, so none can be called on it.
@@ -133,6 +135,7 @@ struct Linker<'a> {
     db: &'a Db,
     at: usize,
     found: Vec<(usize, Stored)>,
+    depends_on_facts: bool,
 }
 
 impl Linker<'_> {
@@ -212,9 +215,12 @@ impl Linker<'_> {
     }
 
     /// Finds the stored function `name`, compiles its body and checks its arity.
-    fn stored(&self, name: &Symbol, args: &[Edn]) -> Result<Option<(Stored, Body)>, Error> {
+    fn stored(&mut self, name: &Symbol, args: &[Edn]) -> Result<Option<(Stored, Body)>, Error> {
         let ident = Keyword::new(name.shared().clone());
-        let Some(stored) = Stored::find(self.db, &ident)? else { return Ok(None) };
+        let Some(stored) = Stored::find(self.db, &ident)? else {
+            self.depends_on_facts |= self.db.schema().entid(&ident).is_some();
+            return Ok(None);
+        };
         let body = Body::parse(&following_renames(&read_one(&stored.body)?, self.db.schema()))?;
         super::body::check_arity(&ident, &body, args.len())?;
         if body.names_states {

@@ -26,10 +26,11 @@ use crate::values::datum::Datum;
 type Names = BTreeMap<EntityId, Vec<Keyword>>;
 
 /// For each name of a renamed entity, the one that stands for it.
+#[derive(PartialEq)]
 pub(super) struct Naming(BTreeMap<Keyword, Keyword>);
 
 /// The renames that concern one predicate.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 pub(super) struct Renames {
     /// the current naming first; empty if the predicate needs none
     pub namings: Vec<Naming>,

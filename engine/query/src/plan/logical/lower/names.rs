@@ -14,7 +14,8 @@ mod places;
 
 use std::sync::Arc;
 
-use annals_edn::Span;
+use annals_db::{Attribute, Db};
+use annals_edn::{Edn, Error, Span};
 use rustc_hash::FxHashMap;
 
 use super::Lowering;
@@ -24,6 +25,8 @@ use crate::plan::logical::{
     RuleComponent, RuleNode, RuleParam,
 };
 use crate::syntax::ast::Binding;
+use crate::values::datum::Datum;
+use crate::values::identify;
 use crate::values::variable::{VarId, VarSet};
 pub(super) use given::has_bigint;
 use given::{BIGINTS, NAMES, PossibleValues, PossibleValuesByVariable};
@@ -74,6 +77,14 @@ impl ConjunctionNames<'_> {
 }
 
 impl Lowering<'_> {
+    /// The attribute that a constant identifies. This is the only place where lowering may read facts.
+    pub(super) fn attribute(&self, db: &Db, form: &Edn) -> Result<Arc<Attribute>, Error> {
+        if form.is_collection() {
+            self.depends_on_facts.set(true);
+        }
+        identify::attribute(db, &Datum::from_edn(form)?)
+    }
+
     /// Splits the variables of `nodes` whose values need conversion for their positions. True if any were split, here
     /// or inside an `or`.
     pub(super) fn resolve_names(&mut self, nodes: &mut Conjunction, around: &OuterNames) -> bool {

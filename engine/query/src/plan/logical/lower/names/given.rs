@@ -13,8 +13,7 @@ use crate::plan::logical::{
     AttributeTerm, Call, CallArg, Conjunction, DataPattern, Fixed, Node, RuleParam, ValueKinds,
 };
 use crate::syntax::ast::{Binding, SourceId};
-use crate::values::datum::Datum;
-use crate::values::identify::{self, Role};
+use crate::values::identify::Role;
 use crate::values::variable::{VarId, VarSet};
 
 /// Ids and longs.
@@ -165,9 +164,8 @@ impl Lowering<'_> {
             Fixed::Const(id) if call.vars().any(|arg| arg == *var) => Some(self.query.constant(*id)),
             _ => None,
         });
-        let attributes =
-            constants.filter_map(|form| identify::attribute(db, &Datum::from_edn(form).ok()?).ok());
-        attributes.into_iter().any(|attribute| self.holds_bigints(*source, &attribute))
+        let mut attributes = constants.filter_map(|form| self.attribute(db, form).ok());
+        attributes.any(|attribute| self.holds_bigints(*source, &attribute))
     }
 
     fn holds_bigints(&self, source: SourceId, attribute: &Attribute) -> bool {
