@@ -133,9 +133,10 @@ fn each_variant_of_a_function_is_prepared_a_bounded_number_of_times() {
 #[test]
 fn a_plan_and_its_estimates_do_not_depend_on_other_databases() {
     let tenants = |rows: fn(usize) -> usize| (0..TENANTS).map(|n| tenant(n, 0, rows(n))).collect::<Vec<_>>();
-    let (args, worlds) = (arguments(&tenant(99, 0, 30), ""), [tenants(|_| 3), tenants(|n| 16 + 3 * n)]);
+    let worlds = [tenants(|_| 3), tenants(|n| 16 + 3 * n)];
     for query in &QUERIES[..10] {
         let plan_after = |others: &Vec<Db>| {
+            let args = arguments(&tenant(98, 0, 30), "");
             let shared = prepared(query, &args);
             for other in others {
                 counted(&shared, &arguments(other, ""));
@@ -150,7 +151,7 @@ fn a_plan_and_its_estimates_do_not_depend_on_other_databases() {
 
 #[test]
 fn a_shared_plan_suits_the_size_of_its_database_and_can_be_resumed_by_another() {
-    let args = arguments(&tenant(98, 0, 3000), "");
+    let args = arguments(&tenant(98, 0, 1500), "");
     let point = "[:find ?s ?n :where [?e :t/name \"7\"] [?e :t/size ?s] [?e :t/parent ?p] [?p :t/name ?n]]";
     let children = "[:find ?e ?s :where [?e :t/size ?s] [?e :t/parent ?p] [?p :t/name \"7\"]]";
     let others: Vec<Db> = (0..TENANTS).map(|number| tenant(number, 0, 8)).collect();

@@ -7,8 +7,8 @@ mod names;
 use std::cell::Cell;
 use std::sync::Arc;
 
+use annals_db::Db;
 use annals_db::identify::unwrapped_lookup_ref;
-use annals_db::{Attribute, Db, ValueType};
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
@@ -21,7 +21,7 @@ use crate::functions::Function;
 use crate::syntax::ast::{self, Arg, Binding, Clause, ConstId, Query, RuleCall, SourceId, Term};
 use crate::syntax::check::{CheckedQuery, Given, Identifier};
 use crate::values::variable::{VarId, VarSet};
-use names::{OuterNames, has_bigint};
+use names::{OuterNames, has_bigint, takes_ids_or_numbers};
 
 /// The maximum number of clauses in a query after its rules are inlined.
 const MAX_EXPANDED_CLAUSES: usize = 10_000;
@@ -561,12 +561,6 @@ impl Lowering<'_> {
         let params = vec![RuleParam::default(); rule.arity];
         Ok(RecursiveRule { arity: rule.arity, required: rule.required.clone(), branches, params })
     }
-}
-
-/// Whether the attribute's values are ids or numbers, so that inputs must be used in their resolved form.
-fn takes_ids_or_numbers(attribute: &Attribute) -> bool {
-    use ValueType::{BigInt, Float, Long, Ref};
-    matches!(attribute.value_type, Some(Ref | Long | BigInt | Float))
 }
 
 /// Expands an `or` that contains recursive calls into one body per branch, so that no such call is inside an `or`.

@@ -14,7 +14,7 @@ mod places;
 
 use std::sync::Arc;
 
-use annals_db::{Attribute, Db};
+use annals_db::{Attribute, Db, ValueType};
 use annals_edn::{Edn, Error, Span};
 use rustc_hash::FxHashMap;
 
@@ -319,4 +319,10 @@ impl Lowering<'_> {
         made.push(Node::Bind(call, Binding::Scalar(twin)));
         twin
     }
+}
+
+/// Whether the attribute's values are ids or numbers, so that inputs must be used in their resolved form.
+pub(super) fn takes_ids_or_numbers(attribute: &Attribute) -> bool {
+    use ValueType::{BigInt, Float, Long, Ref};
+    matches!(attribute.value_type, Some(Ref | Long | BigInt | Float))
 }
