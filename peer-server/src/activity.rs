@@ -1,11 +1,12 @@
-//! What a peer server keeps of its finished reads: statistics by query shape, and the slow-query log.
+//! What a peer server keeps of its finished reads: statistics by query shape and by database, and the slow-query log.
 //!
 //! Running reads belong to [`crate::scheduler`], and [`crate::api`] decides who may see what. Each job is recorded
 //! once, when it ends. Memory and log volume are bounded whatever clients send, nothing can fail, and nothing is stored
 //! on disk.
 //!
-//! Modules: `redact` removes literals, `shapes` has the statistics, and `slow_log` the log.
+//! Modules: `redact` removes literals, `shapes` and `databases` have the statistics, and `slow_log` the log.
 
+mod databases;
 mod redact;
 mod shapes;
 mod slow_log;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use annals_edn::Error;
 
+use self::databases::Databases;
 pub use self::redact::redacted;
 pub use self::shapes::Shape;
 use self::shapes::Shapes;
@@ -26,6 +28,7 @@ use crate::scheduler::Job;
 pub struct Activity {
     config: SlowQueries,
     shapes: Shapes,
+    databases: Databases,
     slow_log: SlowLog,
 }
 
@@ -33,13 +36,14 @@ impl Activity {
     /// Creates empty statistics.
     #[must_use]
     pub fn new(config: SlowQueries) -> Activity {
-        Activity { config, shapes: Shapes::default(), slow_log: SlowLog::default() }
+        Activity { config, ..Activity::default() }
     }
 
     /// Records a job that has ended or was rejected. For a slow job that has left the queue, this calls [`Job::plan`].
     pub fn record(&self, job: &Job, error: Option<&Error>) {
         let time = job.server_time();
         self.shapes.record(job, time, error.is_some());
+        self.databases.record(&job.work.database, time);
         if self.exceeds_threshold(time) {
             self.slow_log.write(job, time, error, self.config.literals);
         }
@@ -55,6 +59,11 @@ impl Activity {
     #[must_use]
     pub fn shapes(&self) -> Vec<Shape> {
         self.shapes.all()
+    }
+
+    /// The totals by database.
+    pub(crate) fn databases(&self) -> &Databases {
+        &self.databases
     }
 
     /// Discards the statistics of the selected shapes.

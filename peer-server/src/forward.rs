@@ -34,6 +34,7 @@ const ATTEMPT_TIMEOUT: Backoff = Backoff::new(Duration::from_secs(2), Duration::
 /// The maximum size of a response. A report contains the datoms of its transaction.
 pub(crate) const MESSAGE_BYTES: usize = 64 << 20;
 
+pub(crate) use fan_out::Inquiry;
 pub use stream::Commits;
 
 /// The responses to a stream of transactions, with errors as gRPC statuses.

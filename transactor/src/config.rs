@@ -8,6 +8,7 @@
 //! data_dir = "data"            # default: nothing is persisted
 //! store = "file:///srv/annals" # shared segment store, or s3://bucket; default: a local store in data_dir
 //! serve_bytes_per_second = 0   # rate limit for serving segments to other nodes; 0: unlimited
+//! function_timeout_ms = 0      # time limit for the stored functions of a transaction; 0: unlimited
 //! bootstrap = true             # bootstrap once all members are reachable and new; set on one or all members
 //! members = [{ id = 1, addr = "a.example:4401" }, { id = 2, addr = "b.example:4401" }]
 //!
@@ -87,6 +88,9 @@ pub struct Config {
     /// The rate limit for serving segments to other nodes; 0 means unlimited.
     #[serde(default, deserialize_with = "bytes")]
     pub serve_bytes_per_second: u64,
+    /// How long the stored functions, predicates and policies of one transaction may run; 0 means unlimited.
+    #[serde(default)]
+    pub function_timeout_ms: u64,
     /// The memory limit, from which the sizes of caches and buffers derive.
     #[serde(default)]
     pub memory: MemoryConfig,

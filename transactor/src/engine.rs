@@ -74,6 +74,16 @@ pub struct Restored {
     pub last_instant: i64,
 }
 
+/// The size of a database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DatabaseSize {
+    /// The stored size of its index and of the log that the index covers.
+    pub stored_bytes: u64,
+    /// The approximate number of datoms, including history and novelty.
+    pub datoms: u64,
+}
+
 /// Database values and the transitions between them.
 ///
 /// Evaluation is pure, apart from reads of immutable segments. Only index builds and root adoption write to the store;
@@ -85,6 +95,11 @@ pub trait Engine: Send + Sync + 'static {
     /// The transaction limits, which peers also apply to speculative transactions.
     fn limits(&self) -> Limits {
         Limits::default()
+    }
+
+    /// How long the stored functions, predicates and policies of one transaction may run. By default there is no limit.
+    fn function_timeout(&self) -> Option<Duration> {
+        None
     }
 
     /// The store that holds the segments of this engine. By default there is none.
@@ -163,6 +178,11 @@ pub trait Engine: Send + Sync + 'static {
     fn novelty_datoms(&self, value: &Self::Value) -> u64 {
         let _ = value;
         0
+    }
+
+    /// The size of `value`. It reads no segments. O(leaves).
+    fn size(&self, value: &Self::Value) -> DatabaseSize {
+        DatabaseSize { stored_bytes: 0, datoms: self.novelty_datoms(value) }
     }
 
     /// Whether `value` has excised data that the next index will omit.

@@ -12,12 +12,16 @@
 //! submit -> actor's inbox -> evaluator thread -> section -> submitter -> entry -> completion -> response
 //! ```
 //!
-//! Each database is an actor that runs on one evaluator at a time, for up to 64 transactions or one millisecond per
-//! turn. All queues are bounded. After [`Intake::stop`], requests without an outcome get `UNKNOWN_OUTCOME`.
+//! A database with requests in flight is an actor that runs on one evaluator at a time, for up to 64 transactions or
+//! one millisecond per turn. A turn that one transaction prolongs does not delay other databases (`workers`). All queues
+//! are bounded. After [`Intake::stop`], requests without an outcome get `UNKNOWN_OUTCOME`.
 
+mod account;
 mod actor;
+mod actors;
 mod completion;
 mod gate;
+mod interrupt;
 mod leadership;
 mod opener;
 mod pending;
@@ -28,14 +32,11 @@ mod throttle;
 mod turn;
 mod workers;
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_transactions::errors::queue_full;
 use annals_transport::Tasks;
 use tokio::sync::{mpsc, oneshot};
 
@@ -43,7 +44,8 @@ use crate::engine::{Author, Engine, Request};
 use crate::raft::RaftHandle;
 use crate::replica::committed::Committed;
 
-use actor::Actor;
+use account::WriteLoad;
+use actors::Actors;
 use gate::Gate;
 use leadership::Leadership;
 use tally::Tally;
@@ -53,10 +55,11 @@ use workers::Workers;
 pub use crate::engine::Receipt;
 pub use annals_transactions::{MAX_REQUEST_BYTES, RequestChain};
 pub use gate::{Epoch, Phase};
+pub(crate) use pending::{CANCELLED_BY, Cancellable};
 pub use workers::Evaluators;
 
-/// The maximum total size of the requests that await evaluation, in bytes. Further requests are rejected as busy.
-/// A low memory limit reduces it.
+/// The maximum total size of the requests that await evaluation, in bytes. Further requests are rejected as busy,
+/// except for databases within their fair share, which have as much again. A low memory limit reduces it.
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// Sections evaluated but not yet in an entry.
 const SECTION_QUEUE: usize = 64;
@@ -90,9 +93,8 @@ pub(crate) struct Shared<E: Engine> {
     committed: Arc<Committed<E>>,
     gate: Gate,
     leadership: Leadership<E>,
-    actors: Mutex<BTreeMap<Incarnation, Arc<Actor<E>>>>,
+    actors: Actors<E>,
     workers: Workers<E>,
-    queued_bytes: AtomicUsize,
     /// The novelty above which requests are rejected; `None` if there is no indexing.
     max_novelty_bytes: Option<u64>,
     throttle: Throttle,
@@ -119,9 +121,8 @@ impl<E: Engine> Intake<E> {
             committed,
             gate: Gate::new(),
             leadership: Leadership::default(),
-            actors: Mutex::default(),
+            actors: Actors::new(),
             workers: Workers::new(sections, evaluators),
-            queued_bytes: AtomicUsize::new(0),
             max_novelty_bytes,
             throttle: Throttle::default(),
             tally: Tally::default(),
@@ -204,9 +205,6 @@ impl<E: Engine> Intake<E> {
         chain: Option<RequestChain>,
     ) -> Result<(oneshot::Receiver<Answer>, bool), Error> {
         request.check_size()?;
-        let size = request.tx_data.len();
-        // Counted before it can be evaluated, so that the counter never underflows.
-        let waiting = Counted::new(&self.shared.queued_bytes, size, self.shared.max_queued_bytes())?;
         let pressure = |max| self.shared.committed.usage().ledger().pressure(incarnation, max);
         if self.shared.max_novelty_bytes.is_some_and(|max| pressure(max) > max) {
             let error = Error::new(
@@ -215,15 +213,17 @@ impl<E: Engine> Intake<E> {
             );
             return Err(error.hint("try again shortly").with("retry-after-ms", 200));
         }
-        let actor = self.shared.actor(incarnation)?;
-        actor.slot.readable()?;
+        let Shared { committed, actors, workers, .. } = &*self.shared;
+        let slot = committed
+            .get(incarnation)
+            .ok_or_else(|| Error::new(Code::DbNotFound, "the database no longer exists"))?;
+        slot.readable()?;
         let (waiter, answer) = oneshot::channel();
-        let new = actor.enter(request, author, chain, waiter)?;
-        if new {
-            waiting.keep();
-            self.shared.workers.schedule(&actor);
-        }
-        Ok((answer, new))
+        let room = (request.tx_data.len(), self.shared.max_queued_bytes());
+        let actor =
+            actors.admit(committed, slot, room, |actor| actor.enter(request, author, chain, waiter))?;
+        actor.iter().for_each(|actor| workers.schedule(actor));
+        Ok((answer, actor.is_some()))
     }
 
     /// Returns the backpressure delay, if any, that slows writers down before they are rejected. Call once per request.
@@ -260,7 +260,29 @@ impl<E: Engine> Intake<E> {
     /// The total size of the requests that await evaluation, in bytes.
     #[must_use]
     pub fn queued_bytes(&self) -> usize {
-        self.shared.queued_bytes.load(Ordering::Relaxed)
+        self.shared.actors.queued_bytes()
+    }
+
+    /// The load that a database has put on this member's writer.
+    pub(crate) fn load(&self, incarnation: Incarnation) -> WriteLoad {
+        self.shared.actors.load(incarnation)
+    }
+
+    /// The transactions of the selected databases that are being evaluated, or have been queued for `min_wait`.
+    pub(crate) fn transactions(
+        &self,
+        selected: impl Fn(&str) -> bool,
+        min_wait: Duration,
+    ) -> Vec<Cancellable> {
+        let actors = self.shared.actors.active().into_iter().filter(|actor| selected(&actor.slot.name));
+        actors
+            .flat_map(|actor| actor.pending.list(actor.slot.incarnation, &actor.slot.name, min_wait))
+            .collect()
+    }
+
+    /// Cancels a transaction unless it is decided. It is rejected in its turn, and the receiver gets its outcome.
+    pub(crate) fn cancel(&self, transaction: &Cancellable, by: &str) -> Option<oneshot::Receiver<Answer>> {
+        self.shared.actors.get(transaction.incarnation)?.pending.cancel(transaction.request.tx_id, by)
     }
 
     /// Waits until one of the writer's tasks ends unexpectedly, and returns the error.
@@ -277,54 +299,13 @@ impl<E: Engine> Intake<E> {
 }
 
 impl<E: Engine> Shared<E> {
-    fn actor(&self, incarnation: Incarnation) -> Result<Arc<Actor<E>>, Error> {
-        let slot = self
-            .committed
-            .get(incarnation)
-            .ok_or_else(|| Error::new(Code::DbNotFound, "the database no longer exists"))?;
-        let mut actors = self.actors.lock().expect("the actors lock is not poisoned");
-        if actors.len() > self.committed.count() {
-            // Some actors belong to deleted databases.
-            actors.retain(|id, actor| actor.pending.is_awaited() || self.committed.get(*id).is_some());
-        }
-        Ok(Arc::clone(actors.entry(incarnation).or_insert_with(|| Arc::new(Actor::new(slot)))))
-    }
-
     fn max_queued_bytes(&self) -> usize {
         self.committed.usage().budget.queued_bytes.min(MAX_QUEUED_BYTES as u64) as usize
     }
 
     /// Schedules every actor, so that it observes the current phase.
     fn wake_all(&self) {
-        let actors: Vec<_> =
-            self.actors.lock().expect("the actors lock is not poisoned").values().cloned().collect();
-        actors.iter().for_each(|actor| self.workers.schedule(actor));
-    }
-}
-
-/// A reservation of queue space, released on drop unless it is kept.
-struct Counted<'a> {
-    total: &'a AtomicUsize,
-    size: usize,
-}
-
-impl<'a> Counted<'a> {
-    fn new(total: &'a AtomicUsize, size: usize, max: usize) -> Result<Self, Error> {
-        let this = Self { total, size };
-        if total.fetch_add(size, Ordering::Relaxed) + size > max {
-            return Err(queue_full());
-        }
-        Ok(this)
-    }
-
-    fn keep(mut self) {
-        self.size = 0;
-    }
-}
-
-impl Drop for Counted<'_> {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.size, Ordering::Relaxed);
+        self.actors.active().iter().for_each(|actor| self.workers.schedule(actor));
     }
 }
 

@@ -246,7 +246,7 @@ async fn build<E: Engine>(
     Ok(GroupMember::new(Parts { engine, replica, raft, intake, channels, subscribers, collector, process }))
 }
 
-/// One core is reserved for Raft and the network.
+/// The evaluators for short turns. One core is reserved for Raft and the network.
 fn evaluators() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get() - 1).max(1)
 }

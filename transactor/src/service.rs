@@ -1,6 +1,7 @@
 //! The transactor's gRPC services. They only authorize, convert and forward; the operations are in [`crate::group`].
 
 mod access;
+mod activity;
 mod admin;
 mod database;
 mod feed;
@@ -17,6 +18,7 @@ use annals_transport::process::memory::{RequestMemory, reserving};
 use annals_transport::{Caller, Routes};
 use annals_wire::to_status;
 use annals_wire::v1::access_service_server::AccessServiceServer;
+use annals_wire::v1::activity_service_server::ActivityServiceServer;
 use annals_wire::v1::admin_service_server::AdminServiceServer;
 use annals_wire::v1::database_service_server::DatabaseServiceServer;
 use annals_wire::v1::raft_service_server::RaftServiceServer;
@@ -36,6 +38,8 @@ pub use crate::group::ProcessInfo;
 /// The timeout of a request that does not specify one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RAFT_MESSAGE_BYTES: usize = 64 << 20;
+/// The maximum size of a response that describes every database.
+const MAX_REPORT_BYTES: usize = 256 << 20;
 /// Above the request limit, so that an oversized transaction is rejected with a specific error.
 const MAX_CALL_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 
@@ -54,13 +58,14 @@ pub fn routes<E: Engine>(group: &GroupMember<E>, draining: CancellationToken) ->
     let database = DatabaseServiceServer::new(database::Service::new(group.clone()));
     let access = AccessServiceServer::new(access::Service::new(group.clone()));
     let admin = AdminServiceServer::new(admin::Service::new(group.clone()));
+    let activity = ActivityServiceServer::new(activity::Service::new(group.clone()));
     let segments = SegmentServiceServer::new(segments::Service::new(group.clone(), draining.clone()))
         .max_decoding_message_size(MAX_RAFT_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_RAFT_MESSAGE_BYTES);
     let feed = feed::Service::new(group.clone(), draining);
     let routes = reserving(Routes::new(transact), &REQUESTS);
     let routes = routes.add_service(raft).add_service(database).add_service(admin);
-    routes.add_service(access).add_service(segments).add_service(feed)
+    routes.add_service(activity).add_service(access).add_service(segments).add_service(feed)
 }
 
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {

@@ -1,4 +1,4 @@
-//! Running queries, query statistics and log levels of all servers of the cluster.
+//! Running queries and transactions, statistics and log levels of all servers of the cluster.
 //!
 //! One peer server collects the reports of the others, so a profile that lists only a load balancer is enough. If it
 //! cannot reach them all, the client also calls the servers of its profile directly.
@@ -9,9 +9,11 @@ use annals_edn::Kind;
 pub use annals_transport::client::ServerCall;
 use annals_transport::client::is_same_server;
 use annals_wire::v1;
+use annals_wire::v1::activity_service_client::ActivityServiceClient;
+use tonic::Request;
 
 use crate::Result;
-use crate::client::{Client, retry_each};
+use crate::client::{Client, MAX_REPORT_BYTES, retry_each};
 use crate::pool::Pool;
 
 /// The timeout for any peer server to respond.
@@ -23,7 +25,7 @@ const DIRECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Sends `call` to all servers of the cluster, and returns their reports, sorted by server. The report of a server
-    /// that failed or did not respond has an `error`.
+    /// that failed or did not respond has an `error`. Transactions are in the report of the leader.
     ///
     /// # Errors
     /// `ROLE_MISSING`; `INVALID_ARGUMENT` for a malformed id or log level; `UNREACHABLE` if no server responds.
@@ -42,6 +44,8 @@ impl Client {
         {
             if call.concerns_transactors() {
                 complete(&mut reports, &self.shared.transactors, call).await;
+            } else if matches!(call, ServerCall::ListQueries { .. } | ServerCall::CancelQuery { .. }) {
+                add_leader(&mut reports, &self.shared.transactors, call).await;
             }
             complete(&mut reports, &self.shared.peers, call).await;
         }
@@ -50,6 +54,37 @@ impl Client {
         }
         reports.sort_by(|a, b| (!a.transactor, &a.id).cmp(&(!b.transactor, &b.id)));
         Ok(reports)
+    }
+
+    /// Returns the reports on the size and the load of the databases that the caller administers, or of one of them.
+    /// The leader reports their sizes and writes, and each peer server their queries. The report of a server that
+    /// failed or did not respond has an `error`.
+    ///
+    /// # Errors
+    /// `ROLE_MISSING`; `UNREACHABLE` if no peer server responds.
+    pub async fn database_usage(&self, database: Option<&str>) -> Result<Vec<v1::ServerReport>> {
+        let request =
+            v1::ListUsageRequest { whole_cluster: true, database: database.unwrap_or_default().to_owned() };
+        let collect = |channel, request: Request<v1::ListUsageRequest>| async move {
+            ActivityServiceClient::new(channel)
+                .max_decoding_message_size(MAX_REPORT_BYTES)
+                .list_usage(request)
+                .await
+        };
+        Ok(retry_each(&self.shared.peers, 2 * TIMEOUT, 2 * ATTEMPT_TIMEOUT, &request, collect).await?.servers)
+    }
+}
+
+/// Requests the leader's report from any transactor, unless `reports` has it.
+async fn add_leader(reports: &mut Vec<v1::ServerReport>, transactors: &Pool, call: &ServerCall) {
+    let has_leader = reports.iter().any(|report| report.transactor && report.error.is_empty());
+    if has_leader || transactors.endpoints().is_empty() {
+        return;
+    }
+    let send = |channel, head| call.send(channel, head, false);
+    if let Ok(leader) = retry_each(transactors, DIRECT_TIMEOUT, DIRECT_TIMEOUT, &(), send).await {
+        reports.retain(|report| !report.transactor);
+        reports.extend(leader);
     }
 }
 

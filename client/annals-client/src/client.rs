@@ -365,6 +365,9 @@ pub(crate) fn live_service(channel: Channel) -> LiveServiceClient<Channel> {
     LiveServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES)
 }
 
+/// The maximum size of a response that describes every database on every server.
+pub(crate) const MAX_REPORT_BYTES: usize = 1 << 30;
+
 pub(crate) fn databases(channel: Channel) -> DatabaseServiceClient<Channel> {
     DatabaseServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES)
 }

@@ -288,7 +288,9 @@ impl Sent {
 
 /// Whether the call ended without revealing the outcome of the transactions in flight.
 fn breaks_only_the_call(status: &Status) -> bool {
-    is_transient(status) || from_status(status).kind() == Kind::Interrupted
+    let error = from_status(status);
+    // `annals cancel` rejects a transaction, which must not be resent.
+    is_transient(status) || (error.kind() == Kind::Interrupted && error.detail("cancelled-by").is_none())
 }
 
 fn unheard(timeout: Duration) -> Error {

@@ -5,12 +5,14 @@
 
 use std::time::Duration;
 
+use annals_edn::{Code, Error};
+use annals_transport::Channel;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{fill_lag, v1};
-use tonic::Request;
+use tonic::{Request, Response};
 
 use crate::Result;
-use crate::client::{Client, DEFAULT_TIMEOUT, databases, retry_each};
+use crate::client::{Client, DEFAULT_TIMEOUT, MAX_REPORT_BYTES, databases, retry_each};
 use crate::pool::Pool;
 
 /// How long to wait for one process before trying the next, so that a hung process does not hide the others.
@@ -37,19 +39,51 @@ impl Client {
     /// # Errors
     /// `UNREACHABLE`.
     pub async fn status(&self) -> Result<v1::StatusResponse> {
-        let (pool, request) = (&self.shared.transactors, v1::StatusRequest { whole_group: true });
-        let ask = |channel, head: Request<()>| async move {
-            AdminServiceClient::new(channel).status(head.map(|()| request)).await
+        let (status, channel) = self.best_status(v1::StatusDetail::FewDatabases).await?;
+        if !status.databases_omitted {
+            return Ok(status);
+        }
+        // Only one transactor collects the databases of all processes.
+        let pool = &self.shared.transactors;
+        let request =
+            pool.authorized(Request::new(v1::StatusRequest { whole_group: true, ..Default::default() }))?;
+        let mut client = admin(channel);
+        match tokio::time::timeout(DEFAULT_TIMEOUT, client.status(request)).await {
+            Ok(answer) => answer.map(Response::into_inner).map_err(|status| pool.error_of(&status)),
+            Err(_) => {
+                Err(Error::new(Code::DeadlineExceeded, "timed out waiting for the status of all databases"))
+            }
+        }
+    }
+
+    /// Like [`Client::status`], but omits the databases as `detail` specifies.
+    ///
+    /// # Errors
+    /// `UNREACHABLE`.
+    pub async fn status_with(&self, detail: v1::StatusDetail) -> Result<v1::StatusResponse> {
+        match detail {
+            v1::StatusDetail::Unspecified => self.status().await,
+            detail => Ok(self.best_status(detail).await?.0),
+        }
+    }
+
+    /// The status from the transactor that knows the most, and the connection to it.
+    async fn best_status(&self, detail: v1::StatusDetail) -> Result<(v1::StatusResponse, Channel)> {
+        let pool = &self.shared.transactors;
+        let request = v1::StatusRequest { whole_group: true, detail: detail.into() };
+        let ask = |channel: Channel, head: Request<()>| async move {
+            let answer = admin(channel.clone()).status(head.map(|()| request)).await;
+            answer.map(|answer| answer.map(|status| (status, channel)))
         };
         if let Ok(answers) = pool.ask_all(2 * ATTEMPT_TIMEOUT, ask).await
-            && let Some(best) = answers.into_iter().filter_map(|(_, answer)| answer).max_by_key(knowledge)
+            && let Some(best) = answers
+                .into_iter()
+                .filter_map(|(_, answer)| answer)
+                .max_by_key(|(status, _)| knowledge(status))
         {
             return Ok(best);
         }
-        retry_each(pool, STATUS_TIMEOUT, ATTEMPT_TIMEOUT, &request, |channel, request| async move {
-            AdminServiceClient::new(channel).status(request).await
-        })
-        .await
+        retry_each(pool, STATUS_TIMEOUT, ATTEMPT_TIMEOUT, &(), ask).await
     }
 
     /// Lists the databases that the peer servers follow, sorted by name. Each entry comes from the most up-to-date peer
@@ -79,8 +113,8 @@ impl Client {
     /// `UNREACHABLE` if no peer server responds.
     pub async fn status_of_peers(&self) -> Result<v1::StatusResponse> {
         let ask = |channel, head: Request<()>| async move {
-            let request = head.map(|()| v1::StatusRequest { whole_group: false });
-            AdminServiceClient::new(channel).status(request).await
+            let request = head.map(|()| v1::StatusRequest::default());
+            admin(channel).status(request).await
         };
         let mut whole = v1::StatusResponse {
             members: unreachable(&self.shared.transactors, v1::ProcessRole::Unspecified),
@@ -101,6 +135,10 @@ impl Client {
         fill_lag(&mut whole);
         Ok(whole)
     }
+}
+
+fn admin(channel: Channel) -> AdminServiceClient<Channel> {
+    AdminServiceClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES)
 }
 
 /// Ranks status responses. A member without data knows nothing about the group, and the leader knows more than

@@ -9,6 +9,7 @@ mod activity;
 mod backup;
 mod certs;
 mod cluster;
+mod db;
 mod files;
 mod formats;
 pub mod help;
@@ -35,6 +36,7 @@ pub use backup::{
 };
 pub use certs::{CertCommand, CertDirectory, CertValidity, ClientRole};
 pub use cluster::ClusterCommand;
+pub use db::{DbCommand, Flexibility, UsageArguments, UsageOrder};
 pub use files::{ExportArguments, FileFormat, ImportArguments};
 pub use formats::{ExportFormat, QueryFormat};
 pub use repl::ReplArguments;
@@ -228,14 +230,17 @@ pub enum Command {
         /// The output format
         #[arg(long, value_enum, default_value = "text")]
         format: StatusFormat,
+        /// List every database in the text format, one per line
+        #[arg(long)]
+        all: bool,
     },
-    /// List the running queries of all peer servers, or show query statistics
+    /// List the running queries and transactions, or show query statistics
     ///
-    /// An admin sees all queries of its databases. Any other principal sees only its own.
+    /// An admin sees all those of its databases. Any other principal sees only its own.
     Top(TopArguments),
-    /// Cancel a running query
+    /// Cancel a running query or transaction
     Cancel {
-        /// A query id or a request id, as listed by 'annals top'
+        /// An id or a request id, as listed by 'annals top'
         id: String,
     },
     /// Show or change the log level of running peer servers and transactors
@@ -264,47 +269,6 @@ pub enum LogFormat {
 pub enum StatusFormat {
     Text,
     Json,
-}
-
-#[derive(Subcommand)]
-pub enum DbCommand {
-    /// Create a database
-    Create {
-        /// The database name: up to 128 letters, digits and hyphens
-        name: String,
-        /// With 'write', attributes must be declared before use; with 'read', they are declared on first use
-        #[arg(long, value_enum, default_value = "write")]
-        schema_flexibility: Flexibility,
-        /// Whether to keep retracted and replaced facts for historical queries
-        #[arg(long, value_name = "BOOL", default_value = "true", action = clap::ArgAction::Set)]
-        keep_history: bool,
-        /// Do not fail if the database already exists
-        #[arg(long)]
-        if_not_exists: bool,
-    },
-    /// List the database names, one per line
-    List,
-    /// Count the datoms of a database, by attribute
-    Stats {
-        /// The database
-        name: String,
-        #[command(flatten)]
-        view: ViewArguments,
-        /// The output format
-        #[arg(long, value_enum, default_value = "edn")]
-        format: PullFormat,
-    },
-    /// Delete a database
-    Delete {
-        /// The database
-        name: String,
-    },
-}
-
-#[derive(Clone, Copy, ValueEnum, PartialEq, Eq)]
-pub enum Flexibility {
-    Read,
-    Write,
 }
 
 #[derive(Args)]

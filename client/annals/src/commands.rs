@@ -159,7 +159,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::IndexRange(command) => index::range(&connect(profile)?, &command).await,
         Command::IndexPull(command) => index::pull(&connect(profile)?, &command).await,
         Command::Log(command) => log::run(&connect(profile)?, &command).await,
-        Command::Status { format } => status::run(&connect(profile)?, format).await,
+        Command::Status { format, all } => status::run(&connect(profile)?, format, all).await,
         Command::Top(command) => activity::top(&connect(profile)?, command).await,
         Command::Cancel { id } => activity::cancel(&connect(profile)?, id).await,
         Command::LogLevel(command) => activity::log_level(&connect(profile)?, command).await,

@@ -1,6 +1,7 @@
 //! Statistics by query shape, in bounded memory.
 //!
-//! A text is redacted only when it is first seen. After that, recording a job takes one hash and two lookups.
+//! A text is redacted only when it is first seen, in any database. While its shape is kept,
+//! recording a job takes one hash and two lookups.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -56,6 +57,8 @@ struct Table {
     /// From the hash of a request's text to the hash of its shape.
     texts: HashMap<u64, u64>,
     shapes: HashMap<u64, Shape>,
+    /// Redacted texts by the hash of the text alone. With more databases than shapes, most reads start a new shape.
+    redactions: HashMap<u64, String>,
 }
 
 impl Shapes {
@@ -66,7 +69,7 @@ impl Shapes {
         if let Some(shape) = self.lock().shape_of(text_hash) {
             return shape.add(job, time, failed);
         }
-        let text = redacted(&work.text);
+        let text = self.redacted(&work.text);
         let shape_hash = hash(&text);
         let mut table = self.lock();
         table.make_room(shape_hash);
@@ -87,6 +90,20 @@ impl Shapes {
 
     pub(super) fn remove(&self, selected: impl Fn(&Shape) -> bool) {
         self.lock().shapes.retain(|_, shape| !selected(shape));
+    }
+
+    fn redacted(&self, text: &str) -> String {
+        let hash = self.hasher.hash_one(text);
+        if let Some(known) = self.lock().redactions.get(&hash) {
+            return known.clone();
+        }
+        let text = redacted(text);
+        let mut table = self.lock();
+        if table.redactions.len() >= MAX_SHAPES {
+            table.redactions.clear();
+        }
+        table.redactions.insert(hash, text.clone());
+        text
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {

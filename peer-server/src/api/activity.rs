@@ -20,6 +20,7 @@ use super::Api;
 use crate::Result;
 use crate::activity::{Shape, truncated};
 use crate::config::MAX_NAME_BYTES;
+use crate::forward::Inquiry;
 use crate::scheduler::{CANCELLED_BY, Job, State, principal_of};
 
 /// The maximum number of queries that one server reports.
@@ -39,8 +40,8 @@ static PLANNERS: Semaphore = Semaphore::const_new(2);
 static FAN_OUTS: Semaphore = Semaphore::const_new(2);
 
 impl Api {
-    /// Serves `call` on this server and, with `whole_cluster`, on all others. Returns one report per server. That of a
-    /// server that failed or did not respond has an `error`.
+    /// Serves `call` on this server and, with `whole_cluster`, on all others, including the leader for its
+    /// transactions. Returns one report per server. That of a server that failed or did not respond has an `error`.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` for a malformed id or log level.
@@ -50,29 +51,61 @@ impl Api {
         call: &ServerCall,
         whole_cluster: bool,
     ) -> Result<Vec<v1::ServerReport>> {
-        let server =
-            v1::ServerReport { id: self.id.clone(), endpoint: self.endpoint.clone(), ..Default::default() };
-        let mut own = server.clone();
+        let mut own = self.empty_report();
         match call {
             ServerCall::ListQueries { id: None } => self.list_queries(caller, &mut own),
             ServerCall::ListQueries { id: Some(id) } => own.queries = self.show_queries(caller, id).await?,
             ServerCall::CancelQuery { id } => own.queries = self.cancel_queries(caller, id)?,
             ServerCall::QueryStats => own.stats = self.query_stats(caller),
             ServerCall::ResetQueryStats => {
-                self.workers
-                    .activity()
-                    .reset(|shape| caller.principal().has_for(Role::Admin, &shape.database));
+                let is_administered = |database: &str| caller.principal().has_for(Role::Admin, database);
+                self.workers.activity().reset(|shape| is_administered(&shape.database));
+                self.workers.activity().databases().remove(is_administered);
                 tracing::info!(principal = principal_of(caller), "query statistics reset");
             }
             ServerCall::LogLevel { level, server } => own = log_level::serve(caller, level, server, own)?,
         }
+        Ok(self.with_others(caller, Inquiry::Call(call), own, whole_cluster).await)
+    }
+
+    /// Reports the queries of each database that the caller administers, or of the named one. With `whole_cluster`, it
+    /// adds the reports of the other peer servers and of the leader. It loads no database.
+    ///
+    /// # Errors
+    /// `ROLE_MISSING`.
+    pub(crate) async fn list_usage(
+        &self,
+        caller: &Caller,
+        request: &v1::ListUsageRequest,
+    ) -> Result<Vec<v1::ServerReport>> {
+        let named = request.database.as_str();
+        if !named.is_empty() {
+            caller.scope().check(named)?;
+        }
+        let mut databases = self.workers.activity().databases().usage(named);
+        databases.retain(|database| caller.scope().includes(&database.name));
+        let own = v1::ServerReport { databases, ..self.empty_report() };
+        Ok(self.with_others(caller, Inquiry::Usage(named), own, request.whole_cluster).await)
+    }
+
+    fn empty_report(&self) -> v1::ServerReport {
+        v1::ServerReport { id: self.id.clone(), endpoint: self.endpoint.clone(), ..Default::default() }
+    }
+
+    async fn with_others(
+        &self,
+        caller: &Caller,
+        call: Inquiry<'_>,
+        own: v1::ServerReport,
+        whole_cluster: bool,
+    ) -> Vec<v1::ServerReport> {
         let mut reports = vec![own];
         if whole_cluster {
             let _turn =
                 if caller.principal().has(Role::Admin) { None } else { FAN_OUTS.acquire().await.ok() };
-            reports.extend(self.forward.to_other_servers(caller, call, &server).await);
+            reports.extend(self.forward.to_other_servers(caller, call, &self.empty_report()).await);
         }
-        Ok(reports)
+        reports
     }
 
     fn list_queries(&self, caller: &Caller, report: &mut v1::ServerReport) {

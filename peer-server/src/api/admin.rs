@@ -22,7 +22,6 @@ impl Api {
     /// Describes this server and its progress in each database that the caller can access.
     #[must_use]
     pub fn status(&self, caller: &Caller) -> v1::StatusResponse {
-        let group = self.peer.group().borrow().clone();
         let databases = self.peer.databases().all();
         let visible = databases.iter().filter(|database| caller.scope().includes(&database.name));
         let progress = visible.map(|database| v1::DatabaseProgress {
@@ -36,6 +35,12 @@ impl Api {
                 Some(_) => 0,
             },
         });
+        self.status_with(progress.collect())
+    }
+
+    /// Describes this server with these databases.
+    pub(crate) fn status_with(&self, databases: Vec<v1::DatabaseProgress>) -> v1::StatusResponse {
+        let group = self.peer.group().borrow().clone();
         let peer = v1::ProcessStatus {
             id: self.id.clone(),
             role: v1::ProcessRole::Peer.into(),
@@ -45,7 +50,7 @@ impl Api {
             version: env!("CARGO_PKG_VERSION").to_string(),
             reachable: true,
             supported_version: CLUSTER_VERSION,
-            databases: progress.collect(),
+            databases,
             ..v1::ProcessStatus::default()
         };
         v1::StatusResponse {

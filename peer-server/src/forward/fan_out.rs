@@ -3,17 +3,19 @@
 //! The transactors list the peer servers that subscribe to them, with their advertised addresses. Every IP address of
 //! each of these is asked who it is, so that many servers can advertise one name, such as a Kubernetes headless
 //! service. Each server then receives the call once. Connections are not kept, because servers come and go.
+//! A call that concerns only the leader goes to any transactor, which forwards it.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_transport::client::{ServerCall, is_same_server};
 use annals_transport::{Caller, Channel};
+use annals_wire::v1::activity_service_client::ActivityServiceClient;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{from_status, v1};
-use futures_util::future::join_all;
-use tonic::Request;
+use futures_util::future::{join, join_all};
+use tonic::{Request, Response, Status};
 
 use super::Forward;
 use crate::Result;
@@ -22,21 +24,91 @@ use crate::Result;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of the call itself.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for the leader's report on all databases.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A server that identified itself, and the connection to it.
 type Reached = (v1::ServerReport, Channel);
+
+/// A call whose response is one report per server.
+#[derive(Clone, Copy)]
+pub(crate) enum Inquiry<'a> {
+    Call(&'a ServerCall),
+    /// The usage of the named database, or of all if the name is empty.
+    Usage(&'a str),
+}
+
+impl Inquiry<'_> {
+    fn concerns_transactors(self) -> bool {
+        matches!(self, Inquiry::Call(call) if call.concerns_transactors())
+    }
+
+    /// The timeout for the leader's report, if the call needs one.
+    fn leader_timeout(self) -> Option<Duration> {
+        match self {
+            Inquiry::Call(ServerCall::ListQueries { .. } | ServerCall::CancelQuery { .. }) => {
+                Some(CALL_TIMEOUT)
+            }
+            Inquiry::Call(_) => None,
+            Inquiry::Usage(_) => Some(USAGE_TIMEOUT),
+        }
+    }
+
+    async fn send(
+        self,
+        channel: Channel,
+        head: Request<()>,
+    ) -> Result<Response<Vec<v1::ServerReport>>, Status> {
+        match self {
+            Inquiry::Call(call) => call.send(channel, head, false).await,
+            Inquiry::Usage(database) => {
+                let request = v1::ListUsageRequest { whole_cluster: false, database: database.to_owned() };
+                let mut client =
+                    ActivityServiceClient::new(channel).max_decoding_message_size(super::MESSAGE_BYTES);
+                Ok(client.list_usage(head.map(|()| request)).await?.map(|response| response.servers))
+            }
+        }
+    }
+}
 
 impl Forward {
     /// Returns the reports of all servers that `call` concerns, except `own`.
     pub(crate) async fn to_other_servers(
         &self,
         caller: &Caller,
-        call: &ServerCall,
+        call: Inquiry<'_>,
         own: &v1::ServerReport,
     ) -> Vec<v1::ServerReport> {
         if !self.peer.is_written() {
             return Vec::new();
         }
+        let (mut reports, leader) =
+            join(self.to_each_server(caller, call, own), self.to_leader(caller, call)).await;
+        reports.extend(leader);
+        reports
+    }
+
+    async fn to_leader(&self, caller: &Caller, call: Inquiry<'_>) -> Option<v1::ServerReport> {
+        let deadline = Instant::now() + call.leader_timeout()?;
+        let send = |channel, head| call.send(channel, caller.attach(head, ""));
+        match self.call(&(), deadline, send).await {
+            Ok(mut reports) => reports.pop(),
+            Err(status) => {
+                let error = match status.code() {
+                    tonic::Code::Unimplemented => "a transactor runs an earlier release".to_owned(),
+                    _ => format!("the leader did not report: {}", from_status(&status).message()),
+                };
+                Some(v1::ServerReport { transactor: true, error, ..Default::default() })
+            }
+        }
+    }
+
+    async fn to_each_server(
+        &self,
+        caller: &Caller,
+        call: Inquiry<'_>,
+        own: &v1::ServerReport,
+    ) -> Vec<v1::ServerReport> {
         let concerns = |server: &v1::ServerReport| {
             !is_same_server(server, own) && (!server.transactor || call.concerns_transactors())
         };
@@ -109,8 +181,8 @@ impl Forward {
     }
 }
 
-async fn send(caller: &Caller, call: &ServerCall, (server, channel): Reached) -> v1::ServerReport {
-    let sent = call.send(channel, caller.attach(Request::new(()), ""), false);
+async fn send(caller: &Caller, call: Inquiry<'_>, (server, channel): Reached) -> v1::ServerReport {
+    let sent = call.send(channel, caller.attach(Request::new(()), ""));
     let reports = within(CALL_TIMEOUT, async { sent.await.map_err(|status| from_status(&status)) }).await;
     match reports {
         Ok(reports) => reports.into_inner().pop().unwrap_or(server),
@@ -120,7 +192,7 @@ async fn send(caller: &Caller, call: &ServerCall, (server, channel): Reached) ->
 
 async fn status(channel: Channel, whole_group: bool) -> Result<v1::StatusResponse> {
     let mut client = AdminServiceClient::new(channel).max_decoding_message_size(super::MESSAGE_BYTES);
-    let sent = client.status(v1::StatusRequest { whole_group });
+    let sent = client.status(v1::StatusRequest { whole_group, detail: v1::StatusDetail::NoDatabases.into() });
     Ok(within(STATUS_TIMEOUT, async { sent.await.map_err(|status| from_status(&status)) })
         .await?
         .into_inner())

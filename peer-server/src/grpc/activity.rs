@@ -37,4 +37,9 @@ impl ActivityService for Service {
         let servers = self.api.inspect(&caller, &ServerCall::ResetQueryStats, whole_cluster).await;
         reply(servers.map(|servers| v1::ResetQueryStatsResponse { servers }))
     }
+
+    async fn list_usage(&self, request: Request<v1::ListUsageRequest>) -> Reply<v1::ListUsageResponse> {
+        let servers = self.api.list_usage(&caller(&request)?, request.get_ref()).await;
+        reply(servers.map(|servers| v1::ListUsageResponse { servers }))
+    }
 }

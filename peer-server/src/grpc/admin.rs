@@ -12,6 +12,12 @@ use super::{Reply, Service, caller, reply};
 #[tonic::async_trait]
 impl AdminService for Service {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Reply<v1::StatusResponse> {
+        if request.get_ref().detail() == v1::StatusDetail::NoDatabases {
+            return reply(Ok(v1::StatusResponse {
+                databases_omitted: true,
+                ..self.api.status_with(Vec::new())
+            }));
+        }
         reply(self.api.refreshed_status(&caller(&request)?).await)
     }
 

@@ -374,7 +374,7 @@ impl Cluster {
             let mut newest = None;
             for machine in self.transactors() {
                 let mut client = AdminServiceClient::new(self.channel(machine)?);
-                let call = client.status(v1::StatusRequest { whole_group: false });
+                let call = client.status(v1::StatusRequest::default());
                 if let Ok(Ok(answer)) = tokio::time::timeout(ASKED, call).await {
                     let status = answer.into_inner();
                     newest = newest.max(Some((status.term, status.leader_id)));

@@ -1,6 +1,7 @@
 //! The production implementation of [`Engine`].
 
 mod batch;
+mod evaluation_memory;
 mod index_jobs;
 mod rate_limiter;
 mod segment_store;
@@ -8,23 +9,24 @@ mod store_marker;
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use annals_db::segment::{Base, Hash};
 use annals_db::tx::recorded_principal;
-use annals_db::{Db, Functions, Incarnation, Limits, Options, T, TxBody};
+use annals_db::{Db, Functions, Incarnation, Index, Limits, Options, T, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
 use annals_store::parallel::in_parts;
 use annals_store::{Probe, RemoteSegments, Store};
 use annals_transactions::{Evaluated, Evaluator};
 use annals_transport::SegmentSource;
-use annals_transport::process::memory::{self, RequestMemory, Reservation};
+use annals_transport::process::memory::{self, Reservation};
 use annals_wire::v1;
 use bytes::Bytes;
 
 use super::Receipt;
 use super::job_progress::JobProgress;
-use super::{Author, CommittedRequest, Decision, Engine, IndexJob, Request, SegmentStore};
+use super::{Author, CommittedRequest, DatabaseSize, Decision, Engine, IndexJob, Request, SegmentStore};
 use crate::config::Config;
 use crate::machine::{RootRef, Tx};
 use index_jobs::IndexJobs;
@@ -35,9 +37,6 @@ use store_marker::StoreMarker;
 const SMALL_BYTES: usize = 1 << 10;
 /// The memory that evaluating a transaction takes for each of its datoms.
 const DATOM_BYTES: usize = 256;
-
-/// The memory for parsing and evaluating transactions.
-static EVALUATIONS: RequestMemory = RequestMemory::new();
 
 /// Removing excised data from a cache is best effort, so a failure is only logged.
 fn log_purge_failure(done: Result<(), Error>) {
@@ -61,12 +60,13 @@ pub struct DbEngine {
     rate_limiter: RateLimiter,
     index_jobs: IndexJobs,
     policies: Policies,
+    function_timeout: Option<Duration>,
     /// The databases whose names this process has written to the store. Repeating that takes five requests.
     named: Mutex<HashSet<Incarnation>>,
 }
 
 annals_db::thread_safe! {
-    DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, policies, named
+    DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, policies, function_timeout, named
 }
 
 impl Default for DbEngine {
@@ -82,6 +82,7 @@ impl Default for DbEngine {
             index_jobs: IndexJobs::default(),
             policies: Policies::default(),
             named: Mutex::default(),
+            function_timeout: None,
         }
     }
 }
@@ -95,6 +96,8 @@ impl DbEngine {
         let mut engine = Self {
             limits: config.limits.limits(),
             rate_limiter: RateLimiter::new(config.serve_bytes_per_second),
+            function_timeout: Some(Duration::from_millis(config.function_timeout_ms))
+                .filter(|it| !it.is_zero()),
             ..Self::default()
         };
         if let Some(dir) = &config.data_dir {
@@ -153,11 +156,10 @@ impl DbEngine {
         Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
     }
 
-    /// Reserves the memory that evaluating `request` takes. Its datoms are about as large as its forms. Waiting here
-    /// would hold up the other transactions of its database.
+    /// Reserves the memory that evaluating `request` takes. Its datoms are about as large as its forms.
     fn reserve(&self, request: &Request) -> Result<Reservation, Error> {
         let parsed = request.parsed_bytes();
-        EVALUATIONS.try_reserve(parsed + parsed.min(self.limits.datoms.saturating_mul(DATOM_BYTES)))
+        evaluation_memory::reserve(parsed + parsed.min(self.limits.datoms.saturating_mul(DATOM_BYTES)))
     }
 
     /// Passes on the error of a write to the store, and has the next check of the store test a write.
@@ -199,6 +201,10 @@ impl Engine for DbEngine {
 
     fn limits(&self) -> Limits {
         self.limits
+    }
+
+    fn function_timeout(&self) -> Option<Duration> {
+        self.function_timeout
     }
 
     fn segment_store(&self) -> &dyn SegmentStore {
@@ -252,6 +258,20 @@ impl Engine for DbEngine {
 
     fn novelty_datoms(&self, value: &Db) -> u64 {
         value.novelty_datoms()
+    }
+
+    fn size(&self, value: &Db) -> DatabaseSize {
+        let mut size = DatabaseSize { stored_bytes: 0, datoms: value.novelty_datoms() };
+        let Some(base) = value.base() else { return size };
+        size.stored_bytes = base.log.entries().iter().map(|entry| entry.stored).sum();
+        for level in base.levels.iter() {
+            size.datoms += level.current(Index::Eavt).len() + level.history(Index::Eavt).len();
+            for index in Index::ALL {
+                size.stored_bytes +=
+                    level.current(index).stored_bytes() + level.history(index).stored_bytes();
+            }
+        }
+        size
     }
 
     fn has_excised(&self, value: &Db) -> bool {

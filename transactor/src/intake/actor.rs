@@ -4,7 +4,7 @@
 //! actor.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use annals_edn::Error;
@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::Answer;
 use super::RequestChain;
+use super::account::Account;
 use super::gate::Epoch;
 use super::pending::Pending;
 use super::stages::Stages;
@@ -93,6 +94,9 @@ pub(super) struct EvaluatorState<E: Engine> {
 pub(crate) struct Actor<E: Engine> {
     pub(super) slot: Arc<DatabaseSlot<E>>,
     pub(super) pending: Pending,
+    pub(super) account: Arc<Account>,
+    /// The size of its requests that count as queued.
+    pub(super) queued_bytes: AtomicUsize,
     inbox: Mutex<Inbox>,
     state: Mutex<EvaluatorState<E>>,
     /// In the ready queue or having a turn.
@@ -102,7 +106,7 @@ pub(crate) struct Actor<E: Engine> {
 }
 
 impl<E: Engine> Actor<E> {
-    pub(super) fn new(slot: Arc<DatabaseSlot<E>>) -> Self {
+    pub(super) fn new(slot: Arc<DatabaseSlot<E>>, account: Arc<Account>) -> Self {
         let state = EvaluatorState {
             queue: VecDeque::new(),
             speculation: None,
@@ -113,7 +117,9 @@ impl<E: Engine> Actor<E> {
         };
         Self {
             slot,
-            pending: Pending::default(),
+            pending: Pending::new(Arc::clone(&account)),
+            account,
+            queued_bytes: AtomicUsize::new(0),
             inbox: Mutex::default(),
             state: Mutex::new(state),
             scheduled: AtomicBool::new(false),
@@ -134,10 +140,11 @@ impl<E: Engine> Actor<E> {
     ) -> Result<bool, Error> {
         let sent_id = request.tx_id;
         request.tx_id = author.as_ref().map_or(sent_id, |author| author.stored_id(sent_id));
-        if !self.pending.join(request.tx_id, request.request_hash, caller)? {
+        let arrived = Instant::now();
+        if !self.pending.join(&request, author.as_ref(), arrived, caller)? {
             return Ok(false);
         }
-        let (arrived, stages) = (Instant::now(), Stages::queued());
+        let stages = Stages::queued();
         let mut inbox = self.inbox();
         let order = inbox.next_order;
         inbox.next_order += 1;
@@ -214,6 +221,11 @@ impl<E: Engine> EvaluatorState<E> {
             }
             Settled::Answered => self.poisoned = true,
         }
+    }
+
+    /// Whether it has no request to evaluate, to reject or to wait for.
+    pub(super) fn is_idle(&self) -> bool {
+        self.queue.is_empty() && self.deferred.is_empty() && self.unsettled == 0
     }
 
     /// Requeues requests at their original positions.

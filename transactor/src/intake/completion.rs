@@ -78,6 +78,7 @@ fn settle<E: Engine>(shared: &Shared<E>, job: Job<E>, outcome: &SectionOutcome) 
     let Job { actor, accepted, .. } = job;
     let settled = match outcome {
         SectionOutcome::Committed => {
+            actor.account.committed(accepted.len(), accepted.iter().map(|one| one.receipt.body.len()).sum());
             for one in accepted {
                 shared.tally.note(&one);
                 actor.answer(&one.work, Ok(one.receipt));

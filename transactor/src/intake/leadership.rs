@@ -3,10 +3,12 @@
 //! A deposed leader that does not know it yet evaluates against a stale value. A rejection is therefore deferred until
 //! a majority has confirmed leadership after the evaluation. Concurrent rejections share one round.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use annals_db::Incarnation;
 use tokio::sync::Notify;
 
 use super::Shared;
@@ -21,7 +23,7 @@ const RETRY: Duration = Duration::from_millis(20);
 /// The requests for the next round.
 struct ConfirmationRequests<E: Engine> {
     tickets: u64,
-    by: Vec<Arc<Actor<E>>>,
+    by: BTreeMap<Incarnation, Arc<Actor<E>>>,
 }
 
 /// Numbers the confirmation requests, and tracks the last one confirmed.
@@ -33,7 +35,7 @@ pub(super) struct Leadership<E: Engine> {
 
 impl<E: Engine> Default for Leadership<E> {
     fn default() -> Self {
-        let requests = Mutex::new(ConfirmationRequests { tickets: 0, by: Vec::new() });
+        let requests = Mutex::new(ConfirmationRequests { tickets: 0, by: BTreeMap::new() });
         Self { requests, confirmed: AtomicU64::new(0), news: Notify::new() }
     }
 }
@@ -42,9 +44,7 @@ impl<E: Engine> Leadership<E> {
     /// Requests a confirmation and returns its ticket. `actor` is scheduled when it succeeds.
     pub(super) fn ask(&self, actor: &Arc<Actor<E>>) -> u64 {
         let mut requests = self.lock();
-        if !requests.by.iter().any(|other| Arc::ptr_eq(other, actor)) {
-            requests.by.push(Arc::clone(actor));
-        }
+        requests.by.insert(actor.slot.incarnation, Arc::clone(actor));
         requests.tickets += 1;
         self.news.notify_one();
         requests.tickets
@@ -85,5 +85,5 @@ async fn confirm<E: Engine>(shared: &Shared<E>, raft: &RaftHandle) {
         tokio::time::sleep(RETRY).await;
     }
     shared.leadership.confirmed.store(tickets, Ordering::Release);
-    actors.iter().for_each(|actor| shared.workers.schedule(actor));
+    actors.values().for_each(|actor| shared.workers.schedule(actor));
 }

@@ -1,46 +1,100 @@
-//! The callers that wait for each transaction id.
+//! The requests in flight by transaction id: their callers, their stage, and whether they are cancelled.
 //!
 //! An id is registered from the acceptance of its request until its outcome is delivered, so a resend always finds
 //! either the request in flight or the committed transaction.
+//!
+//! A cancellation only marks a request. The evaluator rejects it like any other, after checking that its id is not
+//! committed, so its callers are never told of a cancellation that did not take effect.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
-use annals_edn::Error;
+use annals_db::Incarnation;
+use annals_edn::{Code, Error};
 use annals_transactions::errors::reused;
+use annals_transport::RequestId;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::Answer;
+use super::account::{Account, CANCELLED_FOR};
+use crate::engine::{Author, Request};
+
+/// The error detail that names the canceller. Client libraries do not retry an error that has it.
+pub(crate) const CANCELLED_BY: &str = "cancelled-by";
+
+/// The requests in flight for one database.
+pub(super) struct Pending {
+    ids: Mutex<HashMap<u128, Waiters>>,
+    account: Arc<Account>,
+}
+
+/// A transaction that is queued or being evaluated.
+pub(crate) struct Cancellable {
+    pub(crate) incarnation: Incarnation,
+    pub(crate) database: Arc<str>,
+    pub(crate) request: Request,
+    pub(crate) request_id: Option<RequestId>,
+    /// The principal's id, or `None` for the embedding program.
+    pub(crate) principal: Option<Arc<str>>,
+    pub(crate) elapsed: Duration,
+    pub(crate) is_running: bool,
+    pub(crate) is_cancelled: bool,
+}
 
 struct Waiters {
-    request_hash: u64,
+    request: Request,
+    request_id: Option<RequestId>,
+    principal: Option<Arc<str>>,
+    arrived: Instant,
+    stage: Stage,
+    cancelled_by: Option<Arc<str>>,
     callers: Vec<oneshot::Sender<Answer>>,
 }
 
-/// The requests in flight for one database.
-#[derive(Default)]
-pub(super) struct Pending {
-    ids: Mutex<HashMap<u128, Waiters>>,
+enum Stage {
+    Queued,
+    /// Being evaluated until this flag is set.
+    Running(Arc<AtomicBool>),
+    /// Accepted or rejected, so it is too late to cancel it.
+    Decided,
 }
 
 impl Pending {
+    pub(super) fn new(account: Arc<Account>) -> Self {
+        Self { ids: Mutex::default(), account }
+    }
+
     /// Registers a caller. Returns true for a new request, and false if it joins one in flight.
     ///
     /// # Errors
     /// `TX_ID_REUSED` if the id is in flight with different data.
     pub(super) fn join(
         &self,
-        tx_id: u128,
-        request_hash: u64,
+        request: &Request,
+        author: Option<&Author>,
+        arrived: Instant,
         caller: oneshot::Sender<Answer>,
     ) -> Result<bool, Error> {
-        match self.lock().entry(tx_id) {
+        match self.lock().entry(request.tx_id) {
             Entry::Vacant(entry) => {
-                entry.insert(Waiters { request_hash, callers: vec![caller] });
+                entry.insert(Waiters {
+                    request: request.clone(),
+                    request_id: RequestId::current(),
+                    principal: author.map(|author| Arc::clone(&author.actor().principal)),
+                    arrived,
+                    stage: Stage::Queued,
+                    cancelled_by: self.account.canceller((request.tx_id, request.request_hash)),
+                    callers: vec![caller],
+                });
                 Ok(true)
             }
-            Entry::Occupied(entry) if entry.get().request_hash != request_hash => Err(reused()),
+            Entry::Occupied(entry) if entry.get().request.request_hash != request.request_hash => {
+                Err(reused())
+            }
             Entry::Occupied(mut entry) => {
                 entry.get_mut().callers.push(caller);
                 Ok(false)
@@ -48,9 +102,70 @@ impl Pending {
         }
     }
 
+    /// Runs `evaluate` with the flag that a cancellation sets.
+    ///
+    /// # Errors
+    /// `CANCELLED` if the request is cancelled before this returns; the error of `evaluate`.
+    pub(super) fn evaluate<T>(
+        &self,
+        tx_id: u128,
+        evaluate: impl FnOnce(&Arc<AtomicBool>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let stop = Arc::new(AtomicBool::new(false));
+        let result = self.advance(tx_id, Stage::Running(Arc::clone(&stop))).and_then(|()| evaluate(&stop));
+        self.advance(tx_id, Stage::Decided).and(result)
+    }
+
+    /// Cancels a request unless it is decided, and returns a receiver for its outcome.
+    pub(super) fn cancel(&self, tx_id: u128, by: &str) -> Option<oneshot::Receiver<Answer>> {
+        let mut ids = self.lock();
+        let waiters = ids.get_mut(&tx_id)?;
+        match &waiters.stage {
+            Stage::Queued => {}
+            Stage::Running(stop) => stop.store(true, Ordering::Relaxed),
+            Stage::Decided => return None,
+        }
+        waiters.cancelled_by.get_or_insert_with(|| by.into());
+        let (caller, outcome) = oneshot::channel();
+        waiters.callers.push(caller);
+        Some(outcome)
+    }
+
+    /// The requests that are being evaluated, or have been queued for at least `min_wait`.
+    pub(super) fn list(
+        &self,
+        incarnation: Incarnation,
+        database: &str,
+        min_wait: Duration,
+    ) -> Vec<Cancellable> {
+        let (now, database) = (Instant::now(), Arc::<str>::from(database));
+        let describe = |waiters: &Waiters| {
+            let elapsed = now.saturating_duration_since(waiters.arrived);
+            let is_running = matches!(waiters.stage, Stage::Running(_));
+            let is_listed = is_running || (matches!(waiters.stage, Stage::Queued) && elapsed >= min_wait);
+            is_listed.then(|| Cancellable {
+                incarnation,
+                database: Arc::clone(&database),
+                request: waiters.request.clone(),
+                request_id: waiters.request_id,
+                principal: waiters.principal.clone(),
+                elapsed,
+                is_running,
+                is_cancelled: waiters.cancelled_by.is_some(),
+            })
+        };
+        self.lock().values().filter_map(describe).collect()
+    }
+
     /// Sends the outcome to all callers of `tx_id` that are still waiting.
     pub(super) fn answer(&self, tx_id: u128, answer: Answer) {
-        let Some(waiting) = self.lock().remove(&tx_id) else { return };
+        let mut ids = self.lock();
+        let Some(waiting) = ids.remove(&tx_id) else { return };
+        if let Some(by) = waiting.cancelled_by {
+            // Under the lock, so that a resend finds either the request or its cancellation.
+            self.account.cancelled((tx_id, waiting.request.request_hash), by);
+        }
+        drop(ids);
         let mut callers = waiting.callers.into_iter();
         let Some(first) = callers.next() else { return };
         for caller in callers {
@@ -64,7 +179,21 @@ impl Pending {
         !self.lock().is_empty()
     }
 
+    fn advance(&self, tx_id: u128, stage: Stage) -> Result<(), Error> {
+        let mut ids = self.lock();
+        let Some(waiters) = ids.get_mut(&tx_id) else { return Ok(()) };
+        waiters.stage = stage;
+        waiters.cancelled_by.as_deref().map_or(Ok(()), |by| Err(cancelled(by)))
+    }
+
     fn lock(&self) -> MutexGuard<'_, HashMap<u128, Waiters>> {
         self.ids.lock().expect("the pending calls lock is not poisoned")
     }
+}
+
+fn cancelled(by: &str) -> Error {
+    let seconds = CANCELLED_FOR.as_secs();
+    Error::new(Code::Cancelled, format!("the transaction was cancelled by {by}, and is not committed"))
+        .with(CANCELLED_BY, by)
+        .hint(format!("ask {by} before you send it again; its id is rejected for {seconds} seconds"))
 }

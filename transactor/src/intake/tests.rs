@@ -378,3 +378,20 @@ async fn a_resumed_stream_joins_what_is_under_way() {
     assert_eq!(rig.total(), 1);
     rig.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_database_has_no_actor_but_keeps_its_load() {
+    let rig = Rig::start(None).await;
+    for (id, text) in [(1, "add 1"), (2, "cas -1 0"), (3, "cas 1 5")] {
+        assert_eq!(rig.transact(id, text).await.is_ok(), id != 2);
+        let retired = async {
+            while !rig.intake.shared.actors.active().is_empty() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, retired).await.unwrap();
+    }
+    assert_eq!((rig.total(), rig.intake.queued_bytes()), (5, 0));
+    assert!(rig.intake.load(DB).transactions_per_second > 0.0);
+    rig.stop().await;
+}

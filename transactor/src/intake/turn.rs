@@ -2,7 +2,6 @@
 //! requests until the turn ends.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use annals_edn::Error;
@@ -13,6 +12,7 @@ use tokio::time::Instant;
 
 use super::actor::{Actor, DeferredRefusal, EvaluatorState, Speculation, Work};
 use super::gate::{Epoch, Phase};
+use super::interrupt::interruptible;
 use super::{Receipt, Shared};
 use crate::engine::{Author, Decision, Engine, Request, find_as};
 use crate::machine::{Lineage, Section, Tx};
@@ -51,37 +51,51 @@ pub(super) struct Turn<E: Engine> {
     pub(super) job: Option<Job<E>>,
     /// More requests are ready for evaluation.
     pub(super) more: bool,
+    /// The time spent on requests, if there were any.
+    pub(super) evaluation_time: Option<Duration>,
 }
 
-/// Runs a turn. Evaluates nothing unless an epoch is open and the speculative value is valid.
+/// Runs a turn, and retires the actor if it is idle afterwards.
 pub(super) fn take<E: Engine>(shared: &Shared<E>, actor: &Arc<Actor<E>>) -> Turn<E> {
     let mut state = actor.state();
     // The inbox first, then the phase: a request that came in after an epoch closed must not see the epoch as open.
     actor.collect(&mut state);
+    let mut turn = Turn { job: None, more: false, evaluation_time: None };
+    if let Some(epoch) = prepare(shared, actor, &mut state).filter(|_| !state.queue.is_empty()) {
+        let started = Instant::now();
+        let job = evaluate(shared, actor, &mut state, epoch, started);
+        let time = started.elapsed();
+        actor.account.evaluated(time);
+        state.unsettled += usize::from(job.is_some());
+        turn = Turn { job, more: !state.queue.is_empty(), evaluation_time: Some(time) };
+    }
+    if state.is_idle() {
+        shared.actors.retire(actor);
+    }
+    turn
+}
+
+/// Delivers the rejections that are due. Returns the epoch if it is open and the speculative value is valid.
+fn prepare<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut EvaluatorState<E>) -> Option<Epoch> {
     let epoch = match shared.gate.phase() {
         Phase::Serving(epoch) => epoch,
         Phase::Opening => {
             state.forget();
-            return Turn { job: None, more: false };
+            return None;
         }
         Phase::Following { leader } => {
             state.forget();
-            reject_all(shared, actor, &mut state, &not_leader(leader));
-            return Turn { job: None, more: false };
+            reject_all(shared, actor, state, &not_leader(leader));
+            return None;
         }
     };
     if shared.committed.get(actor.slot.incarnation).is_none() {
         state.forget();
-        reject_all(shared, actor, &mut state, &not_found(&actor.slot.name));
-        return Turn { job: None, more: false };
+        reject_all(shared, actor, state, &not_found(&actor.slot.name));
+        return None;
     }
-    release_gated(shared, actor, &mut state);
-    if !make_sound(actor, &mut state, epoch) {
-        return Turn { job: None, more: false };
-    }
-    let job = evaluate(shared, actor, &mut state, epoch);
-    state.unsettled += usize::from(job.is_some());
-    Turn { job, more: !state.queue.is_empty() }
+    release_gated(shared, actor, state);
+    (!state.is_idle() && make_sound(actor, state, epoch)).then_some(epoch)
 }
 
 /// Ensures that there is a valid speculative value. Returns false while sections with an uncertain outcome are in
@@ -121,8 +135,8 @@ fn evaluate<E: Engine>(
     actor: &Arc<Actor<E>>,
     state: &mut EvaluatorState<E>,
     epoch: Epoch,
+    started: Instant,
 ) -> Option<Job<E>> {
-    let started = Instant::now();
     let speculation = state.speculation.as_ref()?;
     let mut section = Section {
         incarnation: actor.slot.incarnation,
@@ -137,7 +151,7 @@ fn evaluate<E: Engine>(
             break;
         }
         let Some(mut work) = state.queue.pop_front() else { break };
-        uncount(shared, &mut work);
+        shared.actors.uncount(actor, &mut work);
         if let Some((tx, one)) = one(shared, actor, state, work) {
             bytes += tx.body.len();
             section.txs.push(tx);
@@ -181,7 +195,7 @@ fn one<E: Engine>(
             return None;
         }
     }
-    let evaluate = || evaluated(engine, value, &work.request, author);
+    let evaluate = || evaluated(engine, actor, value, &work.request, author);
     match work.stages.evaluate(&actor.slot.name, evaluate) {
         Ok(Decision { after, t, tx, datoms }) => {
             debug_assert_eq!(t, speculation.t + 1, "the engine numbers transactions densely");
@@ -203,6 +217,7 @@ fn one<E: Engine>(
 
 fn evaluated<E: Engine>(
     engine: &E,
+    actor: &Actor<E>,
     value: &E::Value,
     request: &Request,
     author: Option<&Author>,
@@ -211,7 +226,8 @@ fn evaluated<E: Engine>(
         Some(author) => engine.evaluate_as(value, request, author, crate::clock::now_ms()),
         None => engine.evaluate(value, request, crate::clock::now_ms()),
     };
-    catching_panics(evaluate)
+    let timeout = engine.function_timeout();
+    actor.pending.evaluate(request.tx_id, |stop| interruptible(stop, timeout, || catching_panics(evaluate)))
 }
 
 fn receipt<E: Engine>(actor: &Actor<E>, t: u64, tx: &Tx, lineage: Lineage) -> Receipt {
@@ -231,7 +247,8 @@ fn refuse<E: Engine>(
     shared.tally.refused.add(1);
     state.cut.extend(work.chain.clone().filter(|_| !state.is_cut(&work)));
     let ticket = shared.leadership.ask(actor);
-    state.deferred.push_back(DeferredRefusal { epoch, basis, ticket, work: counted(shared, work), error });
+    let work = shared.actors.count(actor, work);
+    state.deferred.push_back(DeferredRefusal { epoch, basis, ticket, work, error });
 }
 
 /// Rejects a request that follows a rejected one in its stream, together with that one.
@@ -242,18 +259,11 @@ fn follow<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut Evaluator
     };
     match state.deferred.iter().rfind(same).map(|first| (first.epoch, first.basis, first.ticket)) {
         Some((epoch, basis, ticket)) => {
-            let work = counted(shared, work);
+            let work = shared.actors.count(actor, work);
             state.deferred.push_back(DeferredRefusal { epoch, basis, ticket, work, error: not_applied() });
         }
         None => actor.answer(&work, Err(not_applied())),
     }
-}
-
-/// Counts the request as queued again.
-fn counted<E: Engine>(shared: &Shared<E>, mut work: Work) -> Work {
-    shared.queued_bytes.fetch_add(work.request.tx_data.len(), Ordering::Relaxed);
-    work.counted = true;
-    work
 }
 
 fn release_gated<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut EvaluatorState<E>) {
@@ -266,7 +276,7 @@ fn release_gated<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut Ev
             && shared.leadership.is_confirmed(deferred.ticket)
     };
     while let Some(mut deferred) = state.deferred.pop_front_if(is_due) {
-        uncount(shared, &mut deferred.work);
+        shared.actors.uncount(actor, &mut deferred.work);
         actor.answer(&deferred.work, Err(deferred.error));
     }
     state.cut.retain(|chain| !chain.is_ended());
@@ -274,13 +284,7 @@ fn release_gated<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut Ev
 
 fn reject_all<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut EvaluatorState<E>, error: &Error) {
     for mut work in state.queue.drain(..) {
-        uncount(shared, &mut work);
+        shared.actors.uncount(actor, &mut work);
         actor.answer(&work, Err(error.clone()));
-    }
-}
-
-fn uncount<E: Engine>(shared: &Shared<E>, work: &mut Work) {
-    if std::mem::take(&mut work.counted) {
-        shared.queued_bytes.fetch_sub(work.request.tx_data.len(), Ordering::Relaxed);
     }
 }

@@ -228,7 +228,8 @@ fn leader_verdict(answers: &BTreeMap<NodeId, v1::GreetResponse>) -> Option<Membe
 
 /// Asks one member for the list of all members.
 async fn members_known_to(member: Channel) -> Result<BTreeMap<NodeId, Member>, Error> {
-    let answer = AdminServiceClient::new(member).status(v1::StatusRequest { whole_group: true }).await;
+    let request = v1::StatusRequest { whole_group: true, detail: v1::StatusDetail::NoDatabases.into() };
+    let answer = AdminServiceClient::new(member).status(request).await;
     let members = answer.map_err(|status| from_status(&status))?.into_inner().members;
     let named = |(at, member): (u64, v1::ProcessStatus)| {
         (NodeId::MAX - at, Member { addr: member.endpoint, name: String::new() })

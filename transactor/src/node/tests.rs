@@ -137,7 +137,7 @@ impl Cluster {
 
     async fn status(&self, id: usize) -> Option<v1::StatusResponse> {
         let mut client = AdminServiceClient::new(self.channel(id));
-        let status = client.status(v1::StatusRequest { whole_group: true }).await;
+        let status = client.status(v1::StatusRequest { whole_group: true, ..Default::default() }).await;
         status.ok().map(tonic::Response::into_inner)
     }
 

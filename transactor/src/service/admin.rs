@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 
 use super::garbage;
 use super::leader_forward::Origin;
-use super::{caller, incarnation_of, timeout};
+use super::{MAX_REPORT_BYTES, caller, incarnation_of, timeout};
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::machine::RootHash;
@@ -25,6 +25,10 @@ use crate::replica::committed::DatabaseSlot;
 
 /// The timeout for another member's status.
 const ASK_TIMEOUT: Duration = Duration::from_millis(800);
+/// The additional time for each database that the status lists.
+const ASK_TIMEOUT_PER_DATABASE: Duration = Duration::from_micros(50);
+/// The maximum number of databases for [`v1::StatusDetail::FewDatabases`].
+const FEW_DATABASES: usize = 1000;
 
 /// The timeout for a new member to respond.
 const ADD_TIMEOUT_MS: u32 = 10_000;
@@ -39,7 +43,7 @@ impl<E: Engine> Service<E> {
         Self { group }
     }
 
-    fn own(&self) -> v1::StatusResponse {
+    fn own(&self, with_databases: bool) -> v1::StatusResponse {
         let raft = &self.group.parts().raft;
         let status = raft.status().borrow().clone();
         let role = match status.role {
@@ -47,6 +51,11 @@ impl<E: Engine> Service<E> {
             Role::Learner => v1::ProcessRole::Learner,
             Role::Follower | Role::Stopped => v1::ProcessRole::Follower,
         };
+        let slots = if with_databases { self.group.committed().all() } else { Vec::new() };
+        let mut peers = self.group.parts().subscribers.statuses(self.group.committed());
+        if !with_databases {
+            peers.iter_mut().for_each(|peer| peer.databases = Vec::new());
+        }
         let me = v1::ProcessStatus {
             id: raft.number().to_string(),
             role: role.into(),
@@ -55,7 +64,7 @@ impl<E: Engine> Service<E> {
             term: status.term,
             version: self.group.parts().process.version.to_owned(),
             reachable: true,
-            databases: self.group.committed().all().iter().map(|slot| progress(slot)).collect(),
+            databases: slots.iter().map(|slot| progress(slot)).collect(),
             voter: status.members.get(&raft.node_id()).is_some_and(|(_, votes)| *votes),
             log_lag: (status.role != Role::Leader).then(|| {
                 let (committed, applied) = raft.progress();
@@ -69,9 +78,10 @@ impl<E: Engine> Service<E> {
             epoch: self.group.committed().epoch(),
             leader_id: status.leader.map_or(0, number_of),
             members: vec![me],
-            peers: self.group.parts().subscribers.statuses(self.group.committed()),
+            peers,
             changing: status.joint,
             cluster_version: self.group.committed().rules().cluster_version(),
+            databases_omitted: !with_databases,
         }
     }
 
@@ -80,11 +90,16 @@ impl<E: Engine> Service<E> {
         id: NodeId,
         member: Member,
         voter: bool,
+        with_databases: bool,
     ) -> Result<v1::StatusResponse, v1::ProcessStatus> {
         let channel = self.group.parts().channels.get(id, &member, Purpose::Forward);
-        let mut client = AdminServiceClient::new(channel);
-        let call = client.status(v1::StatusRequest { whole_group: false });
-        match tokio::time::timeout(ASK_TIMEOUT, call).await {
+        let mut client = AdminServiceClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES);
+        let (detail, databases) = match with_databases {
+            true => (v1::StatusDetail::Unspecified, self.group.committed().count() as u32),
+            false => (v1::StatusDetail::NoDatabases, 0),
+        };
+        let call = client.status(v1::StatusRequest { whole_group: false, detail: detail.into() });
+        match tokio::time::timeout(ASK_TIMEOUT + ASK_TIMEOUT_PER_DATABASE * databases, call).await {
             // The address may now belong to a process that has lost its data and is not a member.
             Ok(Ok(answer)) if voter == answer.get_ref().members.iter().any(|member| member.voter) => {
                 Ok(answer.into_inner())
@@ -113,14 +128,15 @@ impl<E: Engine> Service<E> {
         }
     }
 
-    async fn whole(&self) -> v1::StatusResponse {
-        let mut status = self.own();
+    async fn whole(&self, with_databases: bool) -> v1::StatusResponse {
+        let mut status = self.own(with_databases);
         let me = self.group.parts().raft.node_id();
         let members = self.group.parts().raft.status().borrow().members.clone();
         let others = members.into_iter().filter(|(id, _)| *id != me);
         let followers = self.group.parts().raft.followers();
-        let asked =
-            others.map(|(id, (member, votes))| async move { (id, self.ask(id, member, votes).await) });
+        let asked = others.map(|(id, (member, votes))| async move {
+            (id, self.ask(id, member, votes, with_databases).await)
+        });
         for (id, answer) in join_all(asked).await {
             match answer {
                 Ok(mut answer) => {
@@ -146,10 +162,16 @@ impl<E: Engine> AdminService for Service<E> {
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
         let caller = caller(&request)?;
-        let whole = request.into_inner().whole_group;
-        let mut status = if whole { self.whole().await } else { self.own() };
+        let call = request.into_inner();
+        let with_databases = match call.detail() {
+            v1::StatusDetail::Unspecified => true,
+            v1::StatusDetail::NoDatabases => false,
+            v1::StatusDetail::FewDatabases => self.group.committed().count() <= FEW_DATABASES,
+        };
+        let mut status =
+            if call.whole_group { self.whole(with_databases).await } else { self.own(with_databases) };
         for process in status.members.iter_mut().chain(&mut status.peers) {
-            process.databases.retain(|database| caller.scope().includes(&database.name));
+            process.databases.retain(|database| with_databases && caller.scope().includes(&database.name));
         }
         Ok(Response::new(status))
     }
@@ -171,7 +193,7 @@ impl<E: Engine> AdminService for Service<E> {
     ) -> Result<Response<v1::FinalizeUpgradeResponse>, Status> {
         let origin = Origin::of(&request)?;
         let call = request.into_inner();
-        let local = || self.group.finalize_upgrade(self.whole());
+        let local = || self.group.finalize_upgrade(self.whole(false));
         let remote = |channel, call| async {
             AdminServiceClient::new(channel).finalize_upgrade(call).await.map_err(explain_old_leader)
         };

@@ -6,7 +6,7 @@ use super::Format;
 
 #[derive(Args)]
 pub struct TopArguments {
-    /// Show only the query with this query id or request id, with its plan
+    /// Show only the query or transaction with this id or request id, with the plan of a query
     #[arg(conflicts_with_all = ["stats", "reset"])]
     pub id: Option<String>,
     /// Show statistics of finished queries instead, grouped by their text without literals

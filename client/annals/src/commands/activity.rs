@@ -1,8 +1,9 @@
-//! `annals top`, `annals cancel` and `annals log-level`. A server that does not respond is reported on standard error,
-//! and does not fail the command.
+//! `annals top`, `annals cancel`, `annals db usage` and `annals log-level`. A server that does not respond is reported
+//! on standard error, and does not fail the command.
 
 mod listing;
 mod stats;
+pub mod usage;
 
 use std::cmp::Reverse;
 use std::process::ExitCode;
@@ -78,12 +79,17 @@ pub async fn top(client: &Client, arguments: TopArguments) -> Outcome {
 
 pub async fn cancel(client: &Client, id: String) -> Outcome {
     let reports = inspect(client, ServerCall::CancelQuery { id: id.clone() }).await?;
-    if reports.servers.iter().all(|server| server.queries.is_empty()) {
+    if reports.servers.iter().all(|server| server.queries.is_empty() && server.transactions.is_empty()) {
         return Ok(not_running(&id, &reports));
     }
     for server in &reports.servers {
         for query in &server.queries {
             line(format_args!("cancelled query {} of {} on {}", query.id, query.principal, server.id))?;
+        }
+        for transaction in &server.transactions {
+            let v1::RunningQuery { id, principal, database, .. } = transaction;
+            let verb = if transaction.state() == v1::QueryState::Stopping { "stopping" } else { "cancelled" };
+            line(format_args!("{verb} transaction {id} of {principal} in {database}"))?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -115,8 +121,12 @@ pub async fn log_level(client: &Client, arguments: LogLevelArguments) -> Outcome
 
 /// Sends a call to all servers, and warns about those that failed.
 async fn inspect(client: &Client, call: ServerCall) -> Result<Reports, Error> {
-    let (servers, failed): (Vec<_>, Vec<_>) =
-        client.inspect(&call).await?.into_iter().partition(|report| report.error.is_empty());
+    Ok(responded(client.inspect(&call).await?))
+}
+
+/// Warns about the servers that failed, and returns the others.
+fn responded(reports: Vec<v1::ServerReport>) -> Reports {
+    let (servers, failed): (Vec<_>, Vec<_>) = reports.into_iter().partition(|report| report.error.is_empty());
     for report in &failed {
         let v1::ServerReport { id, endpoint, error, .. } = report;
         match id.as_str() {
@@ -125,9 +135,10 @@ async fn inspect(client: &Client, call: ServerCall) -> Result<Reports, Error> {
         }
     }
     for report in servers.iter().filter(|report| report.omitted_queries > 0) {
-        note(format_args!("{} omitted its {} newest queries", report.id, report.omitted_queries));
+        let kind = if report.transactor { "transactions" } else { "queries" };
+        note(format_args!("{} omitted its {} newest {kind}", report.id, report.omitted_queries));
     }
-    Ok(Reports { servers, is_complete: failed.is_empty() })
+    Reports { servers, is_complete: failed.is_empty() }
 }
 
 fn role(report: &v1::ServerReport) -> &'static str {
@@ -140,16 +151,20 @@ fn not_running(id: &str, reports: &Reports) -> ExitCode {
         false => (" on the servers that responded", Kind::Unavailable),
     };
     note(format_args!(
-        "no query with the id {id} is running{place}\n\
-         hint: it may have ended; only an admin of its database can see the query of another principal"
+        "no query or transaction with the id {id} is running{place}\n\
+         hint: it may have ended; only an admin of its database can see that of another principal"
     ));
     ExitCode::from(kind.exit_code())
 }
 
-/// The cells of [`QUERY_COLUMNS`], for the oldest query first.
+/// The cells of [`QUERY_COLUMNS`], for the oldest query or transaction first.
 fn query_rows(servers: &[v1::ServerReport]) -> Vec<Vec<Cell>> {
-    let mut queries: Vec<_> =
-        servers.iter().flat_map(|server| server.queries.iter().map(move |query| (server, query))).collect();
+    let mut queries: Vec<_> = servers
+        .iter()
+        .flat_map(|server| {
+            server.queries.iter().chain(&server.transactions).map(move |query| (server, query))
+        })
+        .collect();
     queries.sort_by_key(|(_, query)| Reverse(query.elapsed_us));
     let row = |(server, query): (&v1::ServerReport, &v1::RunningQuery)| {
         let state = query.state().as_str_name().trim_start_matches("QUERY_STATE_");

@@ -64,7 +64,7 @@ async fn with_spinner<T>(what: String, call: impl Future<Output = T>) -> T {
 
 /// Removes the highest id first, so that an interruption leaves no gaps in the ids.
 async fn shrink(client: &Client, last: u64) -> Result<(), crate::failure::Failure> {
-    let members = client.status().await?.members;
+    let members = client.status_with(v1::StatusDetail::NoDatabases).await?.members;
     let numbers: BTreeSet<u64> = members.iter().filter_map(|member| member.id.parse().ok()).collect();
     let leaving: Vec<u64> = numbers.into_iter().rev().take_while(|number| *number > last).collect();
     for node in &leaving {
@@ -86,10 +86,9 @@ async fn shrink(client: &Client, last: u64) -> Result<(), crate::failure::Failur
 }
 
 async fn status(client: &Client, format: StatusFormat) -> Result<(), crate::failure::Failure> {
-    let status = client.status().await?;
     match format {
-        StatusFormat::Json => line(as_json(&status))?,
-        StatusFormat::Text => line(as_text(&status))?,
+        StatusFormat::Json => line(as_json(&client.status().await?))?,
+        StatusFormat::Text => line(as_text(&client.status_with(v1::StatusDetail::NoDatabases).await?))?,
     }
     Ok(())
 }

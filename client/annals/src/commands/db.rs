@@ -6,7 +6,7 @@ use annals_client::{Client, Edn};
 use annals_wire::v1;
 
 use crate::args::{DbCommand, Flexibility};
-use crate::commands::{Outcome, access, entity, from_group_or_peers, is_standalone, read};
+use crate::commands::{Outcome, access, activity, entity, from_group_or_peers, is_standalone, read};
 use crate::output::print;
 
 /// `target` has the options that select the cluster and the stores.
@@ -38,6 +38,7 @@ pub async fn run(client: &Client, target: &[(&str, String)], command: DbCommand)
             let found = client.db_stats(&name, &read(client, &name, &view, None).await?).await?;
             entity::print(&stats(&found), format)?;
         }
+        DbCommand::Usage(arguments) => activity::usage::print(client, arguments).await?,
         DbCommand::Delete { name } => {
             client.delete_database(&name).await?;
             if !is_standalone(target) {

@@ -1,5 +1,7 @@
 //! `annals status`: lists the members and peers with their databases.
 
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
 use std::process::ExitCode;
 
 use annals_client::{Client, Code};
@@ -16,20 +18,32 @@ use crate::output::line;
 const DATABASES_WIDTH: usize = 80;
 /// If the database column would be narrower than this, the databases are printed on the next line.
 const MIN_WIDTH: usize = 40;
+/// With more databases than this, the text has a summary, and names those with the most unindexed transactions first.
+const FEW_DATABASES: usize = 20;
 
-pub async fn run(client: &Client, format: StatusFormat) -> Outcome {
+pub async fn run(client: &Client, format: StatusFormat, all: bool) -> Outcome {
     let mut is_rejected = false;
     let of_group = async {
-        client.status().await.inspect_err(|error| is_rejected = error.code() == Code::Unauthenticated)
+        client
+            .status_with(v1::StatusDetail::FewDatabases)
+            .await
+            .inspect_err(|error| is_rejected = error.code() == Code::Unauthenticated)
     };
     let mut status = from_group_or_peers(of_group, client.status_of_peers()).await?;
+    if status.databases_omitted {
+        // This can take longer than the transactors are given to show that they respond.
+        status = client.status().await?;
+    }
     if is_rejected {
         // The transactors have responded, so they must not be listed as unreachable.
         status.members.clear();
     }
     match format {
         StatusFormat::Json => line(as_json(&status))?,
-        StatusFormat::Text => line(as_text(&status, Table::new().width().map(usize::from)))?,
+        StatusFormat::Text => {
+            let text = as_text(&status, Table::new().width().map(usize::from));
+            line(text + &if all { every_database(&status) } else { summary(&status) })?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -115,12 +129,46 @@ fn as_text(status: &v1::StatusResponse, terminal: Option<usize>) -> String {
     text
 }
 
-/// Lists as many databases as fit, lagging ones first.
+/// A line that counts the databases, if there are many.
+fn summary(status: &v1::StatusResponse) -> String {
+    let count = |only_lagging: bool| {
+        let all = processes(status).flat_map(|process| &process.databases);
+        all.filter(|database| !only_lagging || database.lag > 0)
+            .map(|database| &database.name)
+            .collect::<HashSet<_>>()
+            .len()
+    };
+    match count(false) {
+        ..=FEW_DATABASES => String::new(),
+        all => format!("\n{all} databases, {} of them behind; --all lists them", count(true)),
+    }
+}
+
+/// One line per database, with its latest t and the processes that are behind it.
+fn every_database(status: &v1::StatusResponse) -> String {
+    let mut all: BTreeMap<&str, (u64, String)> = BTreeMap::new();
+    for process in processes(status) {
+        for database in &process.databases {
+            let (t, behind) = all.entry(&database.name).or_default();
+            *t = (database.t + database.lag).max(*t);
+            if database.lag > 0 {
+                behind.push_str(&format!(", {} lag={}", process.id, database.lag));
+            }
+        }
+    }
+    all.into_iter()
+        .fold("\n".to_owned(), |text, (name, (t, behind))| text + &format!("\n{name} t={t}{behind}"))
+}
+
+/// Lists as many databases as fit, those with the greatest lag first.
 fn databases(all: &[v1::DatabaseProgress], width: usize) -> String {
     // Leave room for the count of those that do not fit.
     let width = width.saturating_sub(if all.len() > 1 { " and 60 more".len() } else { 0 });
     let mut sorted: Vec<_> = all.iter().collect();
-    sorted.sort_by_key(|database| database.lag == 0);
+    let unindexed = |database: &v1::DatabaseProgress| database.t.saturating_sub(database.root_t);
+    sorted.sort_by_key(|database| {
+        Reverse((database.lag, (all.len() > FEW_DATABASES).then(|| unindexed(database))))
+    });
     let (mut text, mut shown) = (String::new(), 0);
     for database in &sorted {
         let lag = if database.lag == 0 { String::new() } else { format!(" lag={}", database.lag) };
@@ -163,6 +211,31 @@ mod tests {
         let behind: Vec<_> = (1..=60).map(|n| database(n, 1)).collect();
         assert!(databases(&behind, 80).ends_with(" of them behind"));
     }
+
+    #[test]
+    fn many_databases_are_summarized_unless_all_are_requested() {
+        let process = |id: &str, lag: u64| {
+            let database = |n: u64| v1::DatabaseProgress {
+                name: format!("tenant-{n:04}"),
+                t: 9 - lag * u64::from(n == 7),
+                lag: lag * u64::from(n == 7),
+                ..v1::DatabaseProgress::default()
+            };
+            v1::ProcessStatus {
+                id: id.into(),
+                databases: (0..1000).map(database).collect(),
+                ..Default::default()
+            }
+        };
+        let status =
+            v1::StatusResponse { members: vec![process("1", 0), process("2", 3)], ..Default::default() };
+        assert_eq!(summary(&status), "\n1000 databases, 1 of them behind; --all lists them");
+        let all = every_database(&status);
+        assert!(
+            all.contains("\ntenant-0007 t=9, 2 lag=3\ntenant-0008 t=9\n") && all.ends_with("tenant-0999 t=9")
+        );
+    }
+
     #[test]
     fn a_narrow_terminal_has_databases_below() {
         let database =

@@ -84,7 +84,7 @@ codes! {
     Interrupted {
         Cancelled => "CANCELLED",
             "The caller cancelled the request.",
-            "No action is needed if this was intended. If the error has the detail `cancelled-by`, that principal ran `annals cancel`; do not retry automatically. A cancelled transaction may still be committed.";
+            "No action is needed if this was intended. If the error has the detail `cancelled-by`, that principal ran `annals cancel`; do not retry automatically. A transaction with this detail is not committed; without it, it may still be.";
         DeadlineExceeded => "DEADLINE_EXCEEDED",
             "The request did not complete before its deadline.",
             "Increase the timeout, or reduce the size of the request. A transaction may still be committed, so check its status.";
@@ -239,7 +239,7 @@ codes! {
             "Split the transaction, or raise the limit in the `[limits]` section of the transactor configuration.";
         FuelExhausted => "FUEL_EXHAUSTED",
             "The stored functions in a transaction exceeded the limit on the work that they can perform.",
-            "Make the queries in the functions more selective, split the transaction, or raise `fuel` in the `[limits]` section.";
+            "Make the queries in the functions more selective, split the transaction, or raise `fuel` in the `[limits]` section. If the detail `setting` is `function_timeout_ms`, the functions exceeded that time limit instead.";
         TransactionIdReused => "TX_ID_REUSED",
             "The transaction id was already used for a transaction with different data.",
             "Generate a new id for every transaction. Reuse an id only to resend exactly the same bytes.";

@@ -4,12 +4,14 @@
 //! module, looks up function bodies and expands forms. Compiled bodies are cached by their text. All work is bounded by
 //! the fuel of the call.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_db::{Call, Db, Fuel, Function, Functions};
 use annals_edn::{Code, Edn, Error, Keyword, Symbol, read_one};
 
 use crate::database_hooks::stored_query::StoredQuery;
+use crate::database_hooks::stored_query::supervision::{Supervision, Supervisor};
 use crate::functions::{Nested, Operand};
 use crate::governor::weighted_cache::WeightedCache;
 use crate::prepared::size::compiled_bytes;
@@ -53,6 +55,7 @@ impl Functions for Datalog {
     }
 
     fn call(&self, function: &Function, call: &Call<'_>) -> Result<Edn, Error> {
+        Supervision::current().check()?;
         let compiled = self.compiled(function)?;
         let body = &compiled.body;
         let FunctionKind::Transaction(transaction) = &body.kind else {
@@ -69,6 +72,7 @@ impl Functions for Datalog {
     }
 
     fn ask(&self, name: &Symbol, function: Option<&Function>, call: &Call<'_>) -> Result<Edn, Error> {
+        Supervision::current().check()?;
         let Some(function) = function else { return ask_built_in(name, call) };
         let compiled = self.compiled(function)?;
         let body = &compiled.body;
@@ -84,6 +88,16 @@ impl Functions for Datalog {
 }
 
 impl Datalog {
+    /// Runs `work`, such as the evaluation of a transaction. The stored functions and policies that it calls on this
+    /// thread fail with `CANCELLED` soon after `cancel` is set. They call `pace` between batches, which may set it.
+    pub fn interruptible<T>(
+        cancel: Arc<AtomicBool>,
+        pace: impl Fn() + Sync + 'static,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        Supervisor { cancel, pace: Box::new(pace) }.over(work)
+    }
+
     fn compiled(&self, function: &Function) -> Result<Arc<CompiledFunction>, Error> {
         let mut bodies = self.bodies.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = bodies.get(&function.body) {

@@ -1,5 +1,7 @@
 //! Runs the queries of stored functions. They are prepared for the current schema and limited by fuel.
 
+pub(super) mod supervision;
+
 use std::sync::Arc;
 
 use annals_db::{Call, Schema, ValueType};
@@ -10,13 +12,14 @@ use crate::functions::Function;
 use crate::prepared::Prepared;
 use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
 use crate::result::shaper::Shaper;
-use crate::run::budget::{QueryCtx, QueryLimits};
+use crate::run::budget::QueryLimits;
 use crate::syntax::ast::{Arg, Clause};
 use crate::syntax::check::{CheckedQuery, Role};
 use crate::syntax::stored::ask::BodyQuery;
 use crate::syntax::stored::renames::{follow_renames, following_renames};
 use crate::values::argument::Argument;
 use crate::values::variable::VarId;
+use supervision::Supervision;
 
 /// The memory limit for one query of a stored function.
 const MAX_BYTES: usize = 64 << 20;
@@ -75,8 +78,11 @@ impl StoredQuery {
         }
         let left = call.fuel.left();
         let limits = QueryLimits { rows: left, datoms: left, bytes: MAX_BYTES, ..QueryLimits::default() };
-        let mut shaper = Shaper::new(prepared.checked(), &args)?;
-        let mut rows = prepared.run(&args, QueryCtx { limits, ..QueryCtx::default() })?;
+        let supervision = Supervision::current();
+        let ctx = supervision.ctx(limits);
+        let mut shaper =
+            Shaper::new(prepared.checked(), &args)?.cancelled_by(ctx.cancel).governed_by(ctx.governor());
+        let mut rows = prepared.run(&args, ctx)?;
         let mut found = Vec::new();
         loop {
             match rows.next() {

@@ -37,7 +37,7 @@ impl Route {
 
     /// Whether a client's request can change data, the rules or the cluster.
     pub(super) fn can_change(&self) -> bool {
-        const READS: [&str; 4] = ["/ListAccess", "/CheckAccess", "/Fetch", "/ReadTail"];
+        const READS: [&str; 5] = ["/ListAccess", "/CheckAccess", "/ListUsage", "/Fetch", "/ReadTail"];
         match self.access {
             Needs(Writer) => true,
             Needs(Admin) => !READS.iter().any(|method| self.path.ends_with(method)),
@@ -140,11 +140,12 @@ pub const ROUTES: &[Route] = &[
     grpc(UPDATE_ACCESS_PATH, Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.AccessService/ListAccess", Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.AccessService/CheckAccess", Needs(Admin), Cluster, Bounded),
-    // Running queries.
+    // Running queries and transactions, and statistics.
     grpc("/annals.v1.ActivityService/ListQueries", Needs(Reader), Databases, Bounded),
     grpc("/annals.v1.ActivityService/CancelQuery", Needs(Reader), Databases, Bounded),
     grpc("/annals.v1.ActivityService/QueryStats", Needs(Reader), Databases, Bounded),
     grpc("/annals.v1.ActivityService/ResetQueryStats", Needs(Admin), Databases, Bounded),
+    grpc("/annals.v1.ActivityService/ListUsage", Needs(Admin), Databases, Bounded),
     // Backups read segments and restores upload them. Segments are named by hash, not by database.
     grpc("/annals.v1.SegmentService/Fetch", Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.SegmentService/ReadTail", Needs(Admin), Cluster, Bounded),

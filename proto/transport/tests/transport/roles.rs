@@ -36,7 +36,8 @@ const LEAST: [(&str, &str); 5] = [
          AdminService/AddMember AdminService/PromoteMember AdminService/RemoveMember AdminService/ReplaceMember \
          AdminService/Checkpoint AdminService/RestoreDatabase AdminService/CollectGarbage SegmentService/Fetch \
          SegmentService/Keep SegmentService/ReadTail AdminService/LogLevel ActivityService/ResetQueryStats \
-         AdminService/FinalizeUpgrade AccessService/UpdateAccess AccessService/ListAccess AccessService/CheckAccess",
+         AdminService/FinalizeUpgrade AccessService/UpdateAccess AccessService/ListAccess AccessService/CheckAccess \
+         ActivityService/ListUsage",
     ),
     (
         "node",

@@ -1553,6 +1553,8 @@ pub struct StatusRequest {
     /// If true, the server also queries the other processes. Otherwise it returns only its local information.
     #[prost(bool, tag = "1")]
     pub whole_group: bool,
+    #[prost(enumeration = "StatusDetail", tag = "2")]
+    pub detail: i32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusResponse {
@@ -1577,6 +1579,9 @@ pub struct StatusResponse {
     /// The finalized cluster version, which determines the formats and features in use. 0 means 1.
     #[prost(uint32, tag = "8")]
     pub cluster_version: u32,
+    /// True if the databases are not listed, because of the requested detail.
+    #[prost(bool, tag = "9")]
+    pub databases_omitted: bool,
 }
 /// The status of one transactor or peer.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1781,7 +1786,7 @@ pub struct LogLevelResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListQueriesRequest {
-    /// If true, the server also sends the request to all other peer servers.
+    /// If true, a peer server also sends the request to all other peer servers and to the leader.
     #[prost(bool, tag = "1")]
     pub whole_cluster: bool,
     /// A query id or a request id. If set, only matching queries are listed, with their plans.
@@ -1795,7 +1800,7 @@ pub struct ListQueriesResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelQueryRequest {
-    /// If true, the server also sends the request to all other peer servers.
+    /// If true, a peer server also sends the request to all other peer servers and to the leader.
     #[prost(bool, tag = "1")]
     pub whole_cluster: bool,
     /// A query id, or a request id, which can match several queries.
@@ -1804,7 +1809,8 @@ pub struct CancelQueryRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CancelQueryResponse {
-    /// The reports list the queries that were cancelled.
+    /// The reports list the queries and transactions that were cancelled. A transaction in the state STOPPING has not
+    /// ended yet, and can still be committed if the leader changes first.
     #[prost(message, repeated, tag = "1")]
     pub servers: ::prost::alloc::vec::Vec<ServerReport>,
 }
@@ -1830,6 +1836,50 @@ pub struct ResetQueryStatsResponse {
     #[prost(message, repeated, tag = "1")]
     pub servers: ::prost::alloc::vec::Vec<ServerReport>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListUsageRequest {
+    /// If true, a peer server also sends the request to all other peer servers and to the leader.
+    #[prost(bool, tag = "1")]
+    pub whole_cluster: bool,
+    /// If set, only this database is reported.
+    #[prost(string, tag = "2")]
+    pub database: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListUsageResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub servers: ::prost::alloc::vec::Vec<ServerReport>,
+}
+/// The size and the load of one database. The leader reports all but the queries, for every database. A peer server
+/// reports only the queries, for the databases that had any. Totals count from the start of the server.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DatabaseUsage {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The stored size of the current index and of the log that it covers.
+    #[prost(uint64, tag = "2")]
+    pub stored_bytes: u64,
+    /// The approximate number of datoms, including history and those that are not indexed yet.
+    #[prost(uint64, tag = "3")]
+    pub datoms: u64,
+    /// The encoded size of the transactions that no index covers yet.
+    #[prost(uint64, tag = "4")]
+    pub unindexed_bytes: u64,
+    /// Moving averages of the commits, over about a minute.
+    #[prost(double, tag = "5")]
+    pub transactions_per_second: f64,
+    #[prost(double, tag = "6")]
+    pub written_bytes_per_second: f64,
+    /// The total time spent evaluating transactions, including rejected ones, in microseconds.
+    #[prost(uint64, tag = "7")]
+    pub evaluation_us: u64,
+    /// The number of finished queries and other reads.
+    #[prost(uint64, tag = "8")]
+    pub queries: u64,
+    /// Their total time in microseconds, without the time spent waiting for clients.
+    #[prost(uint64, tag = "9")]
+    pub query_us: u64,
+}
 /// The response of one server. Only the fields that the request concerns are set.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerReport {
@@ -1848,13 +1898,19 @@ pub struct ServerReport {
     /// Queued and running queries, the oldest first.
     #[prost(message, repeated, tag = "5")]
     pub queries: ::prost::alloc::vec::Vec<RunningQuery>,
-    /// The number of newer queries that did not fit in the list.
+    /// The number of newer queries or transactions that did not fit in the list.
     #[prost(uint64, tag = "6")]
     pub omitted_queries: u64,
     #[prost(message, repeated, tag = "7")]
     pub stats: ::prost::alloc::vec::Vec<ShapeStats>,
     #[prost(string, tag = "8")]
     pub log_level: ::prost::alloc::string::String,
+    /// The transactions that are being evaluated, or have waited for more than 100 ms, the oldest first. Their operation
+    /// is `transact`, their text is their EDN, and they have no counters and no plan.
+    #[prost(message, repeated, tag = "9")]
+    pub transactions: ::prost::alloc::vec::Vec<RunningQuery>,
+    #[prost(message, repeated, tag = "10")]
+    pub databases: ::prost::alloc::vec::Vec<DatabaseUsage>,
 }
 /// A query, or another read, in progress.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1955,6 +2011,39 @@ impl ProcessRole {
             "PROCESS_ROLE_FOLLOWER" => Some(Self::Follower),
             "PROCESS_ROLE_LEARNER" => Some(Self::Learner),
             "PROCESS_ROLE_PEER" => Some(Self::Peer),
+            _ => None,
+        }
+    }
+}
+/// Whether a status lists the databases of each process. A server of an earlier release always lists them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StatusDetail {
+    /// It lists them.
+    Unspecified = 0,
+    /// It does not list them.
+    NoDatabases = 1,
+    /// A transactor lists them unless the cluster has more than 1,000.
+    FewDatabases = 2,
+}
+impl StatusDetail {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STATUS_DETAIL_UNSPECIFIED",
+            Self::NoDatabases => "STATUS_DETAIL_NO_DATABASES",
+            Self::FewDatabases => "STATUS_DETAIL_FEW_DATABASES",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STATUS_DETAIL_UNSPECIFIED" => Some(Self::Unspecified),
+            "STATUS_DETAIL_NO_DATABASES" => Some(Self::NoDatabases),
+            "STATUS_DETAIL_FEW_DATABASES" => Some(Self::FewDatabases),
             _ => None,
         }
     }
@@ -3089,8 +3178,9 @@ pub mod activity_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Shows and cancels the queries of peer servers. A caller sees its own queries, and all queries of the databases that it
-    /// administers. These calls do not wait in the query queue.
+    /// Shows and cancels the queries of peer servers and the transactions of the leader. A caller sees its own, and all of
+    /// the databases that it administers. These calls do not wait in the query queue. A transactor responds with the report
+    /// of the leader, and has no query statistics.
     #[derive(Debug, Clone)]
     pub struct ActivityServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3160,7 +3250,7 @@ pub mod activity_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Lists queued and running queries.
+        /// Lists queued and running queries and transactions.
         pub async fn list_queries(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQueriesRequest>,
@@ -3185,7 +3275,8 @@ pub mod activity_service_client {
                 .insert(GrpcMethod::new("annals.v1.ActivityService", "ListQueries"));
             self.inner.unary(req, path, codec).await
         }
-        /// Stops a query. Its client gets CANCELLED with the detail `cancelled-by`, and must not retry it.
+        /// Stops a query or a transaction. Its client gets CANCELLED with the detail `cancelled-by`, and must not retry it. A
+        /// transaction that gets this error is not committed.
         pub async fn cancel_query(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelQueryRequest>,
@@ -3260,6 +3351,32 @@ pub mod activity_service_client {
                 .insert(GrpcMethod::new("annals.v1.ActivityService", "ResetQueryStats"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the size and the load of the databases that the caller administers. Each server reports up to 100 bytes and
+        /// the name for each database, so a client with many databases must raise its maximum message size.
+        pub async fn list_usage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.ActivityService/ListUsage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.ActivityService", "ListUsage"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3276,7 +3393,7 @@ pub mod activity_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ActivityServiceServer.
     #[async_trait]
     pub trait ActivityService: std::marker::Send + std::marker::Sync + 'static {
-        /// Lists queued and running queries.
+        /// Lists queued and running queries and transactions.
         async fn list_queries(
             &self,
             request: tonic::Request<super::ListQueriesRequest>,
@@ -3284,7 +3401,8 @@ pub mod activity_service_server {
             tonic::Response<super::ListQueriesResponse>,
             tonic::Status,
         >;
-        /// Stops a query. Its client gets CANCELLED with the detail `cancelled-by`, and must not retry it.
+        /// Stops a query or a transaction. Its client gets CANCELLED with the detail `cancelled-by`, and must not retry it. A
+        /// transaction that gets this error is not committed.
         async fn cancel_query(
             &self,
             request: tonic::Request<super::CancelQueryRequest>,
@@ -3308,9 +3426,21 @@ pub mod activity_service_server {
             tonic::Response<super::ResetQueryStatsResponse>,
             tonic::Status,
         >;
+        /// Returns the size and the load of the databases that the caller administers. Each server reports up to 100 bytes and
+        /// the name for each database, so a client with many databases must raise its maximum message size.
+        async fn list_usage(
+            &self,
+            request: tonic::Request<super::ListUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsageResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
-    /// Shows and cancels the queries of peer servers. A caller sees its own queries, and all queries of the databases that it
-    /// administers. These calls do not wait in the query queue.
+    /// Shows and cancels the queries of peer servers and the transactions of the leader. A caller sees its own, and all of
+    /// the databases that it administers. These calls do not wait in the query queue. A transactor responds with the report
+    /// of the leader, and has no query statistics.
     #[derive(Debug)]
     pub struct ActivityServiceServer<T> {
         inner: Arc<T>,
@@ -3553,6 +3683,51 @@ pub mod activity_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ResetQueryStatsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.ActivityService/ListUsage" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListUsageSvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::ListUsageRequest>
+                    for ListUsageSvc<T> {
+                        type Response = super::ListUsageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUsageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::list_usage(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListUsageSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,5 +1,7 @@
 //! `annals top`, `cancel` and `log-level`, and the slow-query log, on a cluster with two peer servers.
 
+mod transactions;
+
 use annals_client::{Client, Code, Profile, Read};
 use annals_suite::harness::{Cli, Folder, PATIENCE, errors, eventually};
 use annals_transport::Role;

@@ -37,7 +37,11 @@ pub(super) enum Cell {
     Text(String),
     Count(u64),
     Micros(u64),
+    /// Reserved memory.
     Bytes(u64),
+    /// An exact number of bytes.
+    Size(u64),
+    Rate(f64),
 }
 
 impl Listing {
@@ -127,7 +131,8 @@ impl Cell {
             Cell::Micros(us) => format!("{:.1} s", us as f64 / 1e6),
             // A server does not account for less.
             Cell::Bytes(0) => "<1 MiB".to_owned(),
-            Cell::Bytes(bytes) => HumanBytes(bytes).to_string(),
+            Cell::Bytes(bytes) | Cell::Size(bytes) => HumanBytes(bytes).to_string(),
+            Cell::Rate(rate) => format!("{rate:.1}"),
         }
     }
 
@@ -135,8 +140,11 @@ impl Cell {
     fn data(&self) -> Edn {
         match *self {
             Cell::Text(ref text) => Edn::string(text.as_str()),
-            Cell::Count(count) | Cell::Bytes(count) => Edn::long(count.try_into().unwrap_or(i64::MAX)),
+            Cell::Count(count) | Cell::Bytes(count) | Cell::Size(count) => {
+                Edn::long(count.try_into().unwrap_or(i64::MAX))
+            }
             Cell::Micros(us) => Edn::double(us as f64 / 1e3),
+            Cell::Rate(rate) => Edn::double((rate * 1e3).round() / 1e3),
         }
     }
 }

@@ -82,7 +82,8 @@ async fn probe(
     examined: &ExaminedProcess,
     channel: Channel,
 ) -> Result<(Duration, Option<SystemTime>), Error> {
-    let (mut client, message) = (AdminServiceClient::new(channel), v1::StatusRequest::default());
+    let message = v1::StatusRequest { whole_group: false, detail: v1::StatusDetail::NoDatabases.into() };
+    let mut client = AdminServiceClient::new(channel);
     let request = examined.bearer.as_ref().map(|bearer| bearer.request(message)).transpose()?;
     let call = async {
         match request {

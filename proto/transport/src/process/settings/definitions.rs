@@ -269,6 +269,13 @@ const TRANSACTOR_KEYS: &[Definition] = &[
     )
     .default("0"),
     optional(
+        "function_timeout_ms",
+        "How long the [stored functions](functions.md#activation-limits-and-errors), predicates and policies of one \
+         transaction may run, in milliseconds. A transaction that exceeds it is rejected with \
+         [FUEL_EXHAUSTED](errors/FUEL_EXHAUSTED.md). 0 means unlimited",
+    )
+    .default("0"),
+    optional(
         "bootstrap",
         "Bootstrap the cluster once all `members` are reachable and have no data. Set it on one member or on all",
     )

@@ -119,6 +119,7 @@ async fn on_database(channel: &Channel, bearer: Option<&Bearer>, database: &str)
         "DatabaseService/Basis" Named(Reader), BasisRequest { database: name() };
         "DatabaseService/Sync" Named(Reader), SyncRequest { database: name() };
         "AdminService/Checkpoint" Named(Admin), CheckpointRequest { database: name() };
+        "ActivityService/ListUsage" Named(Admin), ListUsageRequest { database: name() };
     };
     let many = transact_many(channel, bearer, database).await;
     outcomes.push(("TransactService/TransactMany", Named(Writer), many));

@@ -57,7 +57,9 @@ async fn a_client_of_one_database_meets_no_other() {
         let list = databases.list_databases(v1::ListDatabasesRequest {}).await;
         let seen: Vec<_> = list.expect("a list").into_inner().databases;
         assert_eq!(seen.iter().map(|info| info.name.as_str()).collect::<Vec<_>>(), ["shop"], "{endpoint}");
-        let status = AdminServiceClient::new(channel).status(v1::StatusRequest { whole_group: true }).await;
+        let status = AdminServiceClient::new(channel)
+            .status(v1::StatusRequest { whole_group: true, ..Default::default() })
+            .await;
         let status = status.expect("a status").into_inner();
         let mut seen = status.members.iter().chain(&status.peers).flat_map(|process| &process.databases);
         assert!(seen.all(|database| database.name == "shop"), "{endpoint}: {status:?}");

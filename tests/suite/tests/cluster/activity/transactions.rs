@@ -1,0 +1,78 @@
+//! A slow transaction function: its neighbours, `annals top`, `annals cancel`, `annals db usage` and its time limit.
+
+use annals_client::{Outcome, StreamOptions, TxId};
+
+use super::*;
+
+/// Runs until it is stopped, in little memory.
+const FUNCTION: &str = "[{:db/ident :slow/search :db/fn {:params [?word]
+  :where [[?a :db/ident] [?b :db/ident] [?c :db/ident] [?d :db/ident] [?e :db/ident] [?f :db/ident] [?g :db/ident]
+          [(str ?a ?b ?c ?d ?e ?f ?g) ?s] [(= ?s ?word)]]
+  :tx [[:db/add ?a :db/doc ?word]]}}]";
+const CALL: &str = "[[:slow/search \"x\"]]";
+const NOTE: &str = "[{:db/doc \"a note\"}]";
+const FUEL: &str = "limits.fuel=1000000000000";
+
+/// The id of the only transaction in this state.
+async fn listed(user: &User, state: &str) -> String {
+    eventually(state, async || {
+        let rows = user.rows(&["top"], &["state", "operation", "id"]);
+        let prefix = format!("{state} transact ");
+        rows.iter().find_map(|row| row.strip_prefix(&prefix).map(str::to_owned)).ok_or("none is listed")
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_transaction_delays_only_its_database_until_it_is_cancelled() {
+    let folder = Folder::serving(&["--set", FUEL]);
+    folder.create("shop", FUNCTION);
+    folder.create("wages", NOTE);
+    let root = User::new(&folder, "root", Role::Admin, &[], 0);
+    let ann = User::new(&folder, "ann", Role::Writer, &[], 0);
+    let payroll = User::new(&folder, "payroll", Role::Admin, &["wages"], 0);
+
+    let (mut stream, slow_id) =
+        (ann.client().transact_stream("shop", StreamOptions::default()), TxId::random());
+    stream.send(slow_id, CALL).await.expect("a stream");
+    let running = listed(&ann, "running").await;
+    assert_eq!(
+        root.rows(&["top", &running], &["principal", "database", "text"]),
+        [format!("ann shop {CALL}")]
+    );
+    ann.client().transact("wages", NOTE).await.expect("a neighbour commits");
+    assert!(payroll.rows(&["top"], &["id"]).is_empty());
+    assert_eq!(payroll.cli.output(&["cancel", &running]).status.code(), Some(15));
+
+    let client = ann.client();
+    let behind = tokio::spawn(async move { client.transact("shop", NOTE).await.map(drop) });
+    let queued = listed(&root, "queued").await;
+    assert_eq!(root.cli.ok(&["cancel", &queued]), format!("stopping transaction {queued} of ann in shop\n"));
+    assert!(
+        root.cli.ok(&["cancel", &running]).ends_with(&format!(" transaction {running} of ann in shop\n"))
+    );
+    let Some((_, Outcome::Refused(error))) = stream.next().await.expect("an outcome") else {
+        panic!("the transaction was not rejected")
+    };
+    assert_eq!((error.code(), error.detail("cancelled-by")), (Code::Cancelled, Some("root")));
+    assert_eq!(behind.await.expect("no panic").expect_err("it was cancelled").code(), Code::Cancelled);
+    assert_eq!(ann.client().transact("shop", NOTE).await.expect("the database continues").t, 2);
+
+    ann.cli.ok(&["query", "wages", "[:find ?e :where [?e :db/doc \"a note\"]]"]);
+    let usage = |user: &User, order| user.rows(&["db", "usage", "--sort", order], &["database"]);
+    assert_eq!(usage(&root, "evaluation-time"), ["shop", "wages"]);
+    assert_eq!(usage(&root, "queries"), ["wages", "shop"]);
+    assert_eq!(usage(&payroll, "size"), ["wages"]);
+    payroll.cli.fails(&["db", "usage", "shop"], "ROLE_MISSING");
+    ann.cli.fails(&["db", "usage"], "ROLE_MISSING");
+    root.cli.fails(&["db", "usage", "nothing"], "DB_NOT_FOUND");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_function_is_interrupted_at_its_time_limit() {
+    let folder = Folder::serving(&["--set", FUEL, "--set", "function_timeout_ms=50"]);
+    folder.create("shop", FUNCTION);
+    let error = folder.client().transact("shop", CALL).await.map(drop).expect_err("it never ends");
+    assert_eq!((error.code(), error.detail("limit")), (Code::FuelExhausted, Some("50 ms")));
+    assert_eq!(folder.client().transact("shop", NOTE).await.expect("the database continues").t, 2);
+}

@@ -1,0 +1,48 @@
+//! Stops the stored functions, predicates and policies of one evaluation, on request or at their deadline.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use annals_edn::{Code, Error};
+use annals_query::Datalog;
+use annals_transport::process::runtime::give_way;
+
+/// Functions that have run for this long yield their core to the threads that commit other transactions.
+const GIVE_WAY_AFTER: Duration = Duration::from_millis(1);
+
+/// Runs `evaluate`, whose queries end soon after `stop` is set. It is set `timeout` after the first of them began.
+pub(super) fn interruptible<T>(
+    stop: &Arc<AtomicBool>,
+    timeout: Option<Duration>,
+    evaluate: impl FnOnce() -> Result<T, Error>,
+) -> Result<T, Error> {
+    let (flag, began) = (Arc::clone(stop), OnceLock::new());
+    let pace = move || {
+        let elapsed = began.get_or_init(Instant::now).elapsed();
+        if timeout.is_some_and(|timeout| elapsed > timeout) {
+            flag.store(true, Ordering::Relaxed);
+        } else if elapsed > GIVE_WAY_AFTER {
+            give_way();
+        }
+    };
+    let result = Datalog::interruptible(Arc::clone(stop), pace, evaluate);
+    match timeout {
+        Some(timeout) if stop.load(Ordering::Relaxed) => Err(timed_out(timeout, result.err())),
+        _ => result,
+    }
+}
+
+/// Not `DEADLINE_EXCEEDED`, which tells a client that the transaction may have been committed.
+fn timed_out(timeout: Duration, cause: Option<Error>) -> Error {
+    let limit = format!("{} ms", timeout.as_millis());
+    let message = format!("the functions of the transaction exceed the time limit of {limit}");
+    let error = Error::new(Code::FuelExhausted, message)
+        .with("limit", limit)
+        .with("setting", "function_timeout_ms")
+        .hint("make the functions more selective, split the transaction, or raise function_timeout_ms");
+    match cause.as_ref().and_then(|cause| cause.detail("function")) {
+        Some(function) => error.with("function", function),
+        None => error,
+    }
+}
