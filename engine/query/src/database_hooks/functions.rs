@@ -100,7 +100,7 @@ impl Datalog {
 
     fn compiled(&self, function: &Function) -> Result<Arc<CompiledFunction>, Error> {
         let mut bodies = self.bodies.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = bodies.get(&function.body) {
+        if let Some(known) = bodies.get_and_weigh(&function.body) {
             return Ok(known.clone());
         }
         let body = read_one(&function.body).and_then(|form| Ok((Body::parse(&form)?, compiled_bytes(&form))));

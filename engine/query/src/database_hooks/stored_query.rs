@@ -28,9 +28,8 @@ const MAX_BYTES: usize = 64 << 20;
 #[derive(Default)]
 pub(super) struct StoredQuery(PreparedCell<PreparedForSchema>);
 
-/// The schema that a query was prepared for, and what was derived from it.
+/// What was derived from the schema that a query was prepared for.
 struct PreparedForSchema {
-    schema: Arc<Schema>,
     /// the parameters that are used as entities
     entities: FxHashSet<Symbol>,
 }
@@ -107,9 +106,9 @@ impl StoredQuery {
         let prepare = || {
             let prepared = Prepared::new(&following_renames(&ask.query, schema), args)?;
             let entities = entities(prepared.checked(), schema);
-            Ok((prepared, PreparedForSchema { schema: schema.clone(), entities }))
+            Ok((prepared, PreparedForSchema { entities }))
         };
-        self.0.get(args, |known| Arc::ptr_eq(&known.schema, schema), prepare)
+        self.0.get(args, |_| true, prepare)
     }
 }
 

@@ -266,6 +266,9 @@ fn rejected(error: &Error) -> Outcome {
 
 /// Whether the transaction was certainly not applied, and would fail again.
 fn is_rejection(error: &Error) -> bool {
+    if error.detail(crate::scheduler::CANCELLED_BY).is_some() {
+        return true;
+    }
     !matches!(error.kind(), Kind::Unavailable | Kind::Interrupted | Kind::Fault)
         && !matches!(error.code(), Code::Unauthenticated | Code::Overloaded | Code::DiskFull)
 }

@@ -10,6 +10,7 @@ use rustc_hash::FxHashMap;
 
 use super::{DatomPredicate, OnFailure, Purpose, States, is_transient};
 use crate::batches::radix_sort;
+use crate::database_hooks::stored_query::supervision::Supervision;
 use crate::prepared::Prepared;
 use crate::run::budget::{QueryCtx, QueryLimits};
 use crate::values::argument::Argument;
@@ -164,7 +165,8 @@ impl Run<'_> {
             limits = QueryLimits { rows: POLICY_ROWS, datoms: POLICY_ROWS, bytes: POLICY_BYTES, ..limits };
         }
         let prepared = self.predicate.prepared_for(&args)?;
-        let ctx = QueryCtx { limits, ..QueryCtx::default() };
+        let supervision = Supervision::current();
+        let ctx = supervision.ctx(limits);
         let mut result = prepared.run_on_columns(&args, ctx, call.rows_input(), &columns)?;
         let mut found = Vec::new();
         while let Some(batch) = result.next()? {
