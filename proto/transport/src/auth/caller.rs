@@ -279,4 +279,16 @@ mod tests {
         assert_eq!(caller.encode("shop"), CLERK);
         assert_eq!(caller.encode("wages"), "annals://dev/client/clerk", "the name still selects its grants");
     }
+
+    #[test]
+    fn a_key_pair_of_many_databases_is_forwarded_with_the_one_in_use() {
+        let databases: Vec<String> = (0..5_000).map(|n| format!("tenant-{n}")).collect();
+        let route = routes::find("/annals.v1.TransactService/TransactMany").unwrap();
+        let pair = Arc::new(Principal::of_pair("pair:app", None, Some(&databases)));
+        let (node, caller) = (writer("annals://dev/node/1"), Caller::authorize(pair, route).unwrap());
+        assert!(caller.encode("tenant-7").len() < 64);
+        let received = node.on_behalf_of(&caller.encode("tenant-7")).unwrap();
+        assert!(received.scope().includes("tenant-7") && !received.scope().includes("wages"));
+        assert!(!node.on_behalf_of(&caller.encode("wages")).unwrap().scope().includes("wages"));
+    }
 }

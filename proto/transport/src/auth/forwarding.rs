@@ -21,13 +21,19 @@ use super::principal::{ADMIN_PAIR, ANONYMOUS, Credential, Principal};
 
 const PREFIX: &str = "caller:";
 const SERIAL_PREFIX: &str = "serial:";
-/// A forwarded certificate that is longer than this lists only the database of the request.
+/// A forwarded certificate or key pair that is longer than this lists only the database of the request.
 const MAX_IDENTITIES_BYTES: usize = 1 << 10;
 
 /// `principal` for a request on `database`, which is empty for a request on the cluster.
 pub(super) fn encode(principal: &Principal, database: &str) -> Bytes {
     if !principal.is_certificate() {
-        return principal.encoded.get_or_init(|| encode_message(principal)).clone();
+        let encoded = principal.encoded.get_or_init(|| encode_message(principal, None));
+        // A key pair lists all databases that its server is configured with.
+        let is_narrowed = matches!(principal.credential, Credential::Pair { .. })
+            && encoded.len() > MAX_IDENTITIES_BYTES
+            && !database.is_empty()
+            && principal.has_for(Role::Writer, database);
+        return if is_narrowed { encode_message(principal, Some(database)) } else { encoded.clone() };
     }
     let encoded = principal.encoded.get_or_init(|| encode_certificate(principal, &principal.identities));
     let needs_list = database.is_empty() && !principal.has_everywhere(Role::Reader);
@@ -72,7 +78,8 @@ fn decode_certificate(cluster: &str, text: &str) -> Option<Principal> {
     Some(principal)
 }
 
-fn encode_message(principal: &Principal) -> Bytes {
+/// For a key pair, `only` replaces its list of databases.
+fn encode_message(principal: &Principal, only: Option<&str>) -> Bytes {
     let mut message = v1::ForwardedCaller { principal: principal.id().to_string(), ..Default::default() };
     match &principal.credential {
         Credential::Key { id, .. } => message.key_id.clone_from(id),
@@ -81,7 +88,10 @@ fn encode_message(principal: &Principal) -> Bytes {
             message.expires_ms = *expires_ms;
         }
         Credential::Pair { .. } => {
-            message.databases = principal.rights.databases(Role::Writer).map(str::to_owned).collect();
+            message.databases = match only {
+                Some(database) => vec![database.to_owned()],
+                None => principal.rights.databases(Role::Writer).map(str::to_owned).collect(),
+            };
         }
         Credential::Certificate { .. } | Credential::None => {}
     }
