@@ -54,6 +54,8 @@ pub struct SegmentSource {
 struct Fetcher {
     connections: Connections,
     bearer: Option<Bearer>,
+    /// Whether the credential is that of a client. A node must not pass a rejection of its own on to its clients.
+    is_client: bool,
     nodes: watch::Receiver<Vec<String>>,
     /// The index of the node that last returned data.
     last: AtomicUsize,
@@ -67,7 +69,7 @@ impl SegmentSource {
     /// # Errors
     /// Fails if a thread cannot be started.
     pub fn new(identity: TlsIdentity, nodes: watch::Receiver<Vec<String>>) -> io::Result<SegmentSource> {
-        Self::with_bearer(identity, None, nodes)
+        Self::start(identity, None, false, nodes)
     }
 
     /// Like [`SegmentSource::new`], for a client that may have an access key instead of a certificate.
@@ -79,11 +81,21 @@ impl SegmentSource {
         bearer: Option<Bearer>,
         nodes: watch::Receiver<Vec<String>>,
     ) -> io::Result<SegmentSource> {
+        Self::start(identity, bearer, true, nodes)
+    }
+
+    fn start(
+        identity: TlsIdentity,
+        bearer: Option<Bearer>,
+        is_client: bool,
+        nodes: watch::Receiver<Vec<String>>,
+    ) -> io::Result<SegmentSource> {
         let runtime = SideRuntime::start("annals-segments")?;
         let connections = Connections::new(identity, ConnectOptions::node()).for_bulk();
         let fetcher = Arc::new(Fetcher {
             connections,
             bearer,
+            is_client,
             nodes,
             last: AtomicUsize::new(0),
             leader_skipped: Mutex::default(),
@@ -94,7 +106,8 @@ impl SegmentSource {
     /// Returns the name and stored bytes of each of `names` that some node has, in no particular order.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` if segments are missing and some node did not respond.
+    /// `SEGMENT_UNAVAILABLE` if segments are missing and some node did not respond. For a source made by
+    /// [`SegmentSource::with_bearer`], `ROLE_MISSING` or `UNAUTHENTICATED` if some node rejected the credential.
     pub fn fetch(&self, names: &[Name]) -> Result<Vec<(Name, Bytes)>, Error> {
         let ended = || Error::new(Code::SegmentUnavailable, "this process is stopping");
         let mut found = Vec::with_capacity(names.len());
@@ -121,7 +134,7 @@ impl Fetcher {
         let (mut found, mut backoff, begun) = (Vec::new(), BACKOFF, Instant::now());
         loop {
             let nodes = self.nodes.borrow().clone();
-            let (first, mut failure) = (self.last.load(Ordering::Relaxed), None);
+            let (first, mut failure, mut denial) = (self.last.load(Ordering::Relaxed), None, None);
             for at in (first..first + nodes.len()).map(|at| at % nodes.len()) {
                 let before = found.len();
                 let leads = self.fetch_from(&nodes[at], &mut wanted, &mut found).await;
@@ -129,20 +142,29 @@ impl Fetcher {
                     let moves_on = matches!(leads, Ok(true)) && self.should_skip_leader();
                     self.last.store(at + usize::from(moves_on), Ordering::Relaxed);
                 }
-                failure = leads.err().or(failure);
+                match leads {
+                    Err(error) if self.is_denial(&error) => denial = Some(error),
+                    leads => failure = leads.err().or(failure),
+                }
                 if wanted.is_empty() {
                     return Ok(found);
                 }
             }
-            match failure {
-                None => return Ok(found),
-                Some(error) if begun.elapsed() >= RETRY_TIMEOUT => {
+            let is_over = failure.is_none() || begun.elapsed() >= RETRY_TIMEOUT;
+            match (denial, failure) {
+                (Some(denial), _) if is_over => return Err(denial),
+                (None, None) => return Ok(found),
+                (None, Some(error)) if is_over => {
                     let message = format!("no reachable node has a required segment: {}", error.message());
                     return Err(Error::new(Code::SegmentUnavailable, message));
                 }
-                Some(_) => tokio::time::sleep(backoff.pause()).await,
+                _ => tokio::time::sleep(backoff.pause()).await,
             }
         }
+    }
+
+    fn is_denial(&self, error: &Error) -> bool {
+        self.is_client && matches!(error.code(), Code::RoleMissing | Code::Unauthenticated)
     }
 
     fn should_skip_leader(&self) -> bool {
