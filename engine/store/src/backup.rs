@@ -2,11 +2,14 @@
 //!
 //! `locks` keeps a backup and a prune from running concurrently, `lost_files` detects files that have disappeared,
 //! `published` reserves a location for one database, `purpose` keeps a cluster and a backup out of each other's
-//! location, and `tail` stores the transactions after the newest root. The files that they share with a cluster's store
-//! are handled by [`crate::store`].
+//! location, and `tail` stores the transactions after the newest root. `snapshot` reads many databases with one
+//! listing, and `unchanged` finds those that a copy can skip. The files that they share with a cluster's store are
+//! handled by [`crate::store`].
 
 mod locks;
-mod lost_files;
+pub(crate) mod lost_files;
 mod published;
 mod purpose;
+mod snapshot;
 pub(crate) mod tail;
+mod unchanged;

@@ -7,7 +7,7 @@
 //! roots/<32 hex>/<n>         the segment that it refers to exists, and the listing names the file
 //! ```
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use annals_db::Incarnation;
 use annals_db::layout::{DATABASES, HASH_LINE, LISTED, LOST, damaged, recorded_name};
@@ -24,6 +24,29 @@ use crate::store::Store;
 const WRONG_DIGITS: usize = 8;
 
 impl Store {
+    /// Like [`Store::databases`], but reads the file with a name only if the names of the other files are ambiguous, so
+    /// that it sends no request per database.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn list_databases(&self) -> Result<Vec<Listed>> {
+        let mut found: BTreeMap<Incarnation, BTreeSet<u64>> = BTreeMap::new();
+        for file in backend::list_files(&*self.backend, ROOTS)? {
+            if let Some((incarnation, number)) = backend::parts(&file) {
+                found.entry(incarnation).or_default().extend(number.parse::<u64>());
+            }
+        }
+        let witnesses = Witnesses::read(&*self.backend)?;
+        let unclear = Vec::from_iter(found.keys().copied().filter(|id| witnesses.of(*id).len() != 1));
+        let texts = self.backend.texts(&Vec::from_iter(unclear.iter().copied().map(backend::name)))?;
+        let mut texts: HashMap<_, _> = unclear.into_iter().zip(texts).collect();
+        let listed = found.into_iter().map(|(incarnation, numbers)| {
+            let name = witnesses.name(incarnation, texts.remove(&incarnation).flatten());
+            Listed { incarnation, name, numbers: Vec::from_iter(numbers) }
+        });
+        Ok(listed.collect())
+    }
+
     /// Writes the listing of a backup's files, for readers on a web server, which cannot list directories.
     ///
     /// # Errors
@@ -52,18 +75,18 @@ impl Store {
     fn write_listing(&self) -> Result<()> {
         self.backend.make()?;
         let lost = self.note_losses()?.then(|| LOST.to_owned());
-        let mut written = None;
+        let mut written = self.backend.text(LISTING)?;
         // Repeat until the listing is still accurate after the write, which may have replaced a newer one from another
         // process.
         loop {
             let names: String =
                 self.listable()?.iter().chain(&lost).map(|name| format!("{name}\n")).collect();
-            if written.as_ref() == Some(&names) {
+            let listing = format!("{HASH_LINE}{}\n{names}", Hash::of(names.as_bytes()));
+            if written.as_ref() == Some(&listing) {
                 return Ok(());
             }
-            self.backend
-                .replace_text(LISTING, &format!("{HASH_LINE}{}\n{names}", Hash::of(names.as_bytes())))?;
-            written = Some(names);
+            self.backend.replace_text(LISTING, &listing)?;
+            written = Some(listing);
         }
     }
 
@@ -97,23 +120,37 @@ impl Store {
             .into_iter()
             .map(|(incarnation, name)| (backend::name(incarnation), name))
             .collect();
-        let segments: BTreeSet<String> =
-            self.backend.segments()?.iter().map(|found| found.hash.to_hex()).collect();
-        for file in backend::list_files(&*self.backend, ROOTS)? {
-            let Some(said) = self.backend.text(&file)?.filter(|said| !segments.contains(said)) else {
-                continue;
-            };
-            let right = |hex: &str| hex.chars().zip(said.chars()).filter(|(x, y)| x == y).count();
-            let meant = segments.iter().find(|hex| right(hex) + WRONG_DIGITS >= hex.len());
-            mended.extend(meant.map(|hex| (file, hex.clone())));
-        }
+        mended.extend(self.corrupt_root_files()?);
         mended
             .into_iter()
             .map(|(file, text)| self.backend.replace_text(&file, &text).map(|()| file))
             .collect()
     }
 
-    fn listable(&self) -> Result<BTreeSet<String>> {
+    /// The root files that differ in a few digits from the hash of a segment, each with that hash.
+    fn corrupt_root_files(&self) -> Result<BTreeMap<String, String>> {
+        let segments: HashSet<String> =
+            self.backend.segments()?.iter().map(|found| found.hash.to_hex()).collect();
+        let files = backend::list_files(&*self.backend, ROOTS)?;
+        let texts = self.backend.texts(&files)?;
+        let mut by_block: HashMap<(usize, String), Vec<(&String, &String)>> = HashMap::new();
+        for (file, text) in files.iter().zip(&texts) {
+            let Some(text) = text.as_ref().filter(|text| !segments.contains(*text)) else { continue };
+            blocks(text).for_each(|block| by_block.entry(block).or_default().push((file, text)));
+        }
+        let mut found = BTreeMap::new();
+        for hex in segments.iter().filter(|_| !by_block.is_empty()) {
+            for (file, text) in blocks(hex).filter_map(|block| by_block.get(&block)).flatten() {
+                if hex.chars().zip(text.chars()).filter(|(x, y)| x == y).count() + WRONG_DIGITS >= hex.len() {
+                    found.insert((*file).clone(), hex.clone());
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// The files that a listing names.
+    pub(crate) fn listable(&self) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for folder in LISTED {
             names.extend(backend::list_files(&*self.backend, folder)?);
@@ -123,14 +160,18 @@ impl Store {
 
     /// The databases whose name file is wrong, each with its correct name.
     fn misnamed(&self) -> Result<Vec<(Incarnation, String)>> {
-        let mut found = Vec::new();
-        for Listed { incarnation, name, .. } in self.databases()? {
-            if self.backend.text(&backend::name(incarnation))? != name {
-                found.extend(name.map(|name| (incarnation, name)));
-            }
-        }
-        Ok(found)
+        let all = self.list_databases()?;
+        let texts =
+            self.backend.texts(&Vec::from_iter(all.iter().map(|it| backend::name(it.incarnation))))?;
+        let wrong = all.into_iter().zip(texts).filter(|(listed, text)| listed.name != *text);
+        Ok(wrong.filter_map(|(listed, _)| Some((listed.incarnation, listed.name?))).collect())
     }
+}
+
+/// Splits a hash into more blocks than it may have wrong digits, so that one of them is right. Each has its position.
+fn blocks(hex: &str) -> impl Iterator<Item = (usize, String)> {
+    const DIGITS: usize = 64 / (WRONG_DIGITS + 1);
+    (0..=WRONG_DIGITS).map(move |at| (at, hex.chars().skip(at * DIGITS).take(DIGITS).collect()))
 }
 
 /// Whether a listing belongs to a backup. One without a hash may be left over from a cluster move by an earlier
@@ -153,7 +194,11 @@ impl Witnesses {
 
     /// The name of a database whose name file contains `said`. Witness files take precedence.
     pub(crate) fn name(&self, incarnation: Incarnation, said: Option<String>) -> Option<String> {
-        recorded_name(self.0.get(&incarnation.to_hex()).map_or(&[], Vec::as_slice), said)
+        recorded_name(self.of(incarnation), said)
+    }
+
+    fn of(&self, incarnation: Incarnation) -> &[String] {
+        self.0.get(&incarnation.to_hex()).map_or(&[], Vec::as_slice)
     }
 }
 

@@ -60,6 +60,7 @@ mod tests;
 pub use annals_db::segment::{Hash, SegmentPort};
 pub use backend::Listed;
 pub use backend::files::{make_folder, trouble};
+pub use backup::lost_files::Losses;
 pub use backup::tail::{End, Position};
 pub use cache::{CachedPort, Caches, DiskCache, open_root};
 pub use collect::Collected;

@@ -1,12 +1,14 @@
 //! The databases in a store, and their restore points.
 
+use std::collections::HashMap;
+
 use annals_db::layout::{StoreReader, is_lost, recency};
 use annals_db::segment::Hash;
 use annals_db::{Incarnation, T};
 use annals_edn::{Code, Error};
 
 use crate::Result;
-use crate::backend;
+use crate::backend::{self, Listed};
 use crate::store::Store;
 
 /// One database of a store.
@@ -61,11 +63,19 @@ impl Store {
     /// # Errors
     /// Backend errors, except those from reading a root.
     pub fn list(&self) -> Result<Vec<Kept>> {
-        let mut found = Vec::new();
-        for listed in self.databases()? {
+        Ok(self.describe(self.list_databases()?))
+    }
+
+    /// Reads the roots of `databases`, and sorts them as [`Store::list`] does.
+    fn describe(&self, databases: Vec<Listed>) -> Vec<Kept> {
+        let files = databases.iter().flat_map(|it| it.numbers.iter().map(|number| (it.incarnation, *number)));
+        let states =
+            self.overlap(&Vec::from_iter(files), |&(incarnation, number)| self.state(incarnation, number));
+        let (mut states, mut found) = (states.into_iter(), Vec::new());
+        for listed in databases {
             let (incarnation, mut roots, mut unreadable) = (listed.incarnation, Vec::new(), Vec::new());
-            for number in listed.numbers {
-                match self.state(incarnation, number) {
+            for (number, state) in listed.numbers.into_iter().zip(&mut states) {
+                match state {
                     Ok(state) => roots.extend(state),
                     // One unreadable restore point does not affect the others.
                     Err(error) => {
@@ -79,22 +89,32 @@ impl Store {
             found.push(Kept { incarnation, name, roots, unreadable });
         }
         found.sort_by(|x, y| x.name.cmp(&y.name));
-        for namesakes in found.chunk_by_mut(|x, y| x.name == y.name).filter(|namesakes| namesakes.len() > 1) {
-            namesakes.sort_by_cached_key(|kept| {
-                let instant = self.last_instant(kept.incarnation).ok();
+        self.sort_namesakes(&mut found);
+        found
+    }
+
+    fn sort_namesakes(&self, by_name: &mut [Kept]) {
+        let namesakes = by_name.chunk_by(|x, y| x.name == y.name).filter(|namesakes| namesakes.len() > 1);
+        let ids: Vec<Incarnation> = namesakes.flatten().map(|kept| kept.incarnation).collect();
+        let instants = self.read_each(&ids, |store, id| store.last_instant(*id)).unwrap_or_default();
+        let instants: HashMap<_, _> = ids.into_iter().zip(instants.into_iter().map(Result::ok)).collect();
+        for namesakes in by_name.chunk_by_mut(|x, y| x.name == y.name) {
+            namesakes.sort_by_key(|kept| {
+                let instant = instants.get(&kept.incarnation).copied().flatten();
                 recency(kept.incarnation, instant.or(kept.last().map(|root| root.instant)))
             });
         }
-        Ok(found)
     }
 
-    /// The most recent database called `name`, or the one whose incarnation is `name` in hexadecimal.
+    /// The most recent database called `name`, or the one whose incarnation is `name` in hexadecimal. Reads no
+    /// root of any other name.
     ///
     /// # Errors
     /// Errors from [`Store::list`] and [`StoreReader::most_recent`].
     pub fn find(&self, name: &str) -> Result<Option<Kept>> {
-        let mut found = self.list()?;
-        found.retain(|kept| kept.name == name || kept.incarnation.to_hex() == name);
+        let mut listed = self.list_databases()?;
+        listed.retain(|it| it.name.as_deref() == Some(name) || it.incarnation.to_hex() == name);
+        let found = self.describe(listed);
         let chosen = self.most_recent(&Vec::from_iter(found.iter().map(|kept| kept.incarnation)))?;
         Ok(found.into_iter().find(|kept| Some(kept.incarnation) == chosen))
     }

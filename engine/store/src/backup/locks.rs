@@ -21,7 +21,6 @@ use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
-use crate::backend;
 use crate::collect::Collected;
 use crate::owned;
 use crate::store::Store;
@@ -50,7 +49,7 @@ impl Store {
     /// # Errors
     /// Errors from [`Store::fill`], from `name` and from the backend.
     pub fn bring(&self, root: Hash, name: impl FnMut() -> Result<()>) -> Result<()> {
-        self.bring_with(root, false, name)
+        self.bring_all(&[root], false, name)
     }
 
     /// Like [`Store::bring`], but also checks that every segment that was copied earlier can still be read, and copies
@@ -59,17 +58,26 @@ impl Store {
     /// # Errors
     /// Errors from [`Store::bring`].
     pub fn bring_checked(&self, root: Hash, name: impl FnMut() -> Result<()>) -> Result<()> {
-        self.bring_with(root, true, name)
+        self.bring_all(&[root], true, name)
     }
 
-    fn bring_with(&self, root: Hash, mut thorough: bool, mut name: impl FnMut() -> Result<()>) -> Result<()> {
+    /// Like [`Store::bring`] or, with `thorough`, [`Store::bring_checked`], for several roots under one lock.
+    ///
+    /// # Errors
+    /// Errors from [`Store::bring`]. If any root cannot be copied, `name` is not called.
+    pub fn bring_all(
+        &self,
+        roots: &[Hash],
+        mut thorough: bool,
+        mut name: impl FnMut() -> Result<()>,
+    ) -> Result<()> {
         if !self.backend.is_afar() {
             self.backend.put_text(SPARE, &" ".repeat(SPARE_BYTES))?;
         }
         loop {
             let is_named = self.marked(self.mark(COPY)?, |mark| {
                 thorough |= self.await_prunes()?;
-                self.fill(root, thorough)?;
+                self.fill_all(roots, thorough)?;
                 if !self.is_marked(mark)? {
                     return Ok(false);
                 }
@@ -121,7 +129,7 @@ impl Store {
             if let Some(other) = self.at_work(&[COPY, PRUNE])?.iter().find(|other| *other != mark) {
                 return Err(occupied(other));
             }
-            let databases = backend::databases(&*self.backend)?;
+            let databases = self.list_databases()?;
             let go_on = || {
                 self.backend.put_text(CUT_OFF, "")?;
                 if self.is_marked(mark)? { Ok(()) } else { Err(taken_for_dead()) }

@@ -3,7 +3,6 @@
 //!
 //! The listing reveals such losses. Before it is rewritten, the missing files that it names are recorded in `lost`.
 
-use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use annals_db::layout::{LOST, StoreReader, TAILS, is_newer};
@@ -16,6 +15,47 @@ use crate::backend::{self, parts};
 use crate::inventory::{LISTING, ROOTS, is_of_copy, listed};
 use crate::owned;
 use crate::store::Store;
+
+/// The files that a backup had lost at one time, by database. Finding those of one database reads the whole listing, so
+/// a copy of many databases finds them all once.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Losses {
+    files: BTreeMap<Incarnation, Vec<String>>,
+}
+
+impl Losses {
+    /// Whether a database has lost any file.
+    #[must_use]
+    pub fn affect(&self, incarnation: Incarnation) -> bool {
+        self.files.contains_key(&incarnation)
+    }
+
+    /// Like [`Store::supersede_lost_root`], but leaves the listing to the caller.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn supersede_root(&self, store: &Store, incarnation: Incarnation, root: &Hash) -> Result<()> {
+        store.supersede(self.of(incarnation), incarnation, root).map(drop)
+    }
+
+    /// Like [`Store::expect_complete`]. Files that `store` has replaced in the meantime do not count.
+    ///
+    /// # Errors
+    /// `DATA_LOSS`; backend errors.
+    pub fn expect_complete(&self, store: &Store, incarnation: Incarnation) -> Result<()> {
+        if !self.affect(incarnation) {
+            return Ok(());
+        }
+        let (number, t) = (store.newest_number(incarnation)?, store.covered_t(incarnation)?);
+        let newer = self.of(incarnation).iter().rfind(|file| is_newer(file, number, t));
+        newer.map_or(Ok(()), |file| Err(gone([file.clone()])))
+    }
+
+    fn of(&self, incarnation: Incarnation) -> &[String] {
+        self.files.get(&incarnation).map_or(&[], Vec::as_slice)
+    }
+}
 
 #[doc(hidden)]
 impl StoreReader for Store {
@@ -56,15 +96,29 @@ impl Store {
     /// # Errors
     /// If the backend fails.
     pub fn cut_short(&self) -> Result<BTreeMap<Incarnation, Error>> {
+        let losses = Vec::from_iter(self.find_losses()?.files);
+        let numbers = self.read_each(&losses, |store, (incarnation, _)| store.newest_number(*incarnation))?;
         let mut found = BTreeMap::new();
-        for file in self.losses()? {
-            if let Some((incarnation, _)) = parts(&file)
-                && is_newer(&file, self.newest_number(incarnation)?, T(0))
-            {
-                found.insert(incarnation, gone([file]));
-            }
+        for ((incarnation, files), number) in losses.into_iter().zip(numbers) {
+            let number = number?;
+            let newer = files.into_iter().rfind(|file| is_newer(file, number, T(0)));
+            found.extend(newer.map(|file| (incarnation, gone([file]))));
         }
         Ok(found)
+    }
+
+    /// Finds the lost files of all databases.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn find_losses(&self) -> Result<Losses> {
+        let mut files: BTreeMap<Incarnation, Vec<String>> = BTreeMap::new();
+        for file in self.losses()? {
+            if let Some((incarnation, _)) = parts(&file) {
+                files.entry(incarnation).or_default().push(file);
+            }
+        }
+        Ok(Losses { files })
     }
 
     /// Fails if the backup has lost files.
@@ -79,13 +133,18 @@ impl Store {
     /// # Errors
     /// If the backend fails.
     pub fn supersede_lost_root(&self, incarnation: Incarnation, root: &Hash) -> Result<()> {
+        let is_superseded = self.supersede(&self.lost_files(incarnation)?, incarnation, root)?;
+        if is_superseded { self.put_listing() } else { Ok(()) }
+    }
+
+    /// Returns whether one of the `lost` files had to be replaced.
+    fn supersede(&self, lost: &[String], incarnation: Incarnation, root: &Hash) -> Result<bool> {
         let number = |file: &String| parts(file)?.1.parse::<u64>().ok();
-        match self.lost_files(incarnation)?.iter().filter_map(number).max() {
+        match lost.iter().filter_map(number).max() {
             Some(lost) if self.newest_number(incarnation)? < lost => {
-                self.put_root(incarnation, lost, root)?;
-                self.put_listing()
+                self.put_root(incarnation, lost, root).map(|()| true)
             }
-            _ => Ok(()),
+            _ => Ok(false),
         }
     }
 
@@ -122,13 +181,12 @@ impl Store {
             let named = listed(&listing).into_iter().flatten().chain(noted.lines());
             let is_wanted = |file: &&str| directories.iter().any(|it| file.starts_with(it.as_str()));
             let named = named.filter(is_wanted).filter(|file| owned::is_listable(file));
-            let mut lost: BTreeSet<String> = named.map(str::to_owned).collect();
+            let mut present = BTreeSet::new();
             for directory in directories {
-                for file in backend::list_files(&*self.backend, directory)? {
-                    lost.remove(&file);
-                }
+                present.extend(backend::list_files(&*self.backend, directory)?);
             }
-            let lost = self.without_covered_pieces(lost)?;
+            let lost = named.filter(|file| !present.contains(*file)).map(str::to_owned).collect();
+            let lost = self.with_files(present).without_covered_pieces(lost)?;
             // A prune removes files before it updates the listing.
             if lost.is_empty() || self.is_cut_off()? {
                 return Ok(BTreeSet::new());
@@ -140,16 +198,19 @@ impl Store {
     }
 
     fn without_covered_pieces(&self, files: BTreeSet<String>) -> Result<BTreeSet<String>> {
-        let mut ends = HashMap::new();
-        for (incarnation, _) in files.iter().filter(|file| file.starts_with(TAILS)).filter_map(|it| parts(it))
-        {
-            if let Entry::Vacant(end) = ends.entry(incarnation) {
-                let (_, root) = self.newest_state(incarnation)?;
-                end.insert(root.map_or(Ok(T(u64::MAX)), |root| self.last_t(incarnation, root.t))?);
-            }
-        }
+        let pieces = files.iter().filter(|file| file.starts_with(TAILS));
+        let mut databases: Vec<Incarnation> = pieces.filter_map(|file| Some(parts(file)?.0)).collect();
+        databases.dedup();
+        let ends = self.overlap(&databases, |&incarnation| Ok((incarnation, self.covered_t(incarnation)?)));
+        let ends = ends.into_iter().collect::<Result<HashMap<_, _>>>()?;
         let end = |file: &str| ends.get(&parts(file)?.0).copied();
         Ok(files.into_iter().filter(|file| end(file).is_none_or(|t| is_newer(file, 0, t))).collect())
+    }
+
+    /// The t up to which a database needs no further piece.
+    fn covered_t(&self, incarnation: Incarnation) -> Result<T> {
+        let (_, root) = self.newest_state(incarnation)?;
+        root.map_or(Ok(T(u64::MAX)), |root| self.last_t(incarnation, root.t))
     }
 }
 

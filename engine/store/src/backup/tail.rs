@@ -8,7 +8,7 @@
 //! if two processes copy concurrently; a reader applies them up to the first gap. They are removed once a root covers
 //! them.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use annals_db::layout::{Piece, StoreReader};
 use annals_db::segment::Hash;
@@ -103,12 +103,23 @@ impl Store {
     /// # Errors
     /// If the backend fails.
     pub fn append(&self, incarnation: Incarnation, from: Position, bodies: &[Bytes]) -> Result<u64> {
+        let bytes = self.put_piece(incarnation, from, bodies)?;
+        if bytes > 0 {
+            self.put_listing()?;
+        }
+        Ok(bytes)
+    }
+
+    /// Like [`Store::append`], but leaves the listing to the caller, who writes it once for many databases.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn put_piece(&self, incarnation: Incarnation, from: Position, bodies: &[Bytes]) -> Result<u64> {
         if bodies.is_empty() {
             return Ok(0);
         }
         let (piece, text) = encode(from, bodies);
         self.backend.put_text(&piece.file(incarnation), &text)?;
-        self.put_listing()?;
         Ok(text.len() as u64)
     }
 
@@ -126,29 +137,54 @@ impl Store {
     ) -> Result<()> {
         self.refuse_published(Some(incarnation))?;
         self.put_named_root(incarnation, name, number, root)?;
+        self.list_and_trim(&HashMap::from([(incarnation, t)]))
+    }
+
+    /// Writes the listing, and then removes the pieces that new roots cover. `roots` has the t of each.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn list_and_trim(&self, roots: &HashMap<Incarnation, T>) -> Result<()> {
         // A reader that finds a piece missing must be able to find the root.
         self.put_listing()?;
-        self.trim_tail(incarnation, t)
+        self.trim(roots)
     }
 
     /// Removes the pieces that a root covers, which an interrupted copy leaves behind, and all pieces of databases
     /// whose roots have been pruned.
     pub(crate) fn trim_tails(&self) -> Result<()> {
-        let files = backend::list_files(&*self.backend, FOLDER)?;
-        let incarnations: HashSet<_> =
-            files.iter().filter_map(|file| Some(backend::parts(file)?.0)).collect();
-        incarnations.into_iter().try_for_each(|incarnation| match self.newest_state(incarnation)? {
-            (_, Some(newest)) => self.trim_tail(incarnation, newest.t),
-            (0, None) => self.trim_tail(incarnation, T(u64::MAX)),
-            (_, None) => Ok(()),
-        })
+        let covered = self.overlap(&self.databases_with_tail()?, |&incarnation| {
+            let t = match self.newest_state(incarnation)? {
+                (_, Some(newest)) => newest.t,
+                (0, None) => T(u64::MAX),
+                (_, None) => T(0),
+            };
+            Ok((incarnation, t))
+        });
+        self.trim(&covered.into_iter().collect::<Result<HashMap<_, _>>>()?)
     }
 
-    /// Removes the pieces that end at or before `t`.
-    fn trim_tail(&self, incarnation: Incarnation, t: T) -> Result<()> {
-        let covered = self.pieces(incarnation)?.into_iter().filter(|piece| piece.last <= t.0);
-        let covered: Vec<String> = covered.map(|piece| piece.file(incarnation)).collect();
-        if covered.is_empty() { Ok(()) } else { self.backend.remove(covered) }
+    /// Removes the pieces that end at or before the t of their database in `covered`.
+    fn trim(&self, covered: &HashMap<Incarnation, T>) -> Result<()> {
+        if covered.is_empty() {
+            return Ok(());
+        }
+        let is_covered = |(incarnation, name): (Incarnation, &str)| {
+            Piece::named(name).zip(covered.get(&incarnation)).is_some_and(|(piece, t)| piece.last <= t.0)
+        };
+        let mut files = backend::list_files(&*self.backend, FOLDER)?;
+        files.retain(|file| backend::parts(file).is_some_and(is_covered));
+        if files.is_empty() { Ok(()) } else { self.backend.remove(files) }
+    }
+
+    /// The databases that have any piece, in unspecified order.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn databases_with_tail(&self) -> Result<Vec<Incarnation>> {
+        let files = backend::list_files(&*self.backend, FOLDER)?;
+        let all: HashSet<_> = files.iter().filter_map(|file| Some(backend::parts(file)?.0)).collect();
+        Ok(Vec::from_iter(all))
     }
 
     /// Reads the tail of a database, and returns its last t.

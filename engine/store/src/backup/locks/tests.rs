@@ -4,6 +4,7 @@ use annals_db::segment::Segment;
 use annals_db::{Db, Options};
 
 use super::*;
+use crate::backend;
 use crate::tests::{INCARNATION, SCHEMA, indexed, own, store, texts, with};
 
 /// A database in a store of its own, a place that takes copies of it, and the same place as others open it.
