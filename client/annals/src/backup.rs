@@ -7,7 +7,9 @@
 //!
 //! Nothing here prints. Results are returned, and progress is passed to the callback of a [`progress::Reporter`].
 
+pub mod cluster;
 pub mod copy;
+mod destination;
 pub mod follow;
 pub mod history;
 pub mod link;
@@ -17,6 +19,7 @@ pub mod prune;
 pub mod publish;
 pub mod reindex;
 pub mod restore;
+mod run;
 pub mod source;
 pub mod standalone;
 pub mod verify;
@@ -27,6 +30,8 @@ use annals_client::{Code, Error};
 
 /// How long to wait for a checkpoint or a restore, either of which may run an index job over all novelty.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// Periodic work for all databases of a location is repeated only after this many times its duration.
+const REST_FACTOR: u32 = 10;
 
 /// Runs store I/O on a thread that may block.
 pub async fn blocking<T: Send + 'static>(

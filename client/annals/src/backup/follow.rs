@@ -6,15 +6,14 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use annals_client::{Code, Error, Kind};
-use annals_db::{Incarnation, T};
-use annals_store::Location;
+use annals_store::{Location, Store};
 
 use super::copy::Copied;
 use super::history::Existing;
 use super::progress::{Event, Reporter};
 use super::prune::{prune, retention};
-use super::source::{Mode, Source};
-use super::{blocking, location};
+use super::source::{Mode, Seen, Source};
+use super::{REST_FACTOR, blocking, location};
 
 /// How long a superseded restore point is kept for readers that are still using it.
 pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(600);
@@ -28,55 +27,78 @@ pub struct ContinuousBackup {
     /// The number of restore points to keep per database name.
     keep: usize,
     reporter: Reporter,
-    copied_up_to: HashMap<Incarnation, T>,
+    seen: Seen,
     /// The backup is created only once, so that a volume that is unmounted later causes an error.
     is_created: bool,
     last_check: Option<Instant>,
+    /// [`Existing::Check`] from the start of a check until a pass succeeds.
+    existing: Existing,
+    prune_due: Instant,
 }
 
 impl ContinuousBackup {
     /// A backup of `source` in `to`. Nothing is written before the first pass.
     pub fn new(source: Source, to: Location, keep: usize, reporter: Reporter) -> ContinuousBackup {
-        let copied_up_to = HashMap::new();
-        ContinuousBackup { source, to, keep, reporter, copied_up_to, is_created: false, last_check: None }
+        ContinuousBackup {
+            source,
+            to,
+            keep,
+            reporter,
+            seen: Seen::default(),
+            is_created: false,
+            last_check: None,
+            existing: Existing::Check,
+            prune_due: Instant::now(),
+        }
     }
 
-    /// Runs one pass, and returns the databases that had new data.
-    pub async fn pass(&mut self) -> Result<Vec<Copied>, Error> {
-        let mut existing = Existing::Trust;
+    /// Runs one pass, and adds the databases that had new data to `new`, even if others fail.
+    pub async fn pass(&mut self, new: &mut Vec<Copied>) -> Result<(), Error> {
         if self.last_check.is_none_or(|checked| checked.elapsed() >= CHECK_INTERVAL) {
             if !self.is_created {
                 location::create_if_missing(&self.to, &self.reporter)?;
                 self.is_created = true;
             }
+            self.source.expect_access().await?;
             self.source.repair_ends(&self.to, &self.reporter).await?;
-            self.copied_up_to.clear();
-            existing = Existing::Check;
+            (self.seen, self.existing, self.last_check) =
+                (Seen::default(), Existing::Check, Some(Instant::now()));
         }
-        let mode = Mode::Continuous(existing);
-        let new = self.source.copy_new(&self.to, &mut self.copied_up_to, mode, &self.reporter).await?;
-        if existing == Existing::Check {
-            self.last_check = Some(Instant::now());
+        let mode = Mode::Continuous(self.existing);
+        let copied = self.source.copy_new(&self.to, &mut self.seen, mode, &self.reporter, new).await;
+        if copied.is_ok() {
+            self.existing = Existing::Trust;
         }
-        if !new.is_empty()
-            && let Err(error) = self.prune().await
-        {
-            self.reporter.report(Event::PruneDeferred(&error));
+        let begun = Instant::now();
+        if !new.is_empty() && begun >= self.prune_due {
+            if let Err(error) = self.prune().await {
+                self.reporter.report(Event::PruneDeferred(&error));
+            }
+            self.prune_due = Instant::now() + begun.elapsed() * REST_FACTOR;
         }
-        Ok(new)
+        copied
     }
 
     /// Prunes once more than `keep` restore points can be removed.
     async fn prune(&self) -> Result<(), Error> {
         let (store, keep) = (location::open(&self.to)?, self.keep);
         blocking(move || {
-            if retention(&store, keep, GRACE_PERIOD)?.removed > keep {
+            if surplus(&store, keep)? > keep && retention(&store, keep, GRACE_PERIOD)?.removed > keep {
                 prune(&store, keep, GRACE_PERIOD, false)?;
             }
             Ok(())
         })
         .await
     }
+}
+
+/// An upper bound of the number of restore points that a prune removes. Unlike [`retention`], it reads none of them.
+fn surplus(store: &Store, keep: usize) -> Result<usize, Error> {
+    let mut by_name: HashMap<Option<String>, usize> = HashMap::new();
+    for database in store.list_databases()? {
+        *by_name.entry(database.name).or_default() += database.numbers.len();
+    }
+    Ok(by_name.into_values().map(|count| count.saturating_sub(keep)).sum())
 }
 
 /// Whether a later pass may succeed: a server or the storage is unavailable, full or overloaded.

@@ -13,6 +13,10 @@ pub enum Event<'a> {
     TransferStarted,
     /// The current transfer has processed this many more bytes.
     Transferred(u64),
+    /// The current transfer is of `total` databases, and has finished `done` of them.
+    Finished { done: usize, total: usize },
+    /// One of several databases could not be copied.
+    Failed { database: &'a str, error: &'a Error },
     /// The current transfer has ended, successfully or not.
     TransferEnded,
     /// The location has no backup, so one is created. It may be a volume that should have been mounted.

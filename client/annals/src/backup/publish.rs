@@ -7,22 +7,23 @@
 use std::time::{Duration, Instant};
 
 use annals_client::{Code, Error};
-use annals_db::{Db, Incarnation, T};
+use annals_db::{Db, Incarnation};
 use annals_store::{Location, Store};
 
-use super::copy::{Copied, SourceDatabase, incarnation};
+use super::copy::{Copied, SourceDatabase};
 use super::follow::{CHECK_INTERVAL, GRACE_PERIOD};
-use super::history::{Existing, last_t};
+use super::history::Existing;
 use super::progress::Reporter;
 use super::prune::prune;
-use super::source::{Mode, Source};
-use super::{INDEX_TIMEOUT, blocking, location, restore};
+use super::source::{Mode, Seen, Source};
+use super::{blocking, location};
 
 /// The state of a publication between passes.
 pub struct Publication {
     source: Source,
     /// The database, and the t that the copy has reached.
     database: SourceDatabase,
+    seen: Seen,
     to: Location,
     reporter: Reporter,
     last_check: Instant,
@@ -40,21 +41,22 @@ impl Publication {
         reporter: Reporter,
     ) -> Result<(Publication, Copied), Error> {
         // This comes first, so that a mistyped name or a denied request reserves nothing.
-        let mut database = find(&source, name).await?;
+        let mut database = source.find(name).await?;
         let (url, incarnation) = (to.url(), database.incarnation);
         blocking(move || Store::open(&url)?.take_for_publication(incarnation)).await?;
         source.repair_ends(&to, &reporter).await?;
-        let copied = source.copy(&database, &to, Mode::Checkpoint, &reporter).await?;
+        let copied = source.copy(database.clone(), &to, Mode::Checkpoint, &reporter).await?;
         database.t = copied.t;
-        let (last_check, last_prune, inspected_root) = (Instant::now(), None, 0);
-        let mut this = Publication { source, database, to, reporter, last_check, last_prune, inspected_root };
+        let (last_check, last_prune, inspected_root, seen) = (Instant::now(), None, 0, Seen::default());
+        let mut this =
+            Publication { source, database, seen, to, reporter, last_check, last_prune, inspected_root };
         this.remove_superseded().await?;
         Ok((this, copied))
     }
 
     /// Copies what has been committed since the last pass. Returns `None` if nothing was new.
     pub async fn pass(&mut self) -> Result<Option<Copied>, Error> {
-        let mut all = self.source.databases().await?.into_iter();
+        let mut all = self.source.databases(&mut self.seen).await?.into_iter();
         let goal = all.find(|found| found.incarnation == self.database.incarnation).ok_or_else(|| {
             Error::new(Code::DbNotFound, format!("the database '{}' has been deleted", self.database.name))
                 .hint(format!("its published copy stays readable until you delete {}", self.to))
@@ -63,7 +65,7 @@ impl Publication {
         let mut new = None;
         if goal.t > self.database.t || is_check_due {
             let mode = Mode::Continuous(if is_check_due { Existing::Check } else { Existing::Trust });
-            let copied = self.source.copy(&goal, &self.to, mode, &self.reporter).await?;
+            let copied = self.source.copy(goal, &self.to, mode, &self.reporter).await?;
             self.database.t = copied.t;
             new = Some(copied).filter(|copied| copied.bytes > 0);
         }
@@ -93,29 +95,6 @@ impl Publication {
             self.last_prune = Some(Instant::now());
         }
         Ok(())
-    }
-}
-
-async fn find(source: &Source, name: &str) -> Result<SourceDatabase, Error> {
-    let name = name.to_owned();
-    match source {
-        Source::Cluster(cluster) => {
-            let info = cluster.client.checkpoint(&name, INDEX_TIMEOUT).await?;
-            Ok(SourceDatabase { name, incarnation: incarnation(&info)?, t: T(info.t) })
-        }
-        Source::Store(store) => {
-            let store = store.clone();
-            blocking(move || {
-                let found = restore::find(&store, &name)?;
-                restore::verified_end(&store, &found)?;
-                Ok(SourceDatabase {
-                    t: last_t(&store, &found)?,
-                    incarnation: found.incarnation,
-                    name: found.name,
-                })
-            })
-            .await
-        }
     }
 }
 

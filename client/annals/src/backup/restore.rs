@@ -8,6 +8,7 @@ use annals_db::{Db, Lineage, T};
 use annals_store::{Kept, Store};
 use tempfile::TempDir;
 
+use super::copy::no_transactions;
 use super::progress::Reporter;
 use super::{INDEX_TIMEOUT, blocking, location};
 
@@ -17,6 +18,8 @@ const UPLOAD_BYTES: usize = 8 << 20;
 const LOG_BATCH: usize = 1_000;
 /// The size at which replayed transactions are indexed, which bounds memory use.
 const NOVELTY_BYTES: usize = 64 << 20;
+/// The maximum number of databases that a hint lists.
+const HINTED_NAMES: usize = 32;
 
 /// The result of a restore.
 pub struct Restored {
@@ -78,7 +81,13 @@ pub fn find(store: &Store, name: &str) -> Result<Kept, Error> {
     if let Some(database) = store.find(name)? {
         return Ok(database);
     }
-    let names: Vec<String> = store.list()?.into_iter().map(|database| database.name).collect();
+    let all = store.list_databases()?.into_iter();
+    let mut names: Vec<String> = all.map(|it| it.name.unwrap_or_else(|| it.incarnation.to_hex())).collect();
+    names.sort_unstable();
+    if names.len() > HINTED_NAMES {
+        let more = names.split_off(HINTED_NAMES).len();
+        names.push(format!("and {more} more, which 'annals backup list' shows"));
+    }
     let message = format!("the backup has no database '{name}'");
     Err(Error::new(Code::DbNotFound, message).hint(format!("it contains: {}", names.join(", "))))
 }
@@ -86,12 +95,7 @@ pub fn find(store: &Store, name: &str) -> Result<Kept, Error> {
 /// The last t of `database`. Fails if its newest files are lost, so that an older state is never restored silently.
 pub(super) fn verified_end(store: &Store, database: &Kept) -> Result<T, Error> {
     let end = newest_root(store, database).and_then(|_| store.verify_tail(database.incarnation))?;
-    if end == T(0) {
-        let message = format!("database '{}' has no transactions", database.name);
-        let error = Error::new(Code::InvalidArgument, message).with("database", &database.name);
-        return Err(error.hint("there is nothing to copy yet"));
-    }
-    Ok(end)
+    if end == T(0) { Err(no_transactions(&database.name)) } else { Ok(end) }
 }
 
 /// The newest root of `database`. Fails if newer files are lost.

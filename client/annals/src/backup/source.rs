@@ -1,14 +1,15 @@
-//! Copies all databases of a cluster or store, for `clone`, `follow`, `store move` and `verify --repair`.
+//! Copies all databases of a cluster or store, for `backup`, `clone`, `follow`, `store move` and `verify --repair`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use annals_client::{Code, Error};
 use annals_db::{Incarnation, T};
-use annals_store::{Kept, Listed, Location, RemoteSegments, Store};
+use annals_store::{Kept, Listed, Location, Point, RemoteSegments, Store};
 
-use super::copy::{self, Cluster, Copied, SourceDatabase, incarnation, is_empty_or_deleted};
-use super::history::{Existing, last_t};
+use super::cluster::Cluster;
+use super::copy::{Copied, Index, SourceDatabase, is_empty_or_deleted};
+use super::history::Existing;
 use super::progress::{Event, Reporter};
 use super::{blocking, location, restore};
 
@@ -16,6 +17,7 @@ use super::{blocking, location, restore};
 const MAX_MOVE_PASSES: usize = 4;
 
 /// Where databases are copied from.
+#[derive(Clone)]
 pub enum Source {
     Cluster(Cluster),
     Store(Store),
@@ -30,12 +32,66 @@ pub(super) enum Mode {
     Continuous(Existing),
 }
 
+/// What earlier passes have found out, so that a database that has not changed costs no request.
+#[derive(Default)]
+pub(super) struct Seen {
+    copied_up_to: HashMap<Incarnation, T>,
+    /// The newest root of each database, if the source is a store.
+    roots: HashMap<Incarnation, Point>,
+}
+
 impl Source {
+    /// Adds a restore point of the database `name` to the backup in `to`, which is created if necessary.
+    pub async fn back_up(&self, name: &str, to: &Location, reporter: &Reporter) -> Result<Copied, Error> {
+        // This comes first, so that a mistyped name or a denied request leaves no empty backup behind.
+        let database = self.find(name).await?;
+        self.prepare_backup(to, reporter).await?;
+        self.copy(database, to, Mode::Checkpoint, reporter).await
+    }
+
+    /// Like [`Source::back_up`] for every database. Calls `on_result` with the name and the result of each.
+    pub async fn back_up_all<E: From<Error>>(
+        &self,
+        to: &Location,
+        reporter: &Reporter,
+        mut on_result: impl FnMut(&str, Result<Copied, Error>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let databases = match self {
+            Source::Cluster(cluster) => {
+                cluster.expect_access().await?;
+                let databases = cluster.databases().await?;
+                cluster.create_store(&databases, to).await?;
+                databases
+            }
+            Source::Store(store) => {
+                let store = store.clone();
+                blocking(move || verified_databases(&store)).await?
+            }
+        };
+        self.prepare_backup(to, reporter).await?;
+        let named =
+            |database: &SourceDatabase, result: Result<Copied, Error>| on_result(&database.name, result);
+        self.copy_each(databases, to, Mode::Checkpoint, reporter, named).await?;
+        // A cluster creates its store with its first index, which this copy may have triggered.
+        Ok(location::open(to)?.refuse_cluster()?)
+    }
+
+    async fn prepare_backup(&self, to: &Location, reporter: &Reporter) -> Result<(), Error> {
+        location::create_if_missing(to, reporter)?;
+        match self {
+            // A new root replaces whatever is broken.
+            Source::Cluster(_) => Ok(()),
+            Source::Store(_) => self.repair_ends(to, reporter).await,
+        }
+    }
+
     /// Copies every database to `to` once, and returns those that had new data.
     pub async fn copy_all(&self, to: &Location, reporter: &Reporter) -> Result<Vec<Copied>, Error> {
+        self.expect_access().await?;
         location::create_if_missing(to, reporter)?;
         self.repair_ends(to, reporter).await?;
-        let new = self.copy_new(to, &mut HashMap::new(), Mode::Checkpoint, reporter).await?;
+        let mut new = Vec::new();
+        self.copy_new(to, &mut Seen::default(), Mode::Checkpoint, reporter, &mut new).await?;
         self.expect_complete().await.map_err(|error| match error.code() {
             Code::DataLoss => partial_copy(&error, to),
             _ => error,
@@ -54,9 +110,10 @@ impl Source {
         let store = Store::open(&to.url())?;
         store.try_place()?;
         store.take_for_cluster()?;
-        let mut copied_up_to = HashMap::new();
+        let mut seen = Seen::default();
         for _ in 0..MAX_MOVE_PASSES {
-            let new = self.copy_new(to, &mut copied_up_to, Mode::Checkpoint, reporter).await?;
+            let mut new = Vec::new();
+            self.copy_new(to, &mut seen, Mode::Checkpoint, reporter, &mut new).await?;
             if new.is_empty() {
                 break;
             }
@@ -65,50 +122,57 @@ impl Source {
         Ok(self.expect_complete().await?)
     }
 
-    /// Copies each database that has advanced beyond its entry in `copied_up_to`, and returns those that had new data.
+    /// Copies each database that has advanced beyond what has been `seen`, and adds those that had new data to `new`.
+    /// If some cannot be copied, returns the error of the first.
     pub(super) async fn copy_new(
         &self,
         to: &Location,
-        copied_up_to: &mut HashMap<Incarnation, T>,
+        seen: &mut Seen,
         mode: Mode,
         reporter: &Reporter,
-    ) -> Result<Vec<Copied>, Error> {
-        let mut new = Vec::new();
-        for database in self.databases().await? {
-            if copied_up_to.get(&database.incarnation).is_some_and(|t| *t >= database.t) {
-                continue;
-            }
-            let copied = match self.copy(&database, to, mode, reporter).await {
-                Err(error) if is_empty_or_deleted(&error) => {
-                    Copied { name: database.name, t: T(0), bytes: 0 }
+        new: &mut Vec<Copied>,
+    ) -> Result<(), Error> {
+        let mut databases = self.databases(seen).await?;
+        databases.retain(|it| seen.copied_up_to.get(&it.incarnation).is_none_or(|t| *t < it.t));
+        let (mut reached, mut failure) = (Vec::new(), None);
+        let collect = |database: &SourceDatabase, result: Result<Copied, Error>| {
+            match result {
+                Ok(copied) => {
+                    reached.push((database.incarnation, copied.t));
+                    new.extend((copied.bytes > 0).then_some(copied));
                 }
-                copied => copied?,
-            };
-            copied_up_to.insert(database.incarnation, copied.t);
-            if copied.bytes > 0 {
-                new.push(copied);
+                Err(error) if is_empty_or_deleted(&error) => reached.push((database.incarnation, T(0))),
+                Err(error) => failure = failure.take().or(Some(error)),
             }
-        }
-        Ok(new)
+            Ok::<(), Error>(())
+        };
+        self.copy_each(databases, to, mode, reporter, collect).await?;
+        // Only now does the listing have them.
+        seen.copied_up_to.extend(reached);
+        failure.map_or(Ok(()), Err)
     }
 
-    pub(super) async fn copy(
-        &self,
-        database: &SourceDatabase,
-        to: &Location,
-        mode: Mode,
-        reporter: &Reporter,
-    ) -> Result<Copied, Error> {
-        match (self, mode) {
-            (Source::Cluster(cluster), Mode::Continuous(existing)) => {
-                cluster.follow(database, to, existing, reporter).await
-            }
-            (Source::Cluster(cluster), Mode::Checkpoint) => cluster.copy(&database.name, to, reporter).await,
-            (Source::Store(store), Mode::Continuous(existing)) => {
-                copy::from_store(store, database, to, existing, reporter).await
-            }
-            (Source::Store(store), Mode::Checkpoint) => {
-                copy::from_store(store, database, to, Existing::Check, reporter).await
+    /// Fails unless this client may copy from the source.
+    pub(super) async fn expect_access(&self) -> Result<(), Error> {
+        match self {
+            Source::Cluster(cluster) => cluster.expect_access().await,
+            Source::Store(_) => Ok(()),
+        }
+    }
+
+    /// The database `name` with everything that is committed. Fails if it cannot be copied.
+    pub(super) async fn find(&self, name: &str) -> Result<SourceDatabase, Error> {
+        self.expect_access().await?;
+        match self {
+            Source::Cluster(cluster) => cluster.checkpoint(name).await.map(SourceDatabase::from),
+            Source::Store(store) => {
+                let (store, name) = (store.clone(), name.to_owned());
+                blocking(move || {
+                    let found = restore::find(&store, &name)?;
+                    let t = restore::verified_end(&store, &found)?;
+                    Ok(stored(found.incarnation, found.name.clone(), Ok((found.last().copied(), t))))
+                })
+                .await
             }
         }
     }
@@ -119,10 +183,11 @@ impl Source {
         let Source::Store(store) = self else { return Ok(()) };
         let store = store.clone();
         blocking(move || {
-            for database in store.databases()? {
+            let checked = store.read_each(&store.list_databases()?, |store, database| {
                 store.expect_newest(database.incarnation)?;
-                store.verify_tail(database.incarnation)?;
-            }
+                store.verify_tail(database.incarnation).map(drop)
+            })?;
+            checked.into_iter().collect::<Result<(), Error>>()?;
             store.cut_short()?.into_values().next().map_or(Ok(()), Err)
         })
         .await
@@ -150,87 +215,120 @@ impl Source {
         if broken.is_empty() {
             return Ok(());
         }
-        for database in self.databases().await? {
-            let Some(cause) = broken.get(&database.incarnation) else { continue };
-            reporter.report(Event::Recopying { database: &database.name, cause });
-            if let Err(error) = self.repair_end(&store, backup, database, reporter).await {
-                reporter.report(Event::RecopyFailed(&error));
-            }
+        let mut databases = self.databases(&mut Seen::default()).await?;
+        databases.retain(|database| broken.contains_key(&database.incarnation));
+        for database in &databases {
+            reporter
+                .report(Event::Recopying { database: &database.name, cause: &broken[&database.incarnation] });
+        }
+        for error in self.recopy(store, backup, databases, reporter).await.unwrap_or_else(|error| vec![error])
+        {
+            reporter.report(Event::RecopyFailed(&error));
         }
         Ok(())
     }
 
-    async fn repair_end(
+    /// Copies the ends of `databases` to `store`, which is in `backup`. Returns the errors of those that stay broken.
+    async fn recopy(
         &self,
-        store: &Store,
+        store: Store,
         backup: &Location,
-        database: SourceDatabase,
+        databases: Vec<SourceDatabase>,
         reporter: &Reporter,
-    ) -> Result<(), Error> {
-        match self {
+    ) -> Result<Vec<Error>, Error> {
+        let mode = match self {
             // A new root replaces the tail.
-            Source::Cluster(cluster) => cluster.copy(&database.name, backup, reporter).await.map(drop),
-            Source::Store(other) => {
-                // This fetches a newer root if there is one. Its error about the tail is already known.
-                drop(copy::from_store(other, &database, backup, Existing::Trust, reporter).await);
-                let (store, other) = (store.clone(), other.clone());
-                blocking(move || store.mend_tail(database.incarnation, &other)).await
-            }
-        }
+            Source::Cluster(_) => Mode::Checkpoint,
+            Source::Store(_) => Mode::Continuous(Existing::Trust),
+        };
+        let mut results = Vec::new();
+        let collect = |database: &SourceDatabase, result: Result<Copied, Error>| {
+            results.push((database.incarnation, result.err()));
+            Ok::<(), Error>(())
+        };
+        self.copy_each(databases, backup, mode, reporter, collect).await?;
+        let Source::Store(other) = self.clone() else {
+            return Ok(results.into_iter().filter_map(|(_, error)| error).collect());
+        };
+        blocking(move || {
+            // The copy has fetched a newer root if there is one. Its error about the tail is already known.
+            let broken =
+                results.into_iter().filter(|(id, error)| error.is_some() || store.verify_tail(*id).is_err());
+            Ok(broken.filter_map(|(id, _)| store.mend_tail(id, &other).err()).collect())
+        })
+        .await
     }
 
-    pub(super) async fn databases(&self) -> Result<Vec<SourceDatabase>, Error> {
+    /// Lists the databases by name.
+    pub(super) async fn databases(&self, seen: &mut Seen) -> Result<Vec<SourceDatabase>, Error> {
         match self {
-            Source::Cluster(cluster) => {
-                let databases = cluster.client.list_databases().await?.into_iter();
-                let found = databases.map(|info| {
-                    Ok(SourceDatabase { incarnation: incarnation(&info)?, t: T(info.t), name: info.name })
-                });
-                found.collect()
-            }
+            Source::Cluster(cluster) => cluster.databases().await,
             Source::Store(store) => {
-                let store = store.clone();
-                blocking(move || {
-                    // Only a standalone store has roots without a transaction.
-                    let has_data = |database: &Kept| database.last().is_some_and(|last| last.t > T(0));
-                    let readable = store.list()?.into_iter().filter(has_data);
-                    let found = readable.map(|database| {
-                        Ok(SourceDatabase {
-                            t: last_t(&store, &database)?,
-                            incarnation: database.incarnation,
-                            name: database.name,
-                        })
-                    });
-                    found.collect()
-                })
-                .await
+                let (store, mut roots) = (store.clone(), std::mem::take(&mut seen.roots));
+                let listed = blocking(move || Ok((stored_databases(&store, &mut roots)?, roots)));
+                let (databases, roots) = listed.await?;
+                seen.roots = roots;
+                Ok(databases)
             }
         }
     }
 }
 
-/// Adds a restore point of each of `databases` in `store` to the backup in `to`, which is created if necessary. One that
-/// cannot be copied does not affect the others.
-pub async fn back_up(
+/// The databases of `store` that have a restore point. Reads only the roots that are not in `roots`, and updates that.
+fn stored_databases(
     store: &Store,
-    databases: Vec<Kept>,
-    to: &Location,
-    reporter: &Reporter,
-) -> Result<Vec<Result<Copied, Error>>, Error> {
-    location::create_if_missing(to, reporter)?;
-    Source::Store(store.clone()).repair_ends(to, reporter).await?;
-    let mut results = Vec::new();
-    for database in databases {
-        let source = store.clone();
-        let found = blocking(move || {
-            let t = restore::verified_end(&source, &database)?;
-            Ok(SourceDatabase { name: database.name, incarnation: database.incarnation, t })
-        });
-        results.push(
-            async { copy::from_store(store, &found.await?, to, Existing::Check, reporter).await }.await,
-        );
+    roots: &mut HashMap<Incarnation, Point>,
+) -> Result<Vec<SourceDatabase>, Error> {
+    let snapshot = store.snapshot()?;
+    let all = snapshot.list_databases()?;
+    let known = std::mem::take(roots);
+    let ends = store.overlap(&all, |Listed { incarnation, numbers, .. }| {
+        let is_newest = |root: &Point| Some(&root.number) == numbers.last();
+        let mut root = known.get(incarnation).copied().filter(is_newest);
+        if root.is_none() {
+            root = snapshot.newest_state(*incarnation)?.1.filter(is_newest);
+        }
+        if root.is_none() {
+            // It has been lost or, since the snapshot, replaced.
+            root = store.newest_state(*incarnation)?.1;
+        }
+        // Only a standalone store has roots without a transaction.
+        let Some(root) = root.filter(|root| root.t > T(0)) else { return Ok((None, T(0))) };
+        Ok((Some(root), snapshot.last_t(*incarnation, root.t)?))
+    });
+    let mut found = Vec::new();
+    for (Listed { incarnation, name, .. }, end) in all.into_iter().zip(ends) {
+        match &end {
+            Ok((None, _)) => continue,
+            Ok((Some(root), _)) => roots.extend([(incarnation, *root)]),
+            Err(_) => {}
+        }
+        found.push(stored(incarnation, name.unwrap_or_else(|| incarnation.to_hex()), end));
     }
-    Ok(results)
+    found.sort_by(|x, y| x.name.cmp(&y.name));
+    Ok(found)
+}
+
+/// All databases of `store`. One that is empty or has lost its newest files is [`Index::Missing`].
+fn verified_databases(store: &Store) -> Result<Vec<SourceDatabase>, Error> {
+    let (all, mut cut_short) = (store.list()?, store.cut_short()?);
+    let ends = store.read_each(&all, restore::verified_end)?;
+    let found = all.into_iter().zip(ends).map(|(database, end): (Kept, Result<T, Error>)| {
+        let end =
+            cut_short.remove(&database.incarnation).map_or(end, Err).map(|t| (database.last().copied(), t));
+        stored(database.incarnation, database.name, end)
+    });
+    Ok(found.collect())
+}
+
+/// A database of a store, given its newest root and its last t.
+fn stored(incarnation: Incarnation, name: String, end: Result<(Option<Point>, T), Error>) -> SourceDatabase {
+    let (t, index) = match end {
+        Ok((Some(newest), t)) if newest.t == t => (t, Index::Root(newest.root)),
+        Ok((_, t)) => (t, Index::Unknown),
+        Err(error) => (T(0), Index::Missing(error)),
+    };
+    SourceDatabase { name, incarnation, t, index }
 }
 
 /// The error for a copy whose source has lost files.
@@ -242,6 +340,8 @@ fn partial_copy(cause: &Error, to: &Location) -> Error {
 
 /// The databases whose tail is incomplete or corrupt, each with the cause.
 pub(super) fn broken_tails(store: &Store) -> Result<Vec<(Incarnation, Error)>, Error> {
-    let broken = |Listed { incarnation, .. }| Some((incarnation, store.verify_tail(incarnation).err()?));
-    Ok(store.databases()?.into_iter().filter_map(broken).collect())
+    let mut all = store.databases_with_tail()?;
+    all.sort_unstable();
+    let ends = store.read_each(&all, |store, incarnation| store.verify_tail(*incarnation))?;
+    Ok(all.into_iter().zip(ends).filter_map(|(incarnation, end)| Some((incarnation, end.err()?))).collect())
 }

@@ -12,11 +12,13 @@ use annals_store::standalone::{Config, Standalone};
 use annals_store::{Location, RemoteSegments, Store};
 
 use super::history::Existing::Trust;
-use super::history::{add_restore_point, record_root};
+use super::history::{NewRoot, add_restore_point, record_roots};
 use super::progress::{Event, Reporter};
 use super::prune::prune;
 use super::restore::{find, newest_root};
 use super::source::Source;
+
+mod many;
 
 const INCARNATION: Incarnation = Incarnation(7);
 
@@ -24,7 +26,13 @@ const INCARNATION: Incarnation = Incarnation(7);
 /// different history.
 fn source(directory: &Path, states: u64, hour: i64) -> (Store, Vec<Hash>) {
     let store = Store::open(&annals_store::url_of(directory)).unwrap();
-    let (mut db, mut roots) = (Db::empty(INCARNATION, Options::default()), Vec::new());
+    let roots = history(&store, INCARNATION, states, hour);
+    (store, roots)
+}
+
+/// Writes the segments of those roots for one database.
+fn history(store: &Store, incarnation: Incarnation, states: u64, hour: i64) -> Vec<Hash> {
+    let (mut db, mut roots) = (Db::empty(incarnation, Options::default()), Vec::new());
     let mut lineage = Lineage::default();
     for t in 1..=states {
         let context = Context {
@@ -38,10 +46,10 @@ fn source(directory: &Path, states: u64, hour: i64) -> (Store, Vec<Hash>) {
         let body = transact(&db, &forms, &context).unwrap();
         lineage = lineage.next(&body.encode());
         db = db.apply(&body).unwrap();
-        let made = Build { incarnation: INCARNATION, raft_index: t };
+        let made = Build { incarnation, raft_index: t };
         roots.push(build(&db, made, lineage, &mut store.sink()).unwrap());
     }
-    (store, roots)
+    roots
 }
 
 /// Two directories: a backup in the second one fetches missing segments from the first.
@@ -66,7 +74,8 @@ fn an_older_state_does_not_become_the_newest() {
     assert_eq!([2, 1, 2, 3].map(copied), [2, 2, 2, 3]);
     assert_eq!(ts(&store), [2, 3]);
     // A copy that was overtaken by another finds out when it records its root.
-    assert_eq!(record_root(&store, INCARNATION, "docs", roots[0], T(1)).unwrap(), T(3));
+    let overtaken = NewRoot { incarnation: INCARNATION, name: "docs".to_owned(), root: roots[0], t: T(1) };
+    assert_eq!(record_roots(&store, &[&overtaken]).unwrap().remove(0).unwrap(), T(3));
     assert_eq!(ts(&store), [2, 3]);
 }
 

@@ -4,9 +4,13 @@ use annals_client::{Code, Error};
 use annals_db::segment::Hash;
 use annals_store::{Location, Store};
 
+use super::history::isolating_failures;
 use super::progress::Reporter;
 use super::source::{Source, broken_tails};
 use super::{blocking, location, standalone};
+
+/// The number of roots that are repaired together.
+const REPAIR_BATCH: usize = 256;
 
 /// The result of one pass over a store.
 #[derive(Default)]
@@ -71,7 +75,9 @@ pub async fn repair_files(
     let store = location::open_fetching(backup, source.segments()?, transfer.counter())?;
     blocking(move || {
         corrupt.iter().try_for_each(|hash| store.set_aside(hash))?;
-        roots.into_iter().try_for_each(|root| match store.fill(root, true) {
+        let fill = |some: &[Hash]| store.fill_all(some, true).map(|()| vec![Ok(()); some.len()]);
+        let mut results = roots.chunks(REPAIR_BATCH).flat_map(|some| isolating_failures(some, &fill));
+        results.try_for_each(|result| match result {
             // The next check reports the segments that the source does not have either.
             Err(error) if error.code() == Code::SegmentUnavailable => Ok(()),
             filled => filled,
@@ -95,12 +101,14 @@ fn with_hint(error: &Error) -> String {
 
 impl Verification {
     fn read_roots(&mut self, store: &Store) -> Result<(), Error> {
-        for listed in store.databases()? {
-            for number in listed.numbers {
-                match store.root(listed.incarnation, number) {
-                    Err(error) if error.code() == Code::DataLoss => self.problems.push(with_hint(&error)),
-                    root => self.roots.extend(root?),
-                }
+        let all = store.list_databases()?;
+        let files = all.iter().flat_map(|it| it.numbers.iter().map(|number| (it.incarnation, *number)));
+        for root in
+            store.overlap(&Vec::from_iter(files), |&(incarnation, number)| store.root(incarnation, number))
+        {
+            match root {
+                Err(error) if error.code() == Code::DataLoss => self.problems.push(with_hint(&error)),
+                root => self.roots.extend(root?),
             }
         }
         Ok(())

@@ -13,14 +13,15 @@ use indicatif::HumanBytes;
 
 use super::connect;
 use crate::args::{BackupArguments, BackupCommand, ForkArguments, RestoreArguments};
-use crate::backup::copy::{Cluster, Copied, is_empty_or_deleted};
+use crate::backup::cluster::Cluster;
+use crate::backup::copy::{Copied, is_empty_or_deleted};
 use crate::backup::progress::{Event, Reporter};
 use crate::backup::restore::{self, Restored};
-use crate::backup::source::{self, Source};
+use crate::backup::source::Source;
 use crate::backup::{history, location, prune, standalone};
 use crate::commands::Outcome;
 use crate::failure::Failure;
-use crate::output::progress::Progress;
+use crate::output::progress::{Progress, around};
 use crate::output::{line, note};
 
 /// The source argument that means the cluster of the profile.
@@ -36,52 +37,25 @@ pub async fn run(profile: Option<&Path>, stores: &[String], arguments: BackupArg
     }
     // clap requires either --all, or a database and a location.
     let to = location::destination(&arguments.all.or(arguments.location).unwrap_or_default())?;
-    let (cluster, reporter) = match open_selected_source(profile, stores)? {
-        Source::Cluster(cluster) => (cluster, reporter()),
-        Source::Store(store) => return back_up_store(&store, arguments.database, &to).await,
-    };
-    let Some(database) = arguments.database else { return back_up_all(&cluster, &to, &reporter).await };
-    cluster.expect_database(&database).await?;
-    cluster.expect_access(&database, &to).await?;
-    location::create_if_missing(&to, &reporter)?;
-    print_copied(&cluster.back_up(&database, &to, &reporter).await?, &to)?;
+    let source = open_selected_source(profile, stores)?;
+    let Some(database) = arguments.database else { return back_up_all(&source, &to).await };
+    print_copied(&source.back_up(&database, &to, &reporter()).await?, &to)?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn back_up_all(cluster: &Cluster, to: &Location, reporter: &Reporter) -> Outcome {
-    let databases = cluster.client.list_databases().await?;
-    if let Some(first) = databases.first() {
-        cluster.expect_access(&first.name, to).await?;
-    }
-    location::create_if_missing(to, reporter)?;
-    for name in databases.iter().map(|database| &database.name) {
-        match cluster.back_up(name, to, reporter).await {
-            Err(error) if is_empty_or_deleted(&error) => {
-                note(format_args!("skipping {name}: {}", error.message()))
-            }
-            copied => print_copied(&copied?, to)?,
-        }
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Backs up one database of a store, or all that have transactions.
-async fn back_up_store(store: &Store, database: Option<String>, to: &Location) -> Outcome {
-    let databases = match &database {
-        Some(name) => vec![restore::find(store, name)?],
-        None => store.list()?,
-    };
+/// Backs up all databases that have transactions. If some fail, ends with the error of the first.
+async fn back_up_all(source: &Source, to: &Location) -> Outcome {
     let mut failure = None;
-    for result in source::back_up(store, databases, to, &reporter()).await? {
-        match result {
-            Ok(copied) => print_copied(&copied, to)?,
-            Err(error) if database.is_none() && is_empty_or_deleted(&error) => {
-                note(format_args!("skipping: {}", error.message()))
-            }
-            Err(error) if failure.is_some() => note(error.message()),
-            Err(error) => failure = Some(error),
+    let print = |name: &str, result: Result<Copied, Error>| {
+        match (result, source) {
+            (Ok(copied), _) => print_copied(&copied, to)?,
+            (Err(error), _) if !is_empty_or_deleted(&error) => failure = failure.take().or(Some(error)),
+            (Err(error), Source::Cluster(_)) => note(format_args!("skipping {name}: {}", error.message())),
+            (Err(error), Source::Store(_)) => note(format_args!("skipping: {}", error.message())),
         }
-    }
+        Ok::<(), Failure>(())
+    };
+    source.back_up_all(to, &reporter(), print).await?;
     failure.map_or(Ok(ExitCode::SUCCESS), |error| Err(error.into()))
 }
 
@@ -108,7 +82,8 @@ fn list(store: &Store) -> Outcome {
     let mut table = Table::new();
     table.load_style(NOTHING).set_header(["database", "t", "committed"]);
     let all = store.list()?;
-    for (at, database) in all.iter().enumerate() {
+    let points = store.read_each(&all, history::restore_points)?;
+    for (at, (database, points)) in all.iter().zip(points).enumerate() {
         let is_earlier = all.get(at + 1).is_some_and(|next| next.name == database.name);
         let id = is_earlier.then(|| format!("an earlier one: {}", database.incarnation.to_hex()));
         for point in &database.unreadable {
@@ -119,7 +94,7 @@ fn list(store: &Store) -> Outcome {
                 point.error.message()
             ));
         }
-        for (t, committed) in history::restore_points(store, database)? {
+        for (t, committed) in points? {
             let mut instant = String::new();
             annals_edn::instant::write(&mut instant, committed)
                 .map_err(|error| Error::new(Code::Internal, error.to_string()))?;
@@ -183,7 +158,7 @@ fn selected_store<'a>(profile: Option<&Path>, stores: &'a [String]) -> Result<Op
 }
 
 fn open_cluster(profile: Option<&Path>) -> Result<Cluster, Error> {
-    Ok(Cluster { profile: profile.map(Path::to_path_buf), client: connect(profile)? })
+    Cluster::new(profile, connect(profile)?)
 }
 
 fn open_backup(argument: &str) -> Result<Store, Error> {
@@ -192,7 +167,11 @@ fn open_backup(argument: &str) -> Result<Store, Error> {
 
 /// Prints the result of copying one database. Scripts parse this line.
 pub fn print_copied(Copied { name, t, bytes }: &Copied, to: &Location) -> Result<(), Failure> {
-    Ok(line(format_args!("{name} up to t {} is in {to}; {} were new", t.0, HumanBytes(*bytes)))?)
+    let mut printed = Ok(());
+    around(|| {
+        printed = line(format_args!("{name} up to t {} is in {to}; {} were new", t.0, HumanBytes(*bytes)))
+    });
+    Ok(printed?)
 }
 
 /// Shows transfers as a progress bar, and prints all other events to standard error.
@@ -204,9 +183,15 @@ pub fn reporter() -> Reporter {
 fn show(event: Event<'_>, bar: &mut Option<Progress>) {
     match event {
         Event::TransferStarted => {
-            *bar = Some(Progress::start(None, "{spinner} {bytes}, {bytes_per_sec}", String::new()))
+            *bar = Some(Progress::start(None, "{spinner} {msg}{bytes}, {bytes_per_sec}", String::new()))
         }
         Event::Transferred(bytes) => bar.iter().for_each(|bar| bar.inc(bytes)),
+        Event::Finished { done, total } => {
+            bar.iter().for_each(|bar| bar.set_message(format!("{done} of {total} databases, ")))
+        }
+        Event::Failed { database, error } => {
+            note(format_args!("cannot copy {database}: {}", error.message()))
+        }
         Event::TransferEnded => *bar = None,
         Event::CreatingBackup(to) => note(format_args!("there is no backup in {to} yet; creating one")),
         Event::WaitingForPrune => note("waiting for a prune of the destination to finish"),

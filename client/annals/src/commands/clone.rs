@@ -45,8 +45,11 @@ pub async fn follow(profile: Option<&Path>, arguments: FollowArguments) -> Outco
     let to = location::destination(&to)?;
     let mut backup = ContinuousBackup::new(open_source(profile, &from)?, to.clone(), keep, reporter());
     loop {
-        match backup.pass().await {
-            Ok(new) => new.iter().try_for_each(|copied| print_copied(copied, &to))?,
+        let mut new = Vec::new();
+        let passed = backup.pass(&mut new).await;
+        new.iter().try_for_each(|copied| print_copied(copied, &to))?;
+        match passed {
+            Ok(()) => {}
             Err(error) if is_transient(&error) => note(format_args!("retrying: {}", error.message())),
             Err(error) => return Err(error.into()),
         }

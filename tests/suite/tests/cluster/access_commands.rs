@@ -188,7 +188,7 @@ fn likely_mistakes_get_a_warning_or_an_error() {
 
     let key = admin.ok(&format!("access key create acme --claim tenant=acme {rights} {policy}"));
     let acme = admin.with_key(&key);
-    fails(&acme, "backup docs copy", 13, "--role admin --database ");
+    fails(&acme, "backup docs copy", 13, "--role admin and without --database");
     assert!(!admin.path().join("copy").exists());
     fails(&acme, &format!("query other '{TITLES}'"), 13, "--role reader --database other");
     acme.ok("export docs mine.csv --only doc");

@@ -263,3 +263,39 @@ async fn a_destination_is_understood_or_rejected_before_anything_is_written() {
     assert_eq!(numbers(&folder, &backup), "[1]");
     assert_eq!(files(&work), [work.join("listing")]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_of_all_databases_has_every_acknowledged_transaction_and_skips_the_rest() {
+    let (folder, client) = load::serve(&[]).await;
+    let backup = &folder.file("backup");
+    for name in ["a", "b", "empty"] {
+        client.create_database(name, DatabaseOptions::default(), false).await.expect("a new name");
+    }
+    let change =
+        async |name: &str| client.transact(name, "[{:db/doc \"x\"}]").await.expect("it is committed");
+    change("a").await;
+    change("b").await;
+    assert_eq!(folder.ok(&["backup", "--all", backup]).lines().count(), 3);
+    change("b").await;
+    let output = folder.output(&["backup", "--all", backup]);
+    assert_exit(&output, 0, "skipping empty: database 'empty' has no transactions");
+    let printed = ok(&output);
+    let [a, b, items] = printed.lines().collect::<Vec<_>>()[..] else { panic!("{printed}") };
+    assert_eq!(a, format!("a up to t 1 is in {backup}; 0 B were new"));
+    assert!(b.starts_with("b up to t 2 ") && !b.ends_with("; 0 B were new"), "{b}");
+    assert!(items.ends_with("; 0 B were new"), "{items}");
+    assert_eq!(files(Path::new(backup).join("roots")).len(), 4);
+    folder.ok(&["verify", backup]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_admin_of_one_database_is_told_that_a_backup_needs_all() {
+    let (folder, _) = load::serve(&[]).await;
+    let backup = &folder.file("backup");
+    let key = folder.ok(&["access", "key", "create", "owner", "--role", "admin", "--database", DATABASE]);
+    let owner = folder.with_env(&[("ANNALS_ACCESS_KEY", key.trim())]);
+    for command in [["backup", DATABASE], ["backup", "--all"], ["clone", "cluster"], ["publish", DATABASE]] {
+        owner.fails(&[command[0], command[1], backup], "ROLE_MISSING");
+        assert!(!Path::new(backup).exists());
+    }
+}
