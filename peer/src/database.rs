@@ -1,12 +1,14 @@
 //! One database of a peer: its newest value, how that advances, and the readers that wait for it.
 
 use annals_wire::db::incarnation_to_wire;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use annals_db::segment::Base;
 use annals_db::{Db, Incarnation, Lineage, TxBody};
 use annals_edn::{Code, Error};
+use annals_transactions::catalog::options_to_wire;
 use annals_wire::v1;
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
@@ -28,6 +30,10 @@ pub struct Database {
     wake_maintainer: OnceLock<Wake>,
     /// set if no feed advances the value
     poll: Option<Poll>,
+    /// the catalog hides the database until it has reached this t
+    floor: u64,
+    /// the clock of the catalog at the last lookup by a reader
+    used_at: AtomicU64,
 }
 
 /// Checks a store for new transactions for as long as the returned future is polled.
@@ -62,7 +68,26 @@ impl Database {
             committed: watch::Sender::new(basis),
             wake_maintainer: OnceLock::new(),
             poll: None,
+            floor: 0,
+            used_at: AtomicU64::new(0),
         }
+    }
+
+    /// Hides the database from readers until it has reached `floor`.
+    pub(crate) fn readable_from(self, floor: u64) -> Database {
+        Database { floor, ..self }
+    }
+
+    pub(crate) fn is_readable(&self) -> bool {
+        self.floor == 0 || self.basis() >= self.floor
+    }
+
+    pub(crate) fn used_at(&self) -> u64 {
+        self.used_at.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn mark_used(&self, stamp: u64) {
+        self.used_at.store(stamp, Ordering::Relaxed);
     }
 
     /// Makes readers run `poll` while they wait for a later t.
@@ -151,6 +176,14 @@ impl Database {
             t: held.db.basis().0,
             lineage: held.lineage.0.to_vec().into(),
         }
+    }
+
+    /// Its catalog entry at the newest value, without the root.
+    #[must_use]
+    pub fn describe(&self) -> v1::DatabaseInfo {
+        let v1::FeedPosition { incarnation, t, lineage } = self.position();
+        let (name, options) = (self.name.clone(), Some(options_to_wire(self.value.load().db.options())));
+        v1::DatabaseInfo { name, incarnation, options, t, lineage, ..v1::DatabaseInfo::default() }
     }
 
     /// Applies frames of this database in order, skipping those already applied.

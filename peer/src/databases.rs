@@ -1,18 +1,23 @@
 //! The databases of a peer. Readers look them up by name, and the feed by incarnation.
 //!
-//! Only the feed or the stores change them. If the root of a database cannot be read yet, its name is recorded with the error.
+//! Only the feed or the stores change them. `catalog` also describes the databases of the cluster that are not in
+//! memory, and `demand` has the names that readers are waiting for.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+mod catalog;
+mod demand;
+
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use annals_db::segment::Base;
 use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::{Code, Error, Kind};
-use annals_transactions::catalog::options_of;
 use annals_wire::v1;
 use tokio::sync::watch;
 
+use self::catalog::Catalog;
+use self::demand::Demand;
 use crate::Result;
 pub use crate::database::Database;
 use crate::leases::Leases;
@@ -50,21 +55,22 @@ pub struct Databases {
     roots: Arc<dyn Roots>,
     catalog: RwLock<Catalog>,
     changed: watch::Sender<u64>,
+    pub(crate) demand: Demand,
+    /// orders the uses of databases, for eviction
+    clock: AtomicU64,
     pub(crate) leases: Leases,
     /// `None` if readers maintain the databases themselves
     maintenance: Option<MaintenanceQueue>,
 }
 
-#[derive(Default)]
-struct Catalog {
-    by_name: BTreeMap<String, Arc<Database>>,
-    by_incarnation: HashMap<Incarnation, Arc<Database>>,
-    /// In the catalog, and not readable yet.
-    closed: BTreeMap<String, (Incarnation, Error)>,
-    /// Unreadable databases of a store that is read only once.
-    unreadable: BTreeMap<String, Error>,
-    /// A transactor has sent the catalog.
-    heard: bool,
+/// The outcome of an attempt to evict a database.
+pub(crate) enum Eviction {
+    /// It has left memory, where it had a root at this t.
+    Evicted { root_t: u64 },
+    /// A reader has looked it up more recently.
+    UsedAt(u64),
+    /// A reader holds it or waits for it.
+    InUse,
 }
 
 impl Databases {
@@ -75,6 +81,8 @@ impl Databases {
             roots,
             catalog: RwLock::default(),
             changed: watch::Sender::new(0),
+            demand: Demand::default(),
+            clock: AtomicU64::new(0),
             leases: Leases::default(),
             maintenance: None,
         }
@@ -88,23 +96,21 @@ impl Databases {
     /// The database of that name.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`; `NOT_READY` until a transactor has sent the catalog, and while the root of this database cannot
-    /// be read.
+    /// `DB_NOT_FOUND`; `NOT_READY` until a transactor has sent the catalog, and while this database is not loaded.
     pub fn get(&self, name: &str) -> Result<Arc<Database>> {
         let catalog = self.read();
-        if let Some(database) = catalog.by_name.get(name) {
+        if let Some(database) = catalog.readable(name) {
+            database.mark_used(self.clock.load(Ordering::Relaxed));
             return Ok(database.clone());
         }
         if let Some(why) = catalog.unreadable.get(name) {
             return Err(why.clone().with("database", name));
         }
-        if let Some((_, why)) = catalog.closed.get(name) {
-            let message = format!("database '{name}' is not readable on this peer yet: {why}");
-            return Err(Error::new(Code::NotReady, message)
-                .with("database", name)
-                .hint("the peer retries automatically; check that it can reach the store"));
+        match catalog.entry(name) {
+            Some(entry) => Err(not_loaded(name, entry.error.as_ref())),
+            None if catalog.heard => Err(not_found(name)),
+            None => Err(unheard().with("database", name)),
         }
-        Err(if catalog.heard { not_found(name) } else { unheard().with("database", name) })
     }
 
     /// All readable databases, sorted by name.
@@ -112,16 +118,52 @@ impl Databases {
     /// # Errors
     /// `NOT_READY` until a transactor has sent the catalog.
     pub fn list(&self) -> Result<Vec<Arc<Database>>> {
-        let catalog = self.read();
-        if catalog.heard { Ok(catalog.by_name.values().cloned().collect()) } else { Err(unheard()) }
+        let heard = self.read().heard;
+        if heard { Ok(self.all()) } else { Err(unheard()) }
     }
 
-    /// Waits until a database that exists in the cluster is available on this peer.
+    /// Describes a database without loading it. The t of one that is not loaded is that of the last heartbeat.
+    ///
+    /// # Errors
+    /// `DB_NOT_FOUND`; `NOT_READY` until a transactor has sent the catalog.
+    pub fn describe(&self, name: &str) -> Result<v1::DatabaseInfo> {
+        let described = self.read().describe(name);
+        described.map_or_else(|| self.get(name).map(|database| database.describe()), Ok)
+    }
+
+    /// Like [`Databases::describe`], for all databases whose name `includes` accepts, sorted by name.
+    ///
+    /// # Errors
+    /// `NOT_READY` until a transactor has sent the catalog.
+    pub fn describe_all(&self, includes: impl Fn(&str) -> bool) -> Result<Vec<v1::DatabaseInfo>> {
+        let catalog = self.read();
+        if !catalog.heard {
+            return Err(unheard());
+        }
+        let names = catalog.names().filter(|name| includes(name));
+        let mut all: Vec<_> = names.filter_map(|name| catalog.describe(name)).collect();
+        drop(catalog);
+        all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        Ok(all)
+    }
+
+    /// If a database is neither in memory nor being loaded, returns true and ensures that it includes `t` once it is
+    /// readable. A writer then need not wait for its transaction to arrive.
+    #[must_use]
+    pub fn require_on_load(&self, incarnation: &[u8], t: u64) -> bool {
+        let catalog = self.read();
+        let entry = incarnation_of(incarnation).and_then(|id| catalog.entries.get(&id));
+        let Some(entry) = entry.filter(|entry| !entry.is_wanted) else { return false };
+        entry.acknowledged_t.fetch_max(t, Ordering::Relaxed);
+        true
+    }
+
+    /// Waits until a database that exists in the cluster is available on this peer, and loads it if necessary.
     ///
     /// # Errors
     /// As [`Databases::get`], if `timeout` expires first.
     pub async fn arrived(&self, name: &str, timeout: Duration) -> Result<Arc<Database>> {
-        self.found(timeout, || self.get(name)).await
+        self.found(name, timeout, || self.get(name)).await
     }
 
     /// Like [`Databases::arrived`], but waits for a specific incarnation, in case the name has been reused.
@@ -143,16 +185,24 @@ impl Databases {
                 format!("database '{name}' was recreated, and this peer has not received the new one yet");
             Err(Error::new(Code::BasisNotReached, message).with("database", name))
         };
-        self.found(timeout, find).await
+        self.found(name, timeout, find).await
     }
 
     async fn found(
         &self,
+        name: &str,
         timeout: Duration,
         find: impl Fn() -> Result<Arc<Database>>,
     ) -> Result<Arc<Database>> {
-        let mut changes = self.changes();
-        let arrival = async { while find().is_err() && changes.changed().await.is_ok() {} };
+        if let Ok(database) = find() {
+            return Ok(database);
+        }
+        let mut waiter = self.demand.request(name);
+        let arrival = async {
+            while find().is_err() {
+                waiter.woken().await;
+            }
+        };
         // The lookup below determines whether it arrived in time.
         let _ = tokio::time::timeout(timeout, arrival).await;
         find()
@@ -161,13 +211,13 @@ impl Databases {
     /// All databases that are currently available, sorted by name.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Database>> {
-        self.read().by_name.values().cloned().collect()
+        self.read().by_name.values().filter(|database| database.is_readable()).cloned().collect()
     }
 
     /// The database of that incarnation.
     #[must_use]
     pub fn by_incarnation(&self, bytes: &[u8]) -> Option<Arc<Database>> {
-        self.of(incarnation_of(bytes)?)
+        self.of(incarnation_of(bytes)?).filter(|database| database.is_readable())
     }
 
     /// Counts changes of the catalog; await it to see new and deleted databases.
@@ -176,22 +226,24 @@ impl Databases {
         self.changed.subscribe()
     }
 
-    pub(crate) fn count(&self) -> usize {
-        self.read().by_name.len()
+    /// The databases in memory, including those that are not readable yet.
+    pub(crate) fn loaded(&self) -> Vec<Arc<Database>> {
+        self.read().by_name.values().cloned().collect()
     }
 
+    /// One of [`Databases::loaded`]. The lookup does not count as a use.
     pub(crate) fn of(&self, incarnation: Incarnation) -> Option<Arc<Database>> {
         self.read().by_incarnation.get(&incarnation).cloned()
     }
 
-    /// Removes the databases that a catalog update drops, or that a snapshot omits.
-    pub(crate) fn forget_missing(&self, update: &v1::CatalogUpdate) {
-        let mut catalog = self.write();
-        if update.snapshot {
-            let listed = update.databases.iter().filter_map(|info| incarnation_of(&info.incarnation));
-            catalog.keep(&listed.collect());
-        }
-        update.dropped.iter().filter_map(|bytes| incarnation_of(bytes)).for_each(|id| catalog.forget(id));
+    /// Whether the cluster has a database of that name, and no attempt to load it has failed.
+    pub(crate) fn can_load(&self, name: &str) -> bool {
+        self.read().entry(name).is_some_and(|entry| entry.error.is_none())
+    }
+
+    /// Advances the clock of uses, and returns it.
+    pub(crate) fn tick(&self) -> u64 {
+        self.clock.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// Signals that a catalog update has been applied.
@@ -200,42 +252,68 @@ impl Databases {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    /// Adds an empty database that has no root.
-    pub(crate) fn add_empty(&self, info: &v1::DatabaseInfo, incarnation: Incarnation) {
-        let db = Db::empty(incarnation, options_of(info.options.as_ref()));
-        self.add(Database::new(info.name.clone(), db, Lineage::default()));
-    }
-
-    /// Reads a published root and moves its database to it. An unknown database is created from it, as `name`.
+    /// Reads a published root. If `tidies`, removes the data that was excised before it from the disk cache. Blocks.
     ///
     /// # Errors
-    /// Store errors, in which case nothing has changed.
-    pub(crate) fn read_root(&self, incarnation: Incarnation, hash: &[u8], name: Option<&str>) -> Result<()> {
-        // Lease the old root first: it stays in use for as long as the new one cannot be read.
-        if let Some(database) = self.of(incarnation)
-            && let Some(old) = database.db().base().filter(|old| old.hash.0 != hash)
-        {
-            self.leases.replaced(old);
+    /// Store errors.
+    pub(crate) fn read_root(&self, id: Incarnation, hash: &[u8], tidies: bool) -> Result<(Base, Lineage)> {
+        let (base, lineage) = self.roots.open(id, hash)?;
+        // Nothing depends on this cleanup, so a failure is only logged.
+        if tidies && let Err(error) = self.roots.tidy(&base) {
+            tracing::warn!(%error, "the disk cache may still contain excised data");
         }
-        let (base, lineage) = self.roots.open(incarnation, hash)?;
-        // Data that was excised, now or while this peer was offline, is in segments that no newer root needs.
-        if self.of(incarnation).is_none_or(|database| database.db().has_excised()) {
-            // Nothing depends on this cleanup, so a failure is only logged.
-            if let Err(error) = self.roots.tidy(&base) {
-                tracing::warn!(%error, "the disk cache may still contain excised data");
-            }
-        }
-        match (self.of(incarnation), name) {
-            (Some(database), _) => database.take_root(base, lineage)?,
-            (None, Some(name)) => self.add(Database::new(name.to_string(), Db::open(base), lineage)),
-            (None, None) => {}
-        }
-        Ok(())
+        Ok((base, lineage))
     }
 
-    /// Records why a database in the catalog cannot be read yet.
-    pub(crate) fn close(&self, name: &str, incarnation: Incarnation, why: Error) {
-        self.write().closed.insert(name.to_string(), (incarnation, why));
+    /// Adds a wanted database of the cluster, at `root` or empty, and returns the t that is known to be committed. If
+    /// `catches_up`, readers see it only once it has reached that t.
+    pub(crate) fn open(
+        &self,
+        id: Incarnation,
+        root: Option<(Base, Lineage)>,
+        catches_up: bool,
+    ) -> Option<u64> {
+        let mut catalog = self.write();
+        let entry = catalog.entries.get_mut(&id).filter(|entry| entry.is_wanted)?;
+        entry.error = None;
+        let (name, options, t, floor) = (entry.name.clone(), entry.options, entry.t, entry.floor());
+        drop(catalog);
+        let (db, lineage) = match root {
+            Some((base, lineage)) => (Db::open(base), lineage),
+            None => (Db::empty(id, options), Lineage::default()),
+        };
+        self.add(Database::new(name, db, lineage).readable_from(if catches_up { floor } else { 0 }));
+        Some(t)
+    }
+
+    /// Removes a database from memory, unless it is in use or has been used after `stamp`.
+    pub(crate) fn evict(&self, id: Incarnation, stamp: u64) -> Eviction {
+        let mut catalog = self.write();
+        if let Some(database) = catalog.by_incarnation.get(&id) {
+            // The catalog has two references, and readers cannot take another while it is locked.
+            if Arc::strong_count(database) > 2 || self.demand.is_awaited(&database.name) {
+                return Eviction::InUse;
+            }
+            if database.used_at() > stamp {
+                return Eviction::UsedAt(database.used_at());
+            }
+        }
+        let database = catalog.unload(id);
+        drop(catalog);
+        let Some(db) = database.map(|database| database.db()) else { return Eviction::Evicted { root_t: 0 } };
+        // Running reads and parked cursors keep their values, which need only their root.
+        db.detach_maintainer();
+        if let Some(base) = db.base() {
+            self.leases.replaced(base);
+        }
+        Eviction::Evicted { root_t: db.base().map_or(0, |base| base.t().0) }
+    }
+
+    /// Removes a database of the cluster from the catalog.
+    pub(crate) fn forget(&self, id: Incarnation) {
+        let database = self.write().forget(id);
+        drop(database);
+        self.changed.send_modify(|count| *count += 1);
     }
 
     /// Records why a database cannot be read and will not be retried. Retrying cannot help, so the error is made
@@ -255,14 +333,14 @@ impl Databases {
             queue.register(&database);
         }
         let mut catalog = self.write();
-        catalog.closed.remove(&database.name);
         catalog.unreadable.remove(&database.name);
-        // The name may have belonged to another database that the same message drops.
+        // The name may have belonged to another database.
         if let Some(before) = catalog.by_name.insert(database.name.clone(), database.clone()) {
             catalog.by_incarnation.remove(&before.incarnation);
         }
-        catalog.by_incarnation.insert(database.incarnation, database);
+        catalog.by_incarnation.insert(database.incarnation, database.clone());
         drop(catalog);
+        self.demand.wake(&database.name);
         self.changed.send_modify(|count| *count += 1);
     }
 
@@ -276,30 +354,25 @@ impl Databases {
         }
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Catalog> {
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Catalog> {
         self.catalog.read().expect("no holder panics")
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Catalog> {
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Catalog> {
         self.catalog.write().expect("no holder panics")
     }
 }
 
-impl Catalog {
-    fn keep(&mut self, listed: &HashSet<Incarnation>) {
-        self.closed.retain(|_, (id, _)| listed.contains(id));
-        self.by_name.retain(|_, database| listed.contains(&database.incarnation));
-        self.by_incarnation.retain(|id, _| listed.contains(id));
-    }
-
-    fn forget(&mut self, incarnation: Incarnation) {
-        self.closed.retain(|_, (id, _)| *id != incarnation);
-        if let Some(database) = self.by_incarnation.remove(&incarnation)
-            && self.by_name.get(&database.name).is_some_and(|named| named.incarnation == incarnation)
-        {
-            self.by_name.remove(&database.name);
+fn not_loaded(name: &str, why: Option<&Error>) -> Error {
+    let error = match why {
+        Some(why) => {
+            Error::new(Code::NotReady, format!("database '{name}' is not readable on this peer yet: {why}"))
+                .hint("the peer retries automatically; check that it can reach the store")
         }
-    }
+        None => Error::new(Code::NotReady, format!("database '{name}' is not loaded on this peer yet"))
+            .hint("retry shortly; loading a database requires a transactor"),
+    };
+    error.with("database", name)
 }
 
 fn unheard() -> Error {

@@ -1,10 +1,12 @@
 //! The feed subscription: one stream from one transactor at a time, which resumes at another transactor if it fails.
 //! `reception` processes incoming messages, and `outgoing` holds pending requests until the connection can send them.
-//! `access` installs the access rules.
+//! `access` installs the access rules, `root_reads` queues the roots to read, and `recency` orders evictions.
 
 mod access;
 mod outgoing;
+mod recency;
 mod reception;
+mod root_reads;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,15 +22,17 @@ use annals_wire::v1::feed_service_client::FeedServiceClient;
 use annals_wire::v1::subscribe_request::Request;
 use annals_wire::v1::subscribe_response::Message;
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
-use crate::Result;
 use crate::databases::Databases;
 use crate::peer::{Config, Selection};
+use crate::{Loading, Result};
 use access::RuleReceiver;
 use reception::Reception;
+use root_reads::ReadOutcome;
 
 /// A transactor that is silent for this long is considered dead. Heartbeats arrive twice per second.
 const SILENCE: Duration = Duration::from_secs(3);
@@ -50,7 +54,7 @@ pub struct Group {
     pub leader_id: u64,
     /// the leader's address
     pub leader_endpoint: String,
-    /// a catalog has been received since the start
+    /// a catalog has been received since the start, and the peer has tried to open the databases that it preloads
     pub catalog_seen: bool,
     /// the transaction limits of the source transactor
     pub limits: Limits,
@@ -63,6 +67,7 @@ pub struct Group {
 /// The task that keeps the databases current.
 pub(crate) struct Feed {
     pub(crate) config: Config,
+    pub(crate) loading: Option<Loading>,
     pub(crate) identity: TlsIdentity,
     pub(crate) databases: Arc<Databases>,
     pub(crate) group: watch::Sender<Group>,
@@ -74,13 +79,14 @@ impl Feed {
     /// Runs until stopped: subscribes to one transactor, and moves to the next when the stream ends.
     pub(crate) async fn run(self) {
         let (mut at, mut failures, mut backoff) = (self.config.first_transactor(), 0, BACKOFF);
-        let mut reception = Reception::new(self.databases.clone());
+        let (mut reception, mut reads) =
+            (Reception::new(self.databases.clone(), self.loading), JoinSet::new());
         let mut rules = RuleReceiver::new(self.access.clone());
         while !self.stop.is_cancelled() {
             let endpoint = self.config.transactors[at % self.config.transactors.len()].clone();
             let ended = tokio::select! {
                 () = self.stop.cancelled() => return,
-                ended = self.listen(&endpoint, &mut reception, &mut rules) => ended,
+                ended = self.listen(&endpoint, &mut reception, &mut rules, &mut reads) => ended,
             };
             let heard = self.group.borrow().source == endpoint;
             self.group.send_modify(|group| group.source.clear());
@@ -106,6 +112,7 @@ impl Feed {
         endpoint: &str,
         reception: &mut Reception,
         rules: &mut RuleReceiver,
+        reads: &mut JoinSet<ReadOutcome>,
     ) -> Result<()> {
         rules.begin();
         let channel = annals_transport::connect(endpoint, &self.identity, &ConnectOptions::node())?;
@@ -118,30 +125,31 @@ impl Feed {
         let answer = tokio::time::timeout(SILENCE, client.subscribe(ReceiverStream::new(receive))).await;
         let mut stream =
             answer.map_err(|_| silent(endpoint))?.map_err(|status| from_status(&status))?.into_inner();
-        let (mut acknowledged, mut has_catalog) = (Instant::now(), false);
+        let (mut received, mut acknowledged, mut has_catalog) = (Instant::now(), Instant::now(), false);
         loop {
+            while let Some(read) = reception.start_read() {
+                reads.spawn_blocking(move || read.run());
+            }
             tokio::select! {
-                message = self.next(endpoint, &mut stream) => {
+                message = self.next(endpoint, &mut stream, received + SILENCE) => {
                     let Some(message) = message? else { return Ok(()) };
                     rules.take(&message, heard(&message, Instant::now()))?;
-                    // A heartbeat before the catalog confirms only the rules.
-                    has_catalog |= matches!(message, Message::Catalog(_));
-                    if !has_catalog {
-                        continue;
+                    has_catalog = has_catalog || is_first_catalog(&message, reception)?;
+                    if has_catalog {
+                        self.receive(endpoint, &message, reception, &mut acknowledged)?;
                     }
-                    let taken = reception.take(&message);
-                    if !matches!(message, Message::Frames(_)) {
-                        self.note(endpoint, &message, reception.trouble());
-                    }
-                    taken?;
-                    if acknowledged.elapsed() >= ACKNOWLEDGE_EVERY {
-                        acknowledged = Instant::now();
-                        reception.outgoing.acknowledge = true;
-                        if matches!(message, Message::Frames(_)) {
-                            self.forget_old_heartbeat();
-                        }
-                    }
+                    received = Instant::now();
                 }
+                Some(read) = reads.join_next(), if has_catalog => {
+                    match read {
+                        Ok(outcome) => reception.finish_read(outcome),
+                        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                        // The runtime is shutting down.
+                        Err(_) => return Ok(()),
+                    }
+                    self.note_preloaded(reception);
+                }
+                () = self.databases.demand.changed(), if has_catalog => reception.load_requested(),
                 // The queue is closed once the call has ended, which the response stream reports.
                 Ok(permit) = send.reserve(), if reception.outgoing.is_due() => {
                     let term = self.group.borrow().term;
@@ -153,12 +161,37 @@ impl Feed {
         }
     }
 
+    fn receive(
+        &self,
+        endpoint: &str,
+        message: &Message,
+        reception: &mut Reception,
+        acknowledged: &mut Instant,
+    ) -> Result<()> {
+        let taken = reception.take(message);
+        if matches!(message, Message::Catalog(_) | Message::Heartbeat(_)) {
+            self.note(endpoint, message, reception);
+            self.note_preloaded(reception);
+        }
+        taken?;
+        if acknowledged.elapsed() >= ACKNOWLEDGE_EVERY {
+            *acknowledged = Instant::now();
+            reception.outgoing.acknowledge = true;
+            if matches!(message, Message::Frames(_)) {
+                self.forget_old_heartbeat();
+            }
+        }
+        Ok(())
+    }
+
     async fn next(
         &self,
         endpoint: &str,
         stream: &mut Streaming<v1::SubscribeResponse>,
+        deadline: Instant,
     ) -> Result<Option<Message>> {
-        let message = tokio::time::timeout(SILENCE, stream.message()).await.map_err(|_| silent(endpoint))?;
+        let message = tokio::time::timeout_at(deadline.into(), stream.message()).await;
+        let message = message.map_err(|_| silent(endpoint))?;
         Ok(message.map_err(|status| from_status(&status))?.and_then(|response| response.message))
     }
 
@@ -167,7 +200,9 @@ impl Feed {
             Selection::All => (true, Vec::new()),
             Selection::Names(names) => (false, names.clone()),
         };
-        v1::SubscribeStart { subscriber: Some(self.config.subscriber.clone()), all, names, positions }
+        // Also a peer that loads everything cannot use frames before it has read the root that they follow.
+        let subscriber = Some(self.config.subscriber.clone());
+        v1::SubscribeStart { subscriber, all, names, positions, on_demand: true }
     }
 
     /// A transactor sends no heartbeats while this peer catches up, so their age then says nothing about the cluster.
@@ -178,18 +213,26 @@ impl Feed {
         });
     }
 
+    /// Publishes that the first catalog is complete, once it is.
+    fn note_preloaded(&self, reception: &Reception) {
+        if !self.group.borrow().catalog_seen && reception.is_preloaded() {
+            let trouble = reception.trouble();
+            self.group.send_modify(|group| (group.catalog_seen, group.trouble) = (true, trouble));
+        }
+    }
+
     /// Publishes the cluster status from a message.
-    fn note(&self, endpoint: &str, message: &Message, trouble: Option<String>) {
+    fn note(&self, endpoint: &str, message: &Message, reception: &Reception) {
+        let trouble = matches!(message, Message::Heartbeat(_)).then(|| reception.trouble());
         self.group.send_if_modified(|group| {
             let before = group.clone();
-            group.trouble = trouble;
             match message {
                 Message::Catalog(update) => {
                     group.source = endpoint.to_string();
-                    group.catalog_seen = true;
                     group.limits = update.limits.as_ref().map_or(group.limits, limits_from_wire);
                 }
                 Message::Heartbeat(heartbeat) => {
+                    group.trouble = trouble.flatten();
                     group.term = heartbeat.term;
                     group.leader_id = heartbeat.leader_id;
                     group.leader_endpoint.clone_from(&heartbeat.leader_endpoint);
@@ -201,6 +244,16 @@ impl Feed {
             changed
         });
     }
+}
+
+/// Examines a message that arrives before a subscription has a catalog. A heartbeat then only confirms its sender.
+fn is_first_catalog(message: &Message, reception: &mut Reception) -> Result<bool> {
+    match message {
+        Message::Catalog(snapshot) => return reception.check_snapshot(snapshot).map(|()| true),
+        Message::Heartbeat(heartbeat) => reception.is_confirmed = Some(heartbeat.silence_ms.is_some()),
+        Message::Frames(_) | Message::Behind(_) | Message::Access(_) => {}
+    }
+    Ok(false)
 }
 
 /// The time up to which the sender of a message received at `now` is certain to know the cluster's commits.

@@ -4,7 +4,7 @@
 //! locally. It does not serve clients (the peer server does) or evaluate a cluster's transactions. The peer
 //! server and applications embed it. It owns two tasks, the feed and the maintenance worker, and one value per
 //! database, which is replaced as transactions arrive. While all transactors are down, it continues to serve reads at
-//! its current basis. [`Peer::stop`] ends the tasks.
+//! its current basis. [`Peer::stop`] ends the tasks. With [`Loading`], it keeps only the databases that are in use.
 //!
 //! A peer can also serve the databases in stores, instead of or in addition to those of a cluster. It is then the writer
 //! of the standalone ones; see [`Peer::standalone`].
@@ -18,6 +18,7 @@ mod database;
 pub mod databases;
 pub mod feed;
 mod leases;
+mod loading;
 mod maintenance;
 pub mod peer;
 pub mod roots;
@@ -29,6 +30,7 @@ pub use annals_db as db;
 pub use annals_query as query;
 pub use annals_store as store;
 pub use databases::{Database, Databases, Roots};
+pub use loading::Loading;
 pub use peer::{Config, Peer, Selection};
 pub use stores::Stores;
 pub use unserved::open;

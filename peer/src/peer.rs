@@ -15,16 +15,17 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response};
 
-use crate::Result;
 use crate::databases::{Database, Databases, Roots};
 use crate::feed::{Feed, Group};
-use crate::maintenance;
 use crate::stores::{Freshness, Mode, Stores};
+use crate::{Loading, Result, maintenance};
 
 /// The timeout of a request to one transactor, which grows with each round over the transactors.
 const SYNC_TIMEOUT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
 /// The delay between two rounds over the transactors.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
+/// How often [`Peer::ready`] checks that a database for which it waits still exists.
+const READY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The default time without contact to the cluster after which the access rules are stale.
 const STALE_AFTER: Duration = Duration::from_secs(30);
 
@@ -93,6 +94,32 @@ impl Peer {
         roots: Arc<dyn Roots>,
         access: AccessControl,
     ) -> Result<Peer> {
+        Peer::start_feed(config, identity, roots, access, None)
+    }
+
+    /// Like [`Peer::start_with_access`], but loads a database when an operation waits for it, such as [`Peer::load`] or
+    /// [`Peer::sync`], and evicts idle ones. [`Peer::db`] and [`Peer::database`] fail with `NOT_READY` for a database
+    /// that is not loaded. A database is not evicted while the caller holds its [`Database`].
+    ///
+    /// # Errors
+    /// As [`Peer::start`].
+    pub fn start_on_demand(
+        config: Config,
+        identity: TlsIdentity,
+        roots: Arc<dyn Roots>,
+        access: AccessControl,
+        loading: Loading,
+    ) -> Result<Peer> {
+        Peer::start_feed(config, identity, roots, access, Some(loading))
+    }
+
+    fn start_feed(
+        config: Config,
+        identity: TlsIdentity,
+        roots: Arc<dyn Roots>,
+        access: AccessControl,
+        loading: Option<Loading>,
+    ) -> Result<Peer> {
         if config.transactors.is_empty() {
             return Err(Error::new(Code::Config, "a peer requires at least one transactor"));
         }
@@ -104,6 +131,7 @@ impl Peer {
         let selection = Arc::new(config.selection.clone());
         let feed = Feed {
             config,
+            loading,
             identity: identity.clone(),
             databases: databases.clone(),
             group: sender,
@@ -295,7 +323,8 @@ impl Peer {
         self.group.borrow().limits
     }
 
-    /// Waits until the catalog has been received and every database has reached what the cluster had committed by then.
+    /// Waits until the catalog has been received and every loaded database has reached what the cluster had committed
+    /// by then.
     ///
     /// # Errors
     /// `NOT_READY` when the peer is stopped first.
@@ -303,9 +332,11 @@ impl Peer {
         let stopped = |_| Error::new(Code::NotReady, "the peer was stopped");
         let readable = |group: &Group| group.catalog_seen && group.trouble.is_none();
         self.group.clone().wait_for(readable).await.map_err(stopped)?;
-        for database in self.databases.all() {
+        for database in self.databases.loaded() {
             let committed = database.basis() + database.lag();
-            database.reached(committed, Duration::MAX).await?;
+            let exists =
+                || self.databases.of(database.incarnation).is_some_and(|it| Arc::ptr_eq(&it, &database));
+            while database.reached(committed, READY_CHECK_INTERVAL).await.is_err() && exists() {}
         }
         Ok(())
     }
@@ -326,6 +357,30 @@ impl Peer {
         self.stores_for(name).map_or(&self.databases, Stores::catalog).get(name)
     }
 
+    /// Describes a database without loading it. Never waits.
+    ///
+    /// # Errors
+    /// Errors from [`Databases::describe`].
+    pub fn describe(&self, name: &str) -> Result<v1::DatabaseInfo> {
+        self.stores_for(name).map_or(&self.databases, Stores::catalog).describe(name)
+    }
+
+    /// Like [`Peer::database`] after [`Peer::refresh`], but loads a database of the cluster that is not in memory.
+    ///
+    /// # Errors
+    /// As those two; `NOT_READY` if `timeout` expires first.
+    pub async fn load(&self, name: &str, timeout: Duration) -> Result<Arc<Database>> {
+        self.refresh(name, timeout).await?;
+        match self.database(name) {
+            // The catalog is up to a heartbeat old, so only the cluster knows how far the database must catch up.
+            Err(_) if self.databases.can_load(name) => match Box::pin(self.synced(name, timeout)).await {
+                Err(error) if error.code() != Code::DbNotFound => self.database(name),
+                synced => synced,
+            },
+            found => found,
+        }
+    }
+
     /// Returns a value that includes every transaction acknowledged before the call: requests the basis from the
     /// cluster, then waits for the feed.
     ///
@@ -344,6 +399,8 @@ impl Peer {
         if let Some(database) = self.stored(name, Freshness::Current, timeout).await? {
             return Ok(database);
         }
+        // The load overlaps with the request for the basis.
+        let _waiter = self.databases.get(name).is_err().then(|| self.databases.demand.request(name));
         let deadline = Instant::now() + timeout;
         let left = || deadline.saturating_duration_since(Instant::now());
         let mut last = Error::new(Code::Unreachable, "no transactor answered");

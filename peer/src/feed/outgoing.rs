@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use annals_db::Incarnation;
+use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use annals_wire::v1::subscribe_request::Request;
 
@@ -16,15 +17,26 @@ pub(super) struct Outgoing {
     resume: BTreeSet<Incarnation>,
     /// Databases that have advanced since the last acknowledgement.
     moved: BTreeSet<Incarnation>,
+    /// Databases that have been evicted since the last acknowledgement.
+    unloaded: BTreeSet<Incarnation>,
     /// Acknowledgements must list every database, because the transactor keeps only the last one.
     pub(super) whole: bool,
+    /// The transactor accepts acknowledgements without leases.
+    pub(super) may_omit_leases: bool,
+    /// The leases have been sent since the last heartbeat.
+    pub(super) has_sent_leases: bool,
     /// An acknowledgement is due, even if no database has advanced.
     pub(super) acknowledge: bool,
 }
 
 impl Outgoing {
     pub(super) fn resume(&mut self, database: Incarnation) {
+        self.unloaded.remove(&database);
         self.resume.insert(database);
+    }
+
+    pub(super) fn unloaded(&mut self, database: Incarnation) {
+        self.unloaded.insert(database);
     }
 
     pub(super) fn moved(&mut self, database: Incarnation) {
@@ -49,10 +61,13 @@ impl Outgoing {
         }
         let moved = std::mem::take(&mut self.moved);
         let applied = match self.whole {
-            true => databases.all().iter().map(|database| database.position()).collect(),
+            true => databases.loaded().iter().map(|database| database.position()).collect(),
             false => moved.into_iter().filter_map(position).collect(),
         };
-        let ack = v1::SubscribeAck { applied, leases: databases.leases.held(), term };
+        let unloaded = std::mem::take(&mut self.unloaded).into_iter().map(incarnation_to_wire).collect();
+        let keep_leases = std::mem::replace(&mut self.has_sent_leases, true) && self.may_omit_leases;
+        let leases = if keep_leases { Vec::new() } else { databases.leases.held() };
+        let ack = v1::SubscribeAck { applied, leases, term, unloaded, keep_leases };
         Some(v1::SubscribeRequest { request: Some(Request::Ack(ack)) })
     }
 }

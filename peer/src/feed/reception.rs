@@ -1,5 +1,5 @@
-//! Processes the messages that a peer receives from a transactor. It uses no network, and no clock other than
-//! heartbeats.
+//! Processes the messages that a peer receives from a transactor. It performs no I/O, and has no clock other than
+//! heartbeats. `loads` decides which roots its caller must read.
 //!
 //! Failures are isolated per database: a root that cannot be read is retried later, while other databases advance.
 //!
@@ -7,6 +7,8 @@
 //! behind for several heartbeats without advancing will therefore not catch up unaided. The peer then asks the feed to
 //! resume from the database's basis. If that does not help, it ends the subscription and starts the next one from the
 //! newest root.
+
+mod loads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,16 +21,16 @@ use annals_wire::v1;
 use annals_wire::v1::subscribe_response::Message;
 
 use super::outgoing::Outgoing;
-use crate::Result;
+use super::recency::Recency;
+use super::root_reads::{Lane, RootReads};
 use crate::database::FramesTaken;
 use crate::databases::{Databases, incarnation_of};
+use crate::{Loading, Result};
 
 /// The number of heartbeats (two per second) for which a lagging database may fail to advance.
 const MAX_STALLED_HEARTBEATS: u32 = 6;
 /// That limit doubles after each subscription that did not help, at most this many times.
 const DOUBLINGS: u32 = 5;
-/// The maximum number of heartbeats between two attempts to read a root.
-const LONGEST_PAUSE: u32 = 16;
 /// Applying and sorting this many bytes of transactions takes milliseconds, so other tasks move to another thread.
 const BLOCKING_BYTES: usize = 128 << 10;
 
@@ -36,8 +38,17 @@ const BLOCKING_BYTES: usize = 128 << 10;
 pub(super) struct Reception {
     databases: Arc<Databases>,
     pub(super) outgoing: Outgoing,
-    /// Roots that could not be read yet.
-    due: BTreeMap<Incarnation, Due>,
+    /// `None` if all databases are kept in memory.
+    loading: Option<Loading>,
+    /// The catalog is small enough to be preloaded.
+    is_small: bool,
+    /// Preloads whose first attempt has not finished.
+    preloading: BTreeSet<Incarnation>,
+    reads: RootReads,
+    recency: Recency,
+    /// Whether a majority has confirmed the transactor since the subscription started, as of its catalog. `None` if it
+    /// is too old to report that.
+    pub(super) is_confirmed: Option<bool>,
     /// Databases that were behind when last seen.
     lagging: BTreeMap<Incarnation, Lag>,
     /// Databases whose missing transactions have been requested but have not arrived.
@@ -46,16 +57,8 @@ pub(super) struct Reception {
     anew: BTreeSet<Incarnation>,
     /// The number of subscriptions that ended because a database did not advance.
     in_vain: u32,
-    /// The t of each database when this peer first saw it. Catching up to there is not part of any trace.
+    /// The t of each database when this peer loaded it. Catching up to there is not part of any trace.
     first_seen: BTreeMap<Incarnation, u64>,
-}
-
-struct Due {
-    /// The name of the database, if it is to be created from this root.
-    name: Option<String>,
-    hash: Vec<u8>,
-    failures: u32,
-    pause: u32,
 }
 
 #[derive(Default)]
@@ -69,11 +72,16 @@ struct Lag {
 }
 
 impl Reception {
-    pub(super) fn new(databases: Arc<Databases>) -> Reception {
+    pub(super) fn new(databases: Arc<Databases>, loading: Option<Loading>) -> Reception {
         Reception {
             databases,
             outgoing: Outgoing::default(),
-            due: BTreeMap::new(),
+            loading,
+            is_small: false,
+            preloading: BTreeSet::new(),
+            reads: RootReads::default(),
+            recency: Recency::default(),
+            is_confirmed: None,
             lagging: BTreeMap::new(),
             asked: BTreeSet::new(),
             anew: BTreeSet::new(),
@@ -85,13 +93,27 @@ impl Reception {
     /// Starts a new subscription, and returns the positions from which the feed should resume.
     pub(super) fn begin(&mut self) -> Vec<v1::FeedPosition> {
         self.outgoing = Outgoing::default();
-        self.due.clear();
+        self.is_confirmed = None;
+        self.reads.pass(u32::MAX);
         self.asked.clear();
         self.anew = self.lagging.iter().filter(|(_, lag)| lag.stuck).map(|(id, _)| *id).collect();
         self.lagging.values_mut().for_each(|lag| lag.beats = 0);
-        let all = self.databases.all();
+        let all = self.databases.loaded();
+        // The transactor's status lists the databases that have been acknowledged to it, also the idle ones.
+        all.iter().for_each(|database| self.outgoing.moved(database.incarnation));
         let known = all.iter().filter(|database| !self.anew.contains(&database.incarnation));
         known.map(|database| database.position()).collect()
+    }
+
+    /// Checks that the snapshot of a subscription cannot move this peer back in time.
+    ///
+    /// # Errors
+    /// `NOT_READY` if it omits a known database, and its sender may not have applied the creation yet.
+    pub(super) fn check_snapshot(&self, snapshot: &v1::CatalogUpdate) -> Result<()> {
+        if self.is_confirmed == Some(false) && !self.databases.read().missing(snapshot).is_empty() {
+            return Err(Error::new(Code::NotReady, "the transactor has not caught up with the cluster yet"));
+        }
+        Ok(())
     }
 
     /// Processes one message.
@@ -111,8 +133,11 @@ impl Reception {
 
     /// Why readers may not see what the cluster has committed; `None` while every database is keeping up.
     pub(super) fn trouble(&self) -> Option<String> {
-        let closed = self.due.values().filter_map(|due| due.name.as_ref());
-        let closed = closed.map(|name| format!("the root of database '{name}' cannot be read"));
+        let closed = self.reads.failing().filter_map(|id| {
+            let catalog = self.databases.read();
+            let entry = catalog.entries.get(&id).filter(|entry| entry.error.is_some())?;
+            Some(format!("the root of database '{}' cannot be read", entry.name))
+        });
         let stuck = self.lagging.iter().filter(|(_, lag)| lag.stuck).filter_map(|(id, lag)| {
             let database = self.databases.of(*id).filter(|database| database.lag() > 0)?;
             let (basis, committed) = (database.basis(), database.basis() + database.lag());
@@ -131,39 +156,65 @@ impl Reception {
     }
 
     fn catalog(&mut self, update: &v1::CatalogUpdate) {
+        self.outgoing.may_omit_leases = update.on_demand;
+        let missing = self.databases.read().missing(update);
+        missing.into_iter().for_each(|id| self.forget(id));
+        let is_current = update.snapshot && self.is_confirmed != Some(false);
+        let mut announced = Vec::with_capacity(update.databases.len());
         for info in &update.databases {
             match incarnation_of(&info.incarnation) {
                 Some(id) => {
-                    self.first_seen.entry(id).or_insert(if update.snapshot { info.t } else { 0 });
-                    self.learn(id, info);
+                    self.learn(id, info, is_current);
+                    announced.push(id);
                 }
                 None => tracing::warn!(database = info.name, "the catalog contains a malformed incarnation"),
             }
         }
-        self.databases.forget_missing(update);
-        update.dropped.iter().filter_map(|bytes| incarnation_of(bytes)).for_each(|id| {
-            self.due.remove(&id);
-            self.lagging.remove(&id);
-            self.first_seen.remove(&id);
-        });
-        self.databases.told();
+        self.preload(announced, !update.snapshot);
+        if self.is_preloaded() {
+            self.databases.told();
+        }
     }
 
-    fn learn(&mut self, id: Incarnation, info: &v1::DatabaseInfo) {
-        let (known, anew) = (self.databases.of(id).is_some(), self.anew.remove(&id));
-        if !info.root_hash.is_empty() && (!known || anew) {
-            let name = (!known).then(|| info.name.clone());
-            self.read(id, Due { name, hash: info.root_hash.to_vec(), failures: 0, pause: 0 });
-        } else if !known {
-            self.databases.add_empty(info, id);
+    fn learn(&mut self, id: Incarnation, info: &v1::DatabaseInfo, is_current: bool) {
+        let replaced = self.databases.read().replaced_by(id, info, is_current);
+        if let Some(replaced) = replaced {
+            self.forget(replaced);
         }
-        self.committed(id, info.t);
+        let has_new_root = self.databases.write().announce(id, info, is_current);
+        match self.databases.of(id) {
+            Some(database) => {
+                self.committed(id, info.t);
+                if self.anew.remove(&id) {
+                    if !info.root_hash.is_empty() {
+                        self.replace_root(&database.db(), Lane::Urgent);
+                    }
+                    self.resume(id);
+                }
+            }
+            None if self.databases.demand.is_awaited(&info.name) => self.load(id, Lane::Urgent),
+            None if has_new_root => self.follow_root(id),
+            None => {}
+        }
+    }
+
+    fn forget(&mut self, id: Incarnation) {
+        self.databases.forget(id);
+        self.untrack(id);
+    }
+
+    /// Requests the transactions after the basis of a database, once its pending root has been read.
+    fn resume(&mut self, id: Incarnation) {
+        if !self.reads.resume_after(id) {
+            self.outgoing.resume(id);
+        }
     }
 
     fn frames(&mut self, frames: &[v1::Frame]) {
         for run in frames.chunk_by(|x, y| x.incarnation == y.incarnation) {
-            let Some(database) = self.databases.by_incarnation(&run[0].incarnation) else { continue };
-            let (id, before) = (database.incarnation, database.basis());
+            let database = incarnation_of(&run[0].incarnation).and_then(|id| self.databases.of(id));
+            let Some(database) = database else { continue };
+            let (id, before, was_readable) = (database.incarnation, database.basis(), database.is_readable());
             let spans = self.spans(&database, run);
             let is_long = run.iter().map(|frame| frame.tx_body.len()).sum::<usize>() >= BLOCKING_BYTES
                 || database.db().is_maintenance_behind();
@@ -173,6 +224,9 @@ impl Reception {
             if database.basis() > before {
                 self.asked.remove(&id);
                 self.outgoing.moved(id);
+            }
+            if !was_readable {
+                self.databases.demand.wake(&database.name);
             }
             let why = match taken {
                 Ok(FramesTaken::All) => continue,
@@ -187,7 +241,7 @@ impl Reception {
                 lag.why = Some(why);
             }
             // Frames already in flight have the same gap, so one request is enough.
-            if !self.due.contains_key(&id) && self.asked.insert(id) {
+            if !self.reads.resume_after(id) && self.asked.insert(id) {
                 self.outgoing.resume(id);
             }
         }
@@ -207,38 +261,51 @@ impl Reception {
     /// Handles the case that the transactor no longer has the next transactions, and offers a root instead.
     fn behind(&mut self, root: &v1::FeedBehind) {
         let Some(id) = incarnation_of(&root.incarnation) else { return };
-        let name = self.due.get(&id).and_then(|due| due.name.clone());
-        let lacks = self.databases.of(id).map_or(name.is_some(), |database| database.basis() < root.root_t);
-        if lacks && !self.read(id, Due { name, hash: root.root_hash.to_vec(), failures: 0, pause: 0 }) {
-            return;
+        let has_new_root = self.publish(id, root);
+        match self.databases.of(id) {
+            Some(database) if database.basis() < root.root_t => {
+                self.replace_root(&database.db(), Lane::Urgent);
+                self.resume(id);
+            }
+            // Not every transactor resumes automatically.
+            Some(_) => self.outgoing.resume(id),
+            None if has_new_root => self.follow_root(id),
+            None => {}
         }
-        // Not every transactor resumes automatically.
-        self.outgoing.resume(id);
     }
 
     fn heartbeat(&mut self, heartbeat: &v1::FeedHeartbeat) -> Result<()> {
         let judged = self.judge();
         for position in &heartbeat.committed {
-            if let Some(id) = incarnation_of(&position.incarnation) {
-                self.committed(id, position.t);
+            let Some(id) = incarnation_of(&position.incarnation) else { continue };
+            if let Some(entry) = self.databases.write().entries.get_mut(&id) {
+                entry.advance(position.t, &position.lineage);
             }
+            self.committed(id, position.t);
         }
-        self.outgoing.whole = heartbeat.committed.len() >= self.databases.count();
-        self.outgoing.acknowledge = true;
-        self.read_due();
+        self.outgoing.whole =
+            self.is_confirmed.is_none() && heartbeat.committed.len() >= self.databases.read().entries.len();
+        (self.outgoing.acknowledge, self.outgoing.has_sent_leases) = (true, false);
+        self.reads.pass(1);
         for root in &heartbeat.roots {
-            let database = self.databases.by_incarnation(&root.incarnation);
-            let older = |database: &Arc<crate::Database>| {
+            let Some(id) = incarnation_of(&root.incarnation) else { continue };
+            let has_new_root = self.publish(id, root);
+            let is_older = |database: Arc<crate::Database>| {
                 database.db().base().is_none_or(|base| base.t().0 < root.root_t)
             };
-            if let Some(database) = database.filter(older)
-                && !self.due.contains_key(&database.incarnation)
-            {
-                let hash = root.root_hash.to_vec();
-                self.read(database.incarnation, Due { name: None, hash, failures: 0, pause: 0 });
+            if self.databases.of(id).map_or(has_new_root, is_older) {
+                self.follow_root(id);
             }
         }
+        self.databases.tick();
+        self.evict();
         judged
+    }
+
+    /// Records a published root, and returns whether it is new.
+    fn publish(&self, id: Incarnation, root: &v1::FeedBehind) -> bool {
+        let mut catalog = self.databases.write();
+        catalog.entries.get_mut(&id).is_some_and(|entry| entry.publish(&root.root_hash, root.root_t))
     }
 
     /// Records that the cluster has committed `t`, and tracks the database until it catches up.
@@ -254,7 +321,7 @@ impl Reception {
     fn judge(&mut self) -> Result<()> {
         let max_stalled = MAX_STALLED_HEARTBEATS << self.in_vain.min(DOUBLINGS);
         let mut hopeless = None;
-        let Reception { databases, outgoing, due, lagging, .. } = self;
+        let Reception { databases, outgoing, reads, lagging, .. } = self;
         lagging.retain(|id, lag| {
             let Some(database) = databases.of(*id) else { return false };
             if database.lag() == 0 {
@@ -265,6 +332,10 @@ impl Reception {
             }
             if database.basis() > lag.basis {
                 *lag = Lag { basis: database.basis(), ..Lag::default() };
+                return true;
+            }
+            // It may be waiting for its root behind many others.
+            if reads.is_in_progress(*id) {
                 return true;
             }
             lag.beats += 1;
@@ -279,7 +350,7 @@ impl Reception {
                 lag.stuck = true;
                 outgoing.resume(*id);
             }
-            if lag.beats >= 2 * max_stalled && !due.contains_key(id) {
+            if lag.beats >= 2 * max_stalled && !reads.is_due(*id) {
                 hopeless = Some(database);
             }
             true
@@ -291,40 +362,6 @@ impl Reception {
         self.in_vain += 1;
         let message = format!("database '{}' has not advanced from t {}", database.name, database.basis());
         Err(Error::new(Code::BasisNotReached, message))
-    }
-
-    fn read_due(&mut self) {
-        for (id, mut due) in std::mem::take(&mut self.due) {
-            if due.pause > 0 {
-                due.pause -= 1;
-                self.due.insert(id, due);
-            } else if self.read(id, due) {
-                // Frames that arrived in the meantime could not be applied.
-                self.outgoing.resume(id);
-            }
-        }
-    }
-
-    /// Reads a root, or schedules a retry. It blocks in place, moving other tasks to another thread, which is why a
-    /// peer needs a multi-threaded runtime.
-    fn read(&mut self, id: Incarnation, due: Due) -> bool {
-        let read = || self.databases.read_root(id, &due.hash, due.name.as_deref());
-        let Err(error) = tokio::task::block_in_place(read) else {
-            self.due.remove(&id);
-            self.outgoing.moved(id);
-            return true;
-        };
-        let failures = due.failures + 1;
-        if failures.is_power_of_two() {
-            let known = self.databases.of(id).map(|database| database.name.clone());
-            let database = due.name.clone().or(known).unwrap_or_default();
-            tracing::warn!(database, %error, failures, "cannot read a root; retrying");
-        }
-        if let Some(name) = &due.name {
-            self.databases.close(name, id, error);
-        }
-        self.due.insert(id, Due { failures, pause: failures.min(LONGEST_PAUSE), ..due });
-        false
     }
 }
 

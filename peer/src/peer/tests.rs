@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use annals_db::segment::Base;
-use annals_db::{Incarnation, Lineage};
+use annals_db::{Incarnation, Lineage, Options};
 use annals_transport::Authority;
 use annals_wire::db::incarnation_to_wire;
 
@@ -17,14 +17,18 @@ impl Roots for NoRoots {
     }
 }
 
-fn shop() -> v1::DatabaseInfo {
-    v1::DatabaseInfo { name: "shop".to_owned(), ..Default::default() }
+fn shop(incarnation: u128) -> Database {
+    Database::new(
+        "shop".to_owned(),
+        Db::empty(Incarnation(incarnation), Options::default()),
+        Lineage::default(),
+    )
 }
 
 /// They have the database `shop`.
 fn databases() -> Databases {
     let databases = Databases::new(Arc::new(NoRoots));
-    databases.add_empty(&shop(), Incarnation(1));
+    databases.add(shop(1));
     databases
 }
 
@@ -39,7 +43,7 @@ async fn a_name_that_was_given_anew_means_the_new_database() {
     let (databases, new) = (databases(), incarnation_to_wire(Incarnation(2)));
     let early = databases.arrived_as("shop", &new, Duration::ZERO).await;
     assert_eq!(early.err().unwrap().code(), Code::BasisNotReached);
-    databases.add_empty(&shop(), Incarnation(2));
+    databases.add(shop(2));
     let arrived = databases.arrived_as("shop", &new, Duration::ZERO).await.unwrap();
     assert_eq!(arrived.incarnation, Incarnation(2));
 }

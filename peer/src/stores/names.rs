@@ -20,7 +20,9 @@ impl Shared {
     /// Lists all stores. Blocks.
     pub(super) fn aliases(&self) -> Result<BTreeMap<String, Alias>> {
         let (of_cluster, first_number): (HashSet<String>, usize) = match &self.mode {
-            Mode::WithCluster(cluster) => (cluster.list()?.iter().map(|it| it.name.clone()).collect(), 2),
+            Mode::WithCluster(cluster) => {
+                (cluster.describe_all(|_| true)?.into_iter().map(|it| it.name).collect(), 2)
+            }
             Mode::Standalone | Mode::ReadOnly => (HashSet::new(), 1),
         };
         let mut aliases = BTreeMap::new();

@@ -6,6 +6,9 @@
 //!
 //! Everything that one heartbeat reports as committed is sent before the next heartbeat. A subscriber that is still
 //! missing it then will not receive it later.
+//!
+//! An on-demand subscriber has a position only in the databases that it has loaded. The others appear in the catalog
+//! and in heartbeats, but get no frames.
 
 use annals_wire::db::{incarnation_from_wire, incarnation_to_wire};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +37,7 @@ type DatabasePosition = (u64, Lineage);
 pub(super) struct Cursors<E: Engine> {
     committed: Arc<Committed<E>>,
     wanted: SubscribedNames,
+    is_on_demand: bool,
     limits: v1::TransactionLimits,
     cursors: BTreeMap<Incarnation, Cursor<E>>,
     /// The subscriber's initial positions that have no cursor yet.
@@ -47,11 +51,14 @@ pub(super) struct Cursors<E: Engine> {
     turn: Incarnation,
     /// Changed since the last heartbeat.
     untold: BTreeSet<Incarnation>,
+    /// The item that did not fit into the previous message.
+    deferred: Option<FeedItem>,
 }
 
 struct Cursor<E: Engine> {
     slot: Arc<DatabaseSlot<E>>,
-    at: DatabasePosition,
+    /// `None` while the subscriber has not loaded the database.
+    at: Option<DatabasePosition>,
 }
 
 enum SubscribedNames {
@@ -74,6 +81,7 @@ impl<E: Engine> Cursors<E> {
         Self {
             committed,
             wanted,
+            is_on_demand: start.on_demand,
             limits,
             cursors: BTreeMap::new(),
             brought: start.positions.iter().filter_map(position_of).collect(),
@@ -81,6 +89,7 @@ impl<E: Engine> Cursors<E> {
             stirred: BTreeMap::new(),
             turn: Incarnation(0),
             untold: BTreeSet::new(),
+            deferred: None,
         }
     }
 
@@ -107,16 +116,38 @@ impl<E: Engine> Cursors<E> {
         self.stirred.extend(ids.into_iter().map(|id| (id, None)));
     }
 
-    /// Returns the first message, which lists all subscribed databases.
+    /// Returns the first message, which lists all subscribed databases, and marks those that get frames.
     pub(super) fn snapshot(&mut self) -> FeedItem {
         let slots: Vec<_> =
             self.committed.all().into_iter().filter(|slot| self.wanted.includes(&slot.name)).collect();
         let databases = slots.into_iter().map(|slot| self.take_up(slot)).collect();
+        let loaded = self.cursors.iter().filter(|(_, cursor)| cursor.at.is_some()).map(|(id, _)| *id);
+        self.stir(Changed::These(loaded.collect()));
         self.catalog(true, databases, Vec::new())
     }
 
-    /// Returns the next message, or `None` when all marked databases are up to date.
+    /// Returns the next message, or `None` when all marked databases are up to date. Databases share a batch of frames.
     pub(super) fn next(&mut self) -> Option<FeedItem> {
+        let size = |frames: &[Bytes]| frames.iter().map(Bytes::len).sum::<usize>();
+        let first = self.deferred.take().or_else(|| self.next_of_one())?;
+        let FeedItem::Frames(mut batch) = first else { return Some(first) };
+        let mut bytes = size(&batch);
+        loop {
+            match self.next_of_one() {
+                Some(FeedItem::Frames(frames)) if bytes + size(&frames) <= BATCH_BYTES => {
+                    bytes += size(&frames);
+                    batch.extend(frames);
+                }
+                other => {
+                    self.deferred = other;
+                    return Some(FeedItem::Frames(batch));
+                }
+            }
+        }
+    }
+
+    /// The next item of the next marked database that has one.
+    fn next_of_one(&mut self) -> Option<FeedItem> {
         loop {
             let after = self.stirred.range((Excluded(self.turn), Unbounded)).next();
             let (id, goal) =
@@ -144,30 +175,31 @@ impl<E: Engine> Cursors<E> {
     /// Advances in one database, up to `goal`. Later commits mark the database again.
     fn advance(&mut self, id: Incarnation, goal: Option<u64>) -> Option<FeedItem> {
         let cursor = self.cursors.get_mut(&id)?;
+        let (t, lineage) = cursor.at?;
         let tip = cursor.slot.tip();
         let goal = goal.unwrap_or(tip.t);
-        if cursor.at.0 >= goal && cursor.at.0 < tip.t {
+        if t >= goal && t < tip.t {
             return None;
         }
         self.stirred.insert(id, Some(goal));
-        let read = cursor.slot.ring().read(cursor.at.0, cursor.at.1, (tip.t, tip.lineage), BATCH_BYTES);
+        let read = cursor.slot.ring().read(t, lineage, (tip.t, tip.lineage), BATCH_BYTES);
         match read {
             Read::Frames(frames) => {
                 let last = frames.last()?;
-                cursor.at = (last.t, last.lineage);
+                cursor.at = Some((last.t, last.lineage));
                 Some(FeedItem::Frames(frames.into_iter().map(|frame| frame.encoded).collect()))
             }
             Read::Behind => {
                 // If there is no newer root, the one that covers the evicted frames is about to be read from the log.
-                let root = tip.root.filter(|root| root.covers_t > cursor.at.0)?;
-                cursor.at = (root.covers_t, root.lineage);
+                let root = tip.root.filter(|root| root.covers_t > t)?;
+                cursor.at = Some((root.covers_t, root.lineage));
                 Some(message(Message::Behind(behind(id, &root))))
             }
             Read::Ahead if !self.confirmed => None,
             Read::Ahead | Read::Diverged => {
                 tracing::warn!(
                     database = cursor.slot.name,
-                    t = cursor.at.0,
+                    t,
                     "subscriber has a divergent history and will reload the database"
                 );
                 Some(self.forget(id))
@@ -175,13 +207,15 @@ impl<E: Engine> Cursors<E> {
         }
     }
 
-    /// Creates a cursor at the subscriber's position, or else at the root in the returned description.
+    /// Creates a cursor at the subscriber's position. Without one, a subscriber that loads everything starts at the
+    /// root in the returned description.
     fn take_up(&mut self, slot: Arc<DatabaseSlot<E>>) -> v1::DatabaseInfo {
         let (id, info) = (slot.incarnation, slot.info());
-        let at = self.brought.remove(&id).unwrap_or_else(|| {
+        let at_root = || {
             let root = slot.tip().root.filter(|root| root.hash[..] == info.root_hash[..]);
             root.map_or_else(DatabasePosition::default, |root| (root.covers_t, root.lineage))
-        });
+        };
+        let at = self.brought.remove(&id).or_else(|| (!self.is_on_demand).then(at_root));
         self.cursors.insert(id, Cursor { slot, at });
         info
     }
@@ -193,8 +227,8 @@ impl<E: Engine> Cursors<E> {
     }
 
     fn catalog(&self, snapshot: bool, databases: Vec<v1::DatabaseInfo>, dropped: Vec<Bytes>) -> FeedItem {
-        let limits = Some(self.limits);
-        message(Message::Catalog(v1::CatalogUpdate { snapshot, databases, dropped, limits }))
+        let (limits, on_demand) = (Some(self.limits), self.is_on_demand);
+        message(Message::Catalog(v1::CatalogUpdate { snapshot, databases, dropped, limits, on_demand }))
     }
 
     /// Moves a cursor to the position that the subscriber reports.
@@ -202,8 +236,15 @@ impl<E: Engine> Cursors<E> {
         if let Some((id, at)) = position_of(position)
             && let Some(cursor) = self.cursors.get_mut(&id)
         {
-            cursor.at = at;
+            cursor.at = Some(at);
             self.stirred.insert(id, None);
+        }
+    }
+
+    /// Stops the frames of a database that an on-demand subscriber has unloaded.
+    pub(super) fn unload(&mut self, id: Incarnation) {
+        if let Some(cursor) = self.cursors.get_mut(&id).filter(|_| self.is_on_demand) {
+            cursor.at = None;
         }
     }
 
@@ -217,7 +258,9 @@ impl<E: Engine> Cursors<E> {
             committed.push(v1::FeedPosition { incarnation: incarnation_to_wire(id), t: tip.t, lineage });
             match tip.root {
                 // Deferred until the subscriber has the transactions that the root covers.
-                Some(root) if root.covers_t > cursor.at.0 => drop(self.untold.insert(id)),
+                Some(root) if cursor.at.is_some_and(|(t, _)| root.covers_t > t) => {
+                    drop(self.untold.insert(id))
+                }
                 Some(root) => roots.push(behind(id, &root)),
                 None => {}
             }

@@ -10,14 +10,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_wire::db::limits_to_wire;
+use annals_wire::db::{incarnation_from_wire, limits_to_wire};
 use annals_wire::feed::FeedItem;
 use annals_wire::v1::subscribe_request::Request as Ask;
 use annals_wire::v1::subscribe_response::Message;
 use annals_wire::{to_status, v1};
-use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -46,6 +47,8 @@ const SILENCE: Duration = Duration::from_secs(2);
 const WITHOUT_LEADER: Duration = Duration::from_secs(2);
 /// The delay between requests for a read index.
 const RETRY: Duration = Duration::from_millis(20);
+/// The maximum number of requests that are processed between two rounds of sending.
+const REQUESTS_PER_ROUND: usize = 256;
 
 type Out = Result<FeedItem, Status>;
 
@@ -87,6 +90,7 @@ pub(crate) async fn start<E: Engine>(
     }
     let (out, out_rx) = mpsc::channel(1);
     let entry = group.parts().subscribers.enter(start.subscriber.unwrap_or_default(), version);
+    entry.applied(0, applied(&start.positions));
     let until = in_touch(&group).unwrap_or_else(|| Instant::now() + WITHOUT_LEADER);
     let mut rules = group.committed().watch_rules();
     rules.mark_changed();
@@ -95,6 +99,10 @@ pub(crate) async fn start<E: Engine>(
     let stream =
         futures_util::stream::unfold(out_rx, |mut rx| async move { rx.recv().await.map(|item| (item, rx)) });
     Ok(stream.boxed())
+}
+
+fn applied(positions: &[v1::FeedPosition]) -> impl Iterator<Item = (Incarnation, u64)> {
+    positions.iter().filter_map(position_of).map(|(id, (t, _))| (id, t))
 }
 
 fn not_here(message: &str) -> Status {
@@ -176,6 +184,8 @@ impl<E: Engine> Subscription<E> {
         let mut ticks = interval(HEARTBEAT);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut rules = self.group.committed().watch_rules();
+        // The snapshot covers all changes so far.
+        changes.take();
         if let Err(end) = self.begin().await {
             return end;
         }
@@ -193,7 +203,7 @@ impl<E: Engine> Subscription<E> {
                 _ = rules.changed() => self.heartbeat().await,
                 _ = status.changed() => self.heartbeat().await,
                 _ = ticks.tick() => self.heartbeat().await,
-                request = requests.message() => self.hear(request),
+                request = requests.message() => self.hear_all(request, &mut requests),
             };
             if let Err(end) = step {
                 return end;
@@ -210,13 +220,31 @@ impl<E: Engine> Subscription<E> {
         self.send(snapshot).await
     }
 
+    /// Processes `first` and the requests that have already arrived, so that the frames of many loads share a message.
+    fn hear_all(
+        &mut self,
+        first: Result<Option<v1::SubscribeRequest>, Status>,
+        requests: &mut Streaming<v1::SubscribeRequest>,
+    ) -> Result<(), End> {
+        let arrived = std::iter::from_fn(|| requests.message().now_or_never());
+        std::iter::once(first)
+            .chain(arrived)
+            .take(REQUESTS_PER_ROUND)
+            .try_for_each(|request| self.hear(request))
+    }
+
     fn hear(&mut self, request: Result<Option<v1::SubscribeRequest>, Status>) -> Result<(), End> {
         let Ok(Some(request)) = request else { return Err(End::Gone) };
         match request.request {
             Some(Ask::Ack(ack)) => {
-                let applied = ack.applied.iter().filter_map(position_of).map(|(id, (t, _))| (id, t));
-                self.entry.applied(ack.term, applied);
-                self.entry.leases(&ack.leases);
+                for id in ack.unloaded.iter().filter_map(|bytes| incarnation_from_wire(bytes)) {
+                    self.cursors.unload(id);
+                    self.entry.unloaded(id);
+                }
+                self.entry.applied(ack.term, applied(&ack.applied));
+                if !ack.keep_leases {
+                    self.entry.leases(&ack.leases);
+                }
             }
             Some(Ask::Resume(v1::SubscribeResume { position: Some(position) })) => {
                 self.cursors.resume(&position);

@@ -1,6 +1,6 @@
 //! The registry of this process's feed subscribers and their progress, for status output and leases.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use annals_db::Incarnation;
@@ -26,8 +26,8 @@ struct Registry {
 #[derive(Default)]
 struct Subscriber {
     status: v1::ProcessStatus,
-    /// The t that it has applied in each database.
-    applied: HashMap<Incarnation, u64>,
+    /// The t that it has applied in each database that it has loaded.
+    applied: BTreeMap<Incarnation, u64>,
     /// The superseded roots that it still reads.
     leases: Vec<RootHash>,
 }
@@ -66,11 +66,10 @@ impl Subscribers {
 
     /// Returns the status of each subscriber, with its lag behind `committed`.
     pub(crate) fn statuses<E: Engine>(&self, committed: &Committed<E>) -> Vec<v1::ProcessStatus> {
-        let databases = committed.all();
         let status = |subscriber: &mut Subscriber| {
             subscriber.applied.retain(|id, _| committed.get(*id).is_some());
-            let progress = databases.iter().filter_map(|slot| {
-                let t = *subscriber.applied.get(&slot.incarnation)?;
+            let progress = subscriber.applied.iter().filter_map(|(id, &t)| {
+                let slot = committed.get(*id)?;
                 let (name, incarnation) = (slot.name.clone(), incarnation_to_wire(slot.incarnation));
                 let lag = slot.t().saturating_sub(t);
                 Some(v1::DatabaseProgress { name, incarnation, t, lag, root_t: 0 })
@@ -99,6 +98,14 @@ impl Entry {
                 leases.iter().filter_map(|lease| lease.root_hash[..].try_into().ok()).collect();
         }
     }
+
+    /// Records that the subscriber no longer has a database.
+    pub(crate) fn unloaded(&self, database: Incarnation) {
+        if let Some(subscriber) = self.subscribers.lock().subscribers.get_mut(&self.key) {
+            subscriber.applied.remove(&database);
+        }
+    }
+
     /// Records the subscriber's progress, and the latest term that it has seen.
     pub(crate) fn applied(&self, term: u64, databases: impl Iterator<Item = (Incarnation, u64)>) {
         if let Some(subscriber) = self.subscribers.lock().subscribers.get_mut(&self.key) {

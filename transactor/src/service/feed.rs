@@ -19,6 +19,8 @@ use crate::feed::subscribe;
 use crate::group::GroupMember;
 
 const SUBSCRIBE: &str = "/annals.v1.FeedService/Subscribe";
+/// The maximum size of a request. The first one has a position for each database that the subscriber has loaded.
+const REQUEST_BYTES: usize = 64 << 20;
 
 /// The service of one member. Clones share it.
 pub(super) struct Service<E: Engine> {
@@ -57,7 +59,10 @@ impl<E: Engine> tower::Service<http::Request<Body>> for Service<E> {
             if request.uri().path() != SUBSCRIBE {
                 return Ok(Status::unimplemented("FeedService has only the method Subscribe").into_http());
             }
-            Ok(Grpc::new(FeedCodec).streaming(Subscribe(this), request).await)
+            Ok(Grpc::new(FeedCodec)
+                .max_decoding_message_size(REQUEST_BYTES)
+                .streaming(Subscribe(this), request)
+                .await)
         })
     }
 }

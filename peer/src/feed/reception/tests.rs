@@ -8,6 +8,8 @@ use annals_db::{Context, Db, Limits, Lineage, Options, transact};
 use annals_store::Store;
 use annals_wire::v1::subscribe_request::Request;
 
+mod loading;
+
 use super::*;
 use crate::databases::Roots;
 
@@ -53,8 +55,8 @@ impl Origin {
 
     fn info(&self) -> v1::DatabaseInfo {
         let (name, incarnation, t) = (self.name.clone(), self.position().incarnation, self.db.basis().0);
-        let (root_hash, root_t) = (self.root.0.clone().into(), self.root.1);
-        v1::DatabaseInfo { name, incarnation, t, root_hash, root_t, ..Default::default() }
+        let (root_hash, root_t, lineage) = (self.root.0.clone().into(), self.root.1, self.position().lineage);
+        v1::DatabaseInfo { name, incarnation, t, lineage, root_hash, root_t, ..Default::default() }
     }
 
     fn position(&self) -> v1::FeedPosition {
@@ -109,7 +111,17 @@ fn heartbeat(committed: Vec<v1::FeedPosition>) -> Message {
 
 fn peer(shelf: &Arc<Shelf>) -> (Reception, Arc<Databases>) {
     let databases = Arc::new(Databases::new(Arc::new(Reader(shelf.clone()))));
-    (Reception::new(databases.clone()), databases)
+    (Reception::new(databases.clone(), None), databases)
+}
+
+/// Reads all queued roots, and returns their number.
+fn read_roots(reception: &mut Reception) -> usize {
+    let mut count = 0;
+    while let Some(read) = reception.start_read() {
+        reception.finish_read(read.run());
+        count += 1;
+    }
+    count
 }
 
 /// Where the feed is asked to go on.
@@ -129,10 +141,12 @@ fn every_database_that_is_told_to_read_a_root_says_that_it_has() {
     let (mut reception, databases) = peer(&shelf);
     let mut origins: Vec<_> = (1..=40).map(Origin::new).collect();
     reception.take(&catalog(&origins)).unwrap();
+    assert_eq!(resumed(&mut reception), [0; 40]);
     for origin in &mut origins {
         drop((origin.commit(), origin.commit()));
         reception.take(&Message::Behind(origin.publish(&shelf))).unwrap();
     }
+    read_roots(&mut reception);
     assert_eq!(resumed(&mut reception), [2; 40], "however slowly the connection takes it");
     assert!(databases.all().iter().all(|database| database.basis() == 2 && database.lag() == 0));
 }
@@ -146,6 +160,8 @@ fn a_root_that_cannot_be_read_for_a_while_holds_up_its_own_database_only() {
     origins[0].publish(&shelf);
     shelf.reachable.store(false, Ordering::Relaxed);
     reception.take(&catalog(&origins)).unwrap();
+    read_roots(&mut reception);
+    assert_eq!(resumed(&mut reception), [0], "the empty one");
     let news = vec![origins[0].commit(), origins[1].commit()];
     reception.take(&frames(news)).unwrap();
     assert_eq!(databases.get("db2").unwrap().basis(), 1);
@@ -155,6 +171,7 @@ fn a_root_that_cannot_be_read_for_a_while_holds_up_its_own_database_only() {
     shelf.reachable.store(true, Ordering::Relaxed);
     for _ in 0..3 {
         reception.take(&heartbeat(Vec::new())).unwrap();
+        read_roots(&mut reception);
     }
     assert_eq!(databases.get("db1").unwrap().basis(), 1);
     assert_eq!(reception.trouble(), None);
@@ -167,6 +184,7 @@ fn what_is_missing_is_asked_for_once() {
     let (mut reception, databases) = peer(&shelf);
     let mut origins = [Origin::new(1)];
     reception.take(&catalog(&origins)).unwrap();
+    assert_eq!(resumed(&mut reception), [0]);
     let all: Vec<_> = (0..5).map(|_| origins[0].commit()).collect();
     for lost in [1..2, 2..4, 4..5] {
         reception.take(&frames(all[lost].to_vec())).unwrap();
@@ -182,6 +200,7 @@ fn a_database_that_stands_still_is_told_of_and_read_anew() {
     let (mut reception, databases) = peer(&shelf);
     let mut origins = [Origin::new(1), Origin::new(2)];
     reception.take(&catalog(&origins)).unwrap();
+    assert_eq!(resumed(&mut reception), [0, 0]);
     reception.take(&frames(vec![origins[0].commit(), origins[1].commit()])).unwrap();
     drop((origins[0].commit(), origins[0].publish(&shelf)));
     reception.take(&heartbeat(vec![origins[0].position()])).unwrap();
@@ -199,6 +218,7 @@ fn a_database_that_stands_still_is_told_of_and_read_anew() {
     assert_eq!(reception.begin().len(), 1, "without a position of the one that stood still");
     assert!(reception.trouble().is_some(), "nothing is better yet");
     reception.take(&catalog(&origins)).unwrap();
+    read_roots(&mut reception);
     assert_eq!(databases.get("db1").unwrap().basis(), 2);
     reception.take(&heartbeat(Vec::new())).unwrap();
     assert_eq!(reception.trouble(), None);
@@ -219,6 +239,7 @@ fn an_acknowledgement_names_what_has_moved() {
     let (mut reception, databases) = peer(&shelf);
     let mut origins: Vec<_> = (1..=20).map(Origin::new).collect();
     reception.take(&catalog(&origins)).unwrap();
+    assert_eq!(resumed(&mut reception), [0; 20]);
     let named = |reception: &mut Reception, committed: Vec<v1::FeedPosition>| {
         reception.take(&heartbeat(committed)).unwrap();
         match reception.outgoing.next(&databases, 1).unwrap().request {

@@ -5049,6 +5049,10 @@ pub struct SubscribeStart {
     /// a position starts at its root.
     #[prost(message, repeated, tag = "4")]
     pub positions: ::prost::alloc::vec::Vec<FeedPosition>,
+    /// If true, a database without a position gets no frames until the subscriber sends `resume` for it. The catalog and
+    /// the heartbeats still cover it. A transactor of an earlier release ignores this, and sends all frames.
+    #[prost(bool, tag = "5")]
+    pub on_demand: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubscriberInfo {
@@ -5081,6 +5085,13 @@ pub struct SubscribeAck {
     /// The latest Raft term that the subscriber has seen.
     #[prost(uint64, tag = "3")]
     pub term: u64,
+    /// The incarnations of databases that the subscriber has unloaded. An `on_demand` subscription gets no more frames of
+    /// them until the next `resume`.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub unloaded: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// If true, `leases` is omitted and the previous ones remain. Only valid if the catalog has `on_demand`.
+    #[prost(bool, tag = "5")]
+    pub keep_leases: bool,
 }
 /// A root that a subscriber still reads.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5127,6 +5138,9 @@ pub struct CatalogUpdate {
     /// The transaction limits of this member. They also apply to speculative transactions.
     #[prost(message, optional, tag = "4")]
     pub limits: ::core::option::Option<TransactionLimits>,
+    /// Confirms that the subscription is `on_demand`.
+    #[prost(bool, tag = "5")]
+    pub on_demand: bool,
 }
 /// The limits on a transaction, after expansion, and on its values.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5202,12 +5216,12 @@ pub struct FeedBehind {
 /// is sent before the next heartbeat.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FeedHeartbeat {
-    /// The committed positions. The first heartbeat lists all databases, and later ones list those that changed since the
-    /// previous heartbeat.
+    /// The committed positions. The first heartbeat after the catalog lists all databases that get frames, and later ones
+    /// list all databases that changed since the previous heartbeat.
     #[prost(message, repeated, tag = "1")]
     pub committed: ::prost::alloc::vec::Vec<FeedPosition>,
-    /// The latest published roots of those databases. A root is listed only after the transactions that it includes have
-    /// been sent to the subscriber.
+    /// The latest published roots of those databases. If a database gets frames, its root is listed only after the
+    /// transactions that it includes have been sent to the subscriber.
     #[prost(message, repeated, tag = "2")]
     pub roots: ::prost::alloc::vec::Vec<FeedBehind>,
     #[prost(uint64, tag = "3")]

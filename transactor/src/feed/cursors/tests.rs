@@ -393,3 +393,43 @@ fn a_snapshot_keeps_the_root_of_a_database_that_is_dropped_behind_it() {
     member.apply(&group.log, usize::MAX);
     assert_eq!(member.replica.committed().all().len(), 1);
 }
+
+/// The database and the t of each frame in the next message.
+fn next_frames(cursors: &mut Cursors<Sums>) -> Vec<(u128, u64)> {
+    let Some(FeedItem::Frames(frames)) = cursors.next() else { return Vec::new() };
+    let batch = v1::FrameBatch::decode(Bytes::from(frames.concat())).unwrap();
+    let mut all: Vec<_> = batch.frames.iter().map(|frame| (id_of(&frame.incarnation).0, frame.t)).collect();
+    all.sort_unstable();
+    all
+}
+
+#[test]
+fn an_on_demand_subscriber_gets_one_batch_for_its_loaded_databases() {
+    let mut group = Group::new();
+    (0..3).for_each(|_| group.create());
+    let slots = group.truth().all();
+    let origin = |id| v1::FeedPosition {
+        incarnation: incarnation_to_wire(Incarnation(id)),
+        t: 0,
+        lineage: vec![0; 16].into(),
+    };
+    let start =
+        v1::SubscribeStart { all: true, on_demand: true, positions: vec![origin(1)], ..Default::default() };
+    let mut cursors = Cursors::new(Arc::clone(group.truth()), Default::default(), &start);
+    cursors.snapshot();
+    assert_eq!(cursors.news().0.len(), 1, "the catalog has just described the others");
+    let mut commit_to_all = |cursors: &mut Cursors<Sums>| {
+        slots.iter().for_each(|slot| group.commit(slot));
+        cursors.stir(Changed::Any);
+    };
+
+    commit_to_all(&mut cursors);
+    assert_eq!(next_frames(&mut cursors), [(1, 1)]);
+    cursors.resume(&origin(2));
+    commit_to_all(&mut cursors);
+    assert_eq!(next_frames(&mut cursors), [(1, 2), (2, 1), (2, 2)]);
+    cursors.unload(Incarnation(1));
+    commit_to_all(&mut cursors);
+    assert_eq!(next_frames(&mut cursors), [(2, 3)]);
+    assert_eq!(cursors.news().0.iter().map(|position| position.t).collect::<Vec<_>>(), [3; 3]);
+}

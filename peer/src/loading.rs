@@ -1,0 +1,22 @@
+//! The options of a peer that loads databases on demand (docs/design/loading.md).
+
+/// How many databases a peer keeps in memory; see [`Peer::start_on_demand`](crate::Peer::start_on_demand).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Loading {
+    /// Above this many loaded databases, the least recently used idle ones are evicted.
+    pub max_databases: usize,
+    /// While the catalog has at most this many databases, and they fit, all are loaded without waiting for a request.
+    pub preload: usize,
+    /// Whether segments are cached on disk. The peer then also reads the new roots of databases that are not loaded,
+    /// to remove excised data from that cache.
+    pub has_disk_cache: bool,
+}
+
+impl Loading {
+    /// Keeps up to `max_databases`, and loads none before its first use.
+    #[must_use]
+    pub fn up_to(max_databases: usize) -> Loading {
+        Loading { max_databases, preload: 0, has_disk_cache: false }
+    }
+}
