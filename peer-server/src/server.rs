@@ -169,7 +169,7 @@ impl PeerServer {
         let store = Some(config.store.as_str()).filter(|store| !store.is_empty());
         let transactors = config.transactors.clone();
         let roots = annals_peer::roots::published(store, transactors, identity.clone(), &config.caches())?;
-        let peer = Peer::start_with_access(
+        let peer = Peer::start_on_demand(
             annals_peer::Config {
                 transactors: config.transactors.clone(),
                 selection: config.databases.clone().map_or(Selection::All, Selection::Names),
@@ -183,6 +183,7 @@ impl PeerServer {
             identity.clone(),
             roots.clone(),
             credentials.access(),
+            complete.loading(),
         )?;
         let names = Names { id: config.id, cluster_id: config.cluster_id, endpoint };
         let server = Self::serve(server, peer, identity, names, reads, web)?;

@@ -19,7 +19,7 @@ const INDEX_TIMEOUT: Duration = Duration::from_secs(600);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Api {
-    /// Describes this server and its progress in each database that the caller can access.
+    /// Describes this server and its progress in each loaded database that the caller can access.
     #[must_use]
     pub fn status(&self, caller: &Caller) -> v1::StatusResponse {
         let databases = self.peer.databases().all();

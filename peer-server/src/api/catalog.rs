@@ -1,10 +1,8 @@
 //! The catalog of databases. Reads use this peer's copy; changes go to the transactors or to a standalone store.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_peer::Database;
-use annals_transactions::catalog::options_to_wire;
 use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
@@ -50,7 +48,7 @@ impl Api {
     /// # Errors
     /// `NOT_READY` until the peer has received the catalog.
     pub fn list_databases(&self, caller: &Caller) -> Result<v1::ListDatabasesResponse> {
-        Ok(listing(caller, &self.peer.databases().list()?))
+        Ok(listing(caller, self.peer.databases().describe_all(|name| caller.scope().includes(name))?))
     }
 
     /// Like [`Api::list_databases`], but includes the databases in the peer's stores, which it opens.
@@ -58,12 +56,15 @@ impl Api {
     /// # Errors
     /// As [`Api::list_databases`]; store errors.
     pub async fn list_all_databases(&self, caller: &Caller) -> Result<v1::ListDatabasesResponse> {
-        let mut all = self.peer.refresh_stores(DEFAULT_TIMEOUT).await?;
+        let stored = self.peer.refresh_stores(DEFAULT_TIMEOUT).await?;
+        let is_visible = |name: &str| caller.scope().includes(name);
+        let mut all: Vec<_> =
+            stored.iter().filter(|it| is_visible(&it.name)).map(|it| it.describe()).collect();
         if self.peer.is_written() {
-            all.extend(self.peer.databases().list()?);
+            all.extend(self.peer.databases().describe_all(is_visible)?);
             all.sort_by(|a, b| a.name.cmp(&b.name));
         }
-        Ok(listing(caller, &all))
+        Ok(listing(caller, all))
     }
 
     /// Like [`Api::list_databases`], but reflects every change that was acknowledged before the call. The entries have
@@ -87,17 +88,16 @@ impl Api {
         Ok(v1::ListDatabasesResponse { databases: visible.map(bare).collect() })
     }
 
-    /// Returns this peer's current basis of a database.
+    /// Returns this peer's current basis of a database, or the last reported one if it is not loaded.
     ///
     /// # Errors
     /// `ROLE_MISSING`, `DB_NOT_FOUND`.
     pub fn basis(&self, caller: &Caller, request: &v1::BasisRequest) -> Result<v1::BasisResponse> {
         caller.scope().check(&request.database)?;
-        let database = self.peer.database(&request.database)?;
-        Ok(v1::BasisResponse { database: Some(info(caller, &database)) })
+        Ok(v1::BasisResponse { database: Some(redacted(caller, self.peer.describe(&request.database)?)) })
     }
 
-    /// Like [`Api::basis`], but opens or refreshes a database that is in a store.
+    /// Like [`Api::basis`], but loads the database, or refreshes it if it is in a store.
     ///
     /// # Errors
     /// As [`Api::basis`]; store errors.
@@ -107,8 +107,9 @@ impl Api {
         request: &v1::BasisRequest,
     ) -> Result<v1::BasisResponse> {
         caller.scope().check(&request.database)?;
-        self.peer.refresh(&request.database, DEFAULT_TIMEOUT).await?;
-        self.basis(caller, request)
+        let database =
+            self.forward.unless_cut_off(self.peer.load(&request.database, DEFAULT_TIMEOUT)).await?;
+        Ok(v1::BasisResponse { database: Some(info(caller, &database)) })
     }
 
     /// Waits until this peer has reached the requested t, or the latest committed t if the request has none.
@@ -121,8 +122,8 @@ impl Api {
         let synced = async {
             match request.t {
                 Some(t) => {
-                    self.peer.refresh(&request.database, DEFAULT_TIMEOUT.max(timeout)).await?;
-                    self.peer.database(&request.database)?.reached(t, timeout).await
+                    let database = self.peer.load(&request.database, DEFAULT_TIMEOUT.max(timeout)).await?;
+                    database.reached(t, timeout).await
                 }
                 None => self.peer.sync(&request.database, timeout).await,
             }
@@ -132,20 +133,18 @@ impl Api {
     }
 }
 
-fn listing(caller: &Caller, all: &[Arc<Database>]) -> v1::ListDatabasesResponse {
-    let visible = all.iter().filter(|database| caller.scope().includes(&database.name));
-    v1::ListDatabasesResponse { databases: visible.map(|database| info(caller, database)).collect() }
+fn listing(caller: &Caller, visible: Vec<v1::DatabaseInfo>) -> v1::ListDatabasesResponse {
+    v1::ListDatabasesResponse { databases: visible.into_iter().map(|info| redacted(caller, info)).collect() }
 }
 
 pub(super) fn info(caller: &Caller, database: &Database) -> v1::DatabaseInfo {
-    let position = database.position();
-    v1::DatabaseInfo {
-        name: database.name.clone(),
-        incarnation: position.incarnation,
-        options: Some(options_to_wire(database.db().options())),
-        t: position.t,
-        // The lineage is a hash over hidden facts too, against which guesses could be tested.
-        lineage: if caller.policy(&database.name).is_none() { position.lineage } else { Bytes::new() },
-        ..v1::DatabaseInfo::default()
+    redacted(caller, database.describe())
+}
+
+fn redacted(caller: &Caller, mut info: v1::DatabaseInfo) -> v1::DatabaseInfo {
+    // The lineage is a hash over hidden facts too, against which guesses could be tested.
+    if caller.policy(&info.name).is_some() {
+        info.lineage = Bytes::new();
     }
+    info
 }

@@ -44,7 +44,7 @@ impl Api {
     }
 
     /// As [`Api::transact`], but the report has every datom that the caller may see, whatever its size. It returns once
-    /// this server has the transaction, unless that takes more than a few seconds.
+    /// reads at this server see the transaction, unless that takes more than a few seconds.
     ///
     /// # Errors
     /// As for [`Api::transact`]. If the report cannot be completed, the error has the detail `t`: the transaction is
@@ -58,15 +58,19 @@ impl Api {
         let request = v1::TransactRequest { answer_bytes: REPORT_BYTES, ..request };
         let mut response = self.transact(caller, request).await?;
         let Some(report) = &mut response.report else { return Ok(response) };
-        let committed = at_level(&name, v1::read_level::Level::AtLeastT(report.t));
-        let database = v1::DatabaseValue { incarnation: report.incarnation.clone(), ..committed };
-        let mut resolver = Resolver::for_caller(self, caller, deadline(0), None);
-        // A committed transaction must not appear to have failed only because this server lags.
-        let db = resolver.database(Some(&database)).await;
-        if wants_datoms && report.datoms.is_none() {
-            let (t, job) = (T(report.t), resolver.job("log", String::new()));
-            let datoms = self.workers.call(job, deadline(0), move || logged_datoms(&db?, t)).await;
-            report.datoms = datoms.map_err(|cause| incomplete(t, cause.message()))?;
+        let lacks_datoms = wants_datoms && report.datoms.is_none();
+        // A database that is only written to need not be loaded.
+        if lacks_datoms || !self.peer.databases().require_on_load(&report.incarnation, report.t) {
+            let committed = at_level(&name, v1::read_level::Level::AtLeastT(report.t));
+            let database = v1::DatabaseValue { incarnation: report.incarnation.clone(), ..committed };
+            let mut resolver = Resolver::for_caller(self, caller, deadline(0), None);
+            // A committed transaction must not appear to have failed only because this server lags.
+            let db = resolver.database(Some(&database)).await;
+            if lacks_datoms {
+                let (t, job) = (T(report.t), resolver.job("log", String::new()));
+                let datoms = self.workers.call(job, deadline(0), move || logged_datoms(&db?, t)).await;
+                report.datoms = datoms.map_err(|cause| incomplete(t, cause.message()))?;
+            }
         }
         if (report.tempids.len() as u64) < report.tempid_count {
             return Err(incomplete(T(report.t), "it has too many tempids"));

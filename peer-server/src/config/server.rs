@@ -3,10 +3,12 @@
 //! Programs can build a [`Config`] and its tables as literals, so those types cannot get new fields. New keys are added
 //! here instead.
 
+use std::num::NonZeroUsize;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_peer::Loading;
 use annals_transport::{JwtIssuers, Settings};
 use serde::Deserialize;
 
@@ -14,13 +16,16 @@ use super::Config;
 use crate::Result;
 
 /// The keys and tables that [`Config`] does not read.
-const OWN_KEYS: [&str; 4] = [
+const OWN_KEYS: [&str; 5] = [
     "jwt",
+    "loading",
     "http.cache_key_has_authorization",
     "web.idle_timeout_seconds",
     "web.anonymous_idle_timeout_seconds",
 ];
 const IDLE_SECONDS: RangeInclusive<u64> = 1..=3600;
+/// By default, one database is kept in memory per this much of the memory limit.
+const MEMORY_PER_DATABASE: u64 = 192 << 10;
 
 /// Every setting of a peer server.
 #[derive(Clone, Debug)]
@@ -36,6 +41,10 @@ pub struct ServerConfig {
     pub web_idle_timeout: Duration,
     /// The same for any other connection.
     pub web_anonymous_idle_timeout: Duration,
+    /// The number of databases to keep in memory. The default follows from the memory limit.
+    pub max_databases: Option<NonZeroUsize>,
+    /// A catalog of at most this many databases is loaded completely.
+    pub preload_databases: usize,
 }
 
 /// [`OWN_KEYS`], as a file has them.
@@ -45,6 +54,20 @@ struct OwnKeys {
     jwt: JwtIssuers,
     http: HttpKeys,
     web: WebKeys,
+    loading: LoadingKeys,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct LoadingKeys {
+    max_databases: Option<NonZeroUsize>,
+    preload: usize,
+}
+
+impl Default for LoadingKeys {
+    fn default() -> LoadingKeys {
+        LoadingKeys { max_databases: None, preload: 1000 }
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -102,13 +125,25 @@ impl ServerConfig {
         Err(Error::new(Code::Config, message).with("field", key))
     }
 
-    fn new(core: Config, OwnKeys { jwt, http, web }: OwnKeys) -> ServerConfig {
+    /// Converts the `[loading]` table for the peer.
+    pub(crate) fn loading(&self) -> Loading {
+        let fitting = (self.core.memory.limit_bytes() / MEMORY_PER_DATABASE).max(1);
+        let fitting = usize::try_from(fitting).unwrap_or(usize::MAX);
+        let mut loading = Loading::up_to(self.max_databases.map_or(fitting, usize::from));
+        loading.preload = self.preload_databases;
+        loading.has_disk_cache = self.core.caches().disk.is_some();
+        loading
+    }
+
+    fn new(core: Config, OwnKeys { jwt, http, web, loading }: OwnKeys) -> ServerConfig {
         ServerConfig {
             core,
             jwt,
             cache_key_has_authorization: http.cache_key_has_authorization,
             web_idle_timeout: Duration::from_secs(web.idle_timeout_seconds),
             web_anonymous_idle_timeout: Duration::from_secs(web.anonymous_idle_timeout_seconds),
+            max_databases: loading.max_databases,
+            preload_databases: loading.preload,
         }
     }
 }

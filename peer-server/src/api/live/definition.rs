@@ -78,7 +78,8 @@ impl Lens {
             let error = Error::new(Code::InvalidArgument, message).hint("use a query, or a current database");
             return Err(in_field(error, "database", None));
         }
-        let db = Resolver::for_caller(api, caller, deadline(0), None).database(Some(wanted)).await?;
+        let mut resolver = Resolver::for_caller(api, caller, deadline(0), None);
+        let db = resolver.database(Some(wanted)).await?;
         let database = api.peer.database(&wanted.name)?;
         if database.incarnation != db.incarnation() {
             return Err(Error::new(Code::NotReady, format!("database '{}' is being recreated", wanted.name)));

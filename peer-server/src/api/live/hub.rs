@@ -12,6 +12,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use annals_live::{Changes, Registry};
 use annals_peer::Database;
+use annals_peer::databases::incarnation_of;
 use annals_peer::db::{Db, Incarnation, T};
 use annals_transport::CancellationToken;
 use tokio::sync::watch;
@@ -26,10 +27,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// More new datoms than this are matched on a worker thread.
 const INLINE_DATOMS: u64 = 2048;
 
+/// A database and its backup can be served under two names, and have the same incarnation.
+type HubKey = (String, Incarnation);
+
 /// The hubs of a server.
 pub(super) struct Hubs {
-    /// A database and its backup can be served under two names, and have the same incarnation.
-    by_database: Mutex<HashMap<(String, Incarnation), Weak<Hub>>>,
+    by_database: Mutex<HashMap<HubKey, Weak<Hub>>>,
     used_bytes: Arc<AtomicUsize>,
 }
 
@@ -69,10 +72,17 @@ impl Hubs {
             has_failed: CancellationToken::new(),
             used_bytes: self.used_bytes.clone(),
         });
-        hubs.retain(|_, hub| hub.strong_count() > 0);
-        hubs.insert(key, Arc::downgrade(&hub));
-        tokio::spawn(supervise(api.clone(), Arc::downgrade(&hub), hub.has_failed.clone()));
+        hubs.insert(key.clone(), Arc::downgrade(&hub));
+        tokio::spawn(supervise(api.clone(), key, Arc::downgrade(&hub), hub.has_failed.clone()));
         hub
+    }
+
+    /// Removes a hub whose task has ended, unless another one has replaced it.
+    fn remove(&self, key: &HubKey, hub: &Weak<Hub>) {
+        let mut hubs = self.by_database.lock().unwrap_or_else(PoisonError::into_inner);
+        if hubs.get(key).is_some_and(|known| known.ptr_eq(hub)) {
+            hubs.remove(key);
+        }
     }
 
     pub(super) fn views(&self) -> usize {
@@ -134,12 +144,13 @@ impl Hub {
     }
 }
 
-async fn supervise(api: Arc<Api>, hub: Weak<Hub>, has_failed: CancellationToken) {
+async fn supervise(api: Arc<Api>, key: HubKey, hub: Weak<Hub>, has_failed: CancellationToken) {
     // Also if this task panics.
     let _guard = has_failed.drop_guard();
     if let (Err(error), Some(hub)) = (api.forward.unless_cut_off(follow(&api, &hub)).await, hub.upgrade()) {
         *hub.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
     }
+    api.live.hubs.remove(&key, &hub);
 }
 
 /// Advances the hub for as long as it has streams.
@@ -173,11 +184,12 @@ async fn follow(api: &Api, weak: &Weak<Hub>) -> Result<()> {
 /// The newest value of `database`, if that is still the one that the peer updates.
 async fn still_served(api: &Api, database: &Arc<Database>) -> Result<Db> {
     api.peer.refresh(&database.name, BASIS_TIMEOUT).await?;
-    let (current, name) = (api.peer.database(&database.name)?, &database.name);
-    if current.incarnation != database.incarnation {
+    let name = &database.name;
+    // A new database of that name may not be loaded.
+    if incarnation_of(&api.peer.describe(name)?.incarnation) != Some(database.incarnation) {
         return Err(recreated(name));
     }
-    match Arc::ptr_eq(&current, database) {
+    match Arc::ptr_eq(&api.peer.database(name)?, database) {
         true => Ok(database.db()),
         false => Err(Error::new(Code::NotReady, format!("this peer server has reloaded database '{name}'"))),
     }

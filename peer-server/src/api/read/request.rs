@@ -125,6 +125,8 @@ pub struct Resolver<'a> {
     /// The policy of each database in `read`.
     policies: Vec<Option<PolicyBasis>>,
     dependencies: Dependencies,
+    /// Keeps the resolved databases from being evicted, so that the request can look them up again.
+    held: Vec<Arc<Database>>,
     /// The name of the first database that was resolved.
     first: String,
     speculates: bool,
@@ -150,6 +152,7 @@ impl<'a> Resolver<'a> {
             read: Vec::new(),
             policies: Vec::new(),
             dependencies: Dependencies::default(),
+            held: Vec::new(),
             first: String::new(),
             speculates: false,
             within: "database".to_owned(),
@@ -295,6 +298,7 @@ impl<'a> Resolver<'a> {
         if self.read.is_empty() {
             self.first.clone_from(&wanted.name);
         }
+        self.held.push(database.clone());
         self.read.push((database.incarnation, db.basis()));
         self.dependencies.databases.push(Dependency {
             incarnation: database.incarnation,
@@ -354,7 +358,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// Looks up the database in the local catalog. A lagging peer may not have it yet, or may still have an earlier
-    /// database of that name, so on a miss the peer catches up first.
+    /// database of that name, or the database may not be loaded. On a miss, the peer therefore catches up first.
     async fn known(&self, wanted: &v1::DatabaseValue) -> Result<Arc<Database>> {
         let peer = &self.api.peer;
         // A read at a fixed t needs no later transactions from a store, but must learn of new indexes and excisions.
@@ -377,7 +381,10 @@ impl<'a> Resolver<'a> {
             return here;
         }
         match (peer.synced(&wanted.name, self.wait()).await, here) {
-            (Err(error), Err(unknown)) if error.code() != Code::DbNotFound => Err(unknown),
+            // A load needs a transactor, but no leader.
+            (Err(error), Err(unknown)) if error.code() != Code::DbNotFound => {
+                peer.database(&wanted.name).ok().filter(is_meant).ok_or(unknown)
+            }
             (there, _) => there,
         }
     }

@@ -115,7 +115,8 @@ fn the_definitions_have_every_key_and_no_other() {
             }
             let mut known = kind.known(table);
             match table.name {
-                "" => defined.retain(|name| !name.contains('.')),
+                // `ServerConfig` reads `[loading]` separately.
+                "" => defined.retain(|name| !name.contains('.') && name != "loading"),
                 // One type reads both tables, and rejects these two keys later.
                 "jwt" => known.retain(|name| name != "name" && name != "issuers"),
                 "jwt.issuers" => known.retain(|name| defined.contains(name)),

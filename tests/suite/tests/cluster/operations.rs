@@ -4,6 +4,7 @@ mod access_table;
 mod commands;
 mod follow;
 mod live_streams;
+mod loading;
 mod metrics;
 mod plant;
 mod recovery;

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use annals_client::{Client, Profile};
-use annals_peer_server::PeerServer;
+use annals_peer_server::{PeerServer, ServerConfig};
 use annals_suite::harness::{Folder, PATIENCE};
 use annals_transactor::config::Config;
 use annals_transactor::engine::db::DbEngine;
 use annals_transactor::node::{Node, process};
-use annals_transport::{Authority, Channel, Identity, Role, TlsFiles, TlsIdentity};
+use annals_transport::{Authority, Channel, Identity, Role, Settings, TlsFiles, TlsIdentity};
 
 pub(crate) const CLUSTER: &str = "plant";
 
@@ -90,8 +90,9 @@ impl Cluster {
             "cluster_id = '{CLUSTER}'\nid = 'peer'\nlisten = '127.0.0.1:0'\ntransactors = {addresses:?}\n\
              health_listen = '{probe}'\n{store}{tls}{peer_tables}"
         );
-        let config = annals_peer_server::Config::load(folder.write("peer.toml", text).as_ref());
-        let peer = PeerServer::start(config.expect("a configuration")).await.expect("a peer server");
+        let settings = Settings::file(folder.write("peer.toml", text).as_ref()).expect("a file");
+        let config = ServerConfig::of(&settings).expect("a configuration");
+        let peer = PeerServer::start_configured(config).await.expect("a peer server");
         peer.ready().await.expect("it follows");
         let admin = Identity::client(CLUSTER, "admin", &[Role::Admin]).expect("a name");
         let admin = authority.issue(&admin, &[], folder.path(), "admin").expect("a certificate");

@@ -21,6 +21,7 @@ pub(crate) const PEER_SERVER: &[Table] = &[
     table("queries", "Resources that all [large queries](large-queries.md) share.", QUERIES),
     table("live", "Limits on [live queries](live-queries.md).", LIVE),
     table("memory", "See [Overload](overload.md#memory).", PEER_MEMORY),
+    table("loading", "Which databases are [kept in memory](design/loading.md).", LOADING),
     table("quotas", "The [limits of each principal](overload.md#quotas) at this peer server.", QUOTAS),
     Table {
         name: "principals",
@@ -84,6 +85,23 @@ const PEER_MEMORY: &[Definition] = &[optional(
      its cgroup, or the memory of the host",
 )
 .unit("bytes")];
+
+const LOADING: &[Definition] = &[
+    optional(
+        "max_databases",
+        "The number of databases to keep in memory. Defaults to one per 192 KiB of `memory.limit`",
+    )
+    .unit("databases")
+    .exceeded("The least recently used idle database is evicted"),
+    optional(
+        "preload",
+        "While the server serves at most this many databases, and at most `max_databases`, it loads all of them, and \
+         can read them while no transactor is reachable",
+    )
+    .default("1000")
+    .unit("databases")
+    .exceeded("A database is loaded on first use"),
+];
 
 const QUOTAS: &[Definition] = &[
     optional("concurrency", "The maximum number of reads that run at once")
