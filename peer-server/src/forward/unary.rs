@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use annals_edn::Code;
 use annals_transport::Caller;
-use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::access_service_client::AccessServiceClient;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
@@ -128,7 +127,7 @@ impl Forward {
         request: &v1::DeleteDatabaseRequest,
         deadline: Instant,
     ) -> Result<v1::DeleteDatabaseResponse> {
-        let incarnation = self.peer.database(&request.name).ok().map(|database| database.incarnation);
+        let incarnation = self.peer.describe(&request.name).ok().map(|database| database.incarnation);
         let applied = MaybeApplied::default();
         let send = |channel, attempt| {
             let attempt = caller.attach(attempt, &request.name);
@@ -136,9 +135,7 @@ impl Forward {
         };
         match self.call(request, deadline, send).await {
             Err(status) if applied.remains() && from_status(&status).code() == Code::DbNotFound => {
-                Ok(v1::DeleteDatabaseResponse {
-                    incarnation: incarnation.map(incarnation_to_wire).unwrap_or_default(),
-                })
+                Ok(v1::DeleteDatabaseResponse { incarnation: incarnation.unwrap_or_default() })
             }
             response => response.map_err(error_of),
         }

@@ -259,7 +259,7 @@ impl<E: Engine> Cursors<E> {
             match tip.root {
                 // Deferred until the subscriber has the transactions that the root covers.
                 Some(root) if cursor.at.is_some_and(|(t, _)| root.covers_t > t) => {
-                    drop(self.untold.insert(id))
+                    self.untold.insert(id);
                 }
                 Some(root) => roots.push(behind(id, &root)),
                 None => {}
