@@ -236,10 +236,12 @@ impl Store {
             let (hashes, heights): (Vec<_>, Vec<_>) =
                 waiting.drain(waiting.len().saturating_sub(AT_A_TIME)..).unzip();
             for ((segment, hash), height) in self.port.get(&hashes)?.iter().zip(hashes).zip(heights) {
-                if !matches!(
-                    (&**segment, height),
-                    (Segment::Root(..), u8::MAX) | (Segment::Inner(_), ..u8::MAX)
-                ) {
+                let is_expected = match **segment {
+                    Segment::Root(..) => height == u8::MAX,
+                    Segment::Inner(_) => height < u8::MAX,
+                    _ => false,
+                };
+                if !is_expected {
                     let message = format!("segment {hash} is not of the expected kind");
                     return Err(Error::new(Code::DataLoss, message).with("segment", hash));
                 }

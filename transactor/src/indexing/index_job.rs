@@ -26,6 +26,9 @@ pub(super) const MAX_JOBS: usize = 128;
 /// The time for a follower to apply what the leader has committed.
 const CATCH_UP: Duration = Duration::from_secs(5);
 
+/// A database, and the root that its job has published.
+pub(super) type Outcome<E> = (Arc<DatabaseSlot<E>>, Result<RootRef, Error>);
+
 /// The state of the job of one database.
 struct Job<E: Engine> {
     slot: Arc<DatabaseSlot<E>>,
@@ -40,7 +43,7 @@ struct Job<E: Engine> {
 pub(super) async fn build<E: Engine>(
     group: &GroupMember<E>,
     slots: impl IntoIterator<Item = Arc<DatabaseSlot<E>>>,
-) -> Vec<(Arc<DatabaseSlot<E>>, Result<RootRef, Error>)> {
+) -> Vec<Outcome<E>> {
     let (begun, shared) = (Instant::now(), group.index_jobs());
     let claim = |slot: Arc<DatabaseSlot<E>>| {
         let (claim, base) = (shared.claim(slot.incarnation)?, slot.root());

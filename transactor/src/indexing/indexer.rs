@@ -12,17 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_db::Incarnation;
-use annals_edn::Error;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::adoption::{adopt, truncate_log};
-use super::index_job::{MAX_JOBS, build};
+use super::index_job::{MAX_JOBS, Outcome, build};
 use super::segment_quorum;
 use crate::config::IndexConfig;
 use crate::engine::Engine;
 use crate::group::GroupMember;
-use crate::machine::RootRef;
 use crate::replica::changes::Changed;
 use crate::replica::committed::DatabaseSlot;
 use crate::replica::ledger::Class;
@@ -181,7 +179,7 @@ fn is_behind<E: Engine>(slot: &DatabaseSlot<E>) -> bool {
 }
 
 /// Logs the first success and the first failure of a batch, each with the number of jobs that had this outcome.
-fn report<E: Engine>(outcomes: &[(Arc<DatabaseSlot<E>>, Result<RootRef, Error>)]) {
+fn report<E: Engine>(outcomes: &[Outcome<E>]) {
     let (published, failed): (Vec<_>, Vec<_>) = outcomes.iter().partition(|(_, outcome)| outcome.is_ok());
     if let Some((slot, Ok(root))) = published.first() {
         let jobs = published.len();

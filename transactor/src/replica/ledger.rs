@@ -234,8 +234,8 @@ mod tests {
                 large.clone().map(|(id, it)| (end - it[0].0, Incarnation(id))).collect();
             pinning.sort_by(|a, b| b.cmp(a));
             assert_eq!(Vec::from_iter(ledger.pinning(Class::Large, 0)), pinning);
-            assert_eq!(ledger.load(Class::Large), large.map(|(_, novelty)| sum(novelty)).sum());
-            assert_eq!(ledger.bytes(), model.iter().map(|novelty| sum(novelty)).sum());
+            assert_eq!(ledger.load(Class::Large), large.map(|(_, novelty)| sum(novelty)).sum::<u64>());
+            assert_eq!(ledger.bytes(), model.iter().map(|novelty| sum(novelty)).sum::<u64>());
         }
     }
 }
