@@ -288,7 +288,7 @@ impl Engine for DbEngine {
 
     fn build_all(&self, jobs: &[(Db, IndexJob)]) -> Vec<Result<RootRef, Error>> {
         let built = match self.store() {
-            Ok(store) => in_parts(jobs, store.concurrency(), |jobs| batch::build(store, jobs)),
+            Ok(store) => in_parts(jobs, batch::threads(store, jobs.len()), |jobs| batch::build(store, jobs)),
             Err(error) => return vec![Err(error); jobs.len()],
         };
         // This thread may now be idle, and the allocator would keep the buffers of the jobs.

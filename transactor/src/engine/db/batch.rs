@@ -10,6 +10,9 @@ use crate::engine::IndexJob;
 use crate::engine::job_progress::JobProgress;
 use crate::machine::RootRef;
 
+/// Fewer jobs would share too few syncs.
+const MIN_JOBS_PER_THREAD: usize = 16;
+
 /// The segments of a batch. Its roots are written last, once everything that they refer to is durable.
 struct Batch<'a> {
     sink: &'a mut dyn SegmentSink,
@@ -24,6 +27,12 @@ struct JobSink<'a, 'b> {
     progress: &'a JobProgress,
     /// A job flushes before it writes its root.
     is_root_next: bool,
+}
+
+/// The number of threads for a batch of `jobs`. Even on two cores, one can compute while another waits for a sync.
+pub(super) fn threads(store: &Store, jobs: usize) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    (jobs / MIN_JOBS_PER_THREAD).min((cores / 2).max(2)).max(store.concurrency())
 }
 
 /// Returns a result for each job, in order. The segments of those that succeeded are durable.
