@@ -233,12 +233,14 @@ impl<E: Engine> Replica<E> {
         slot.begin_line(tip);
         slot.strand(false);
         self.cover(&mut inner, &slot, root.covers_t);
-        if self.engine.has_excised(&before.value) {
+        if stranded || self.engine.has_excised(&before.value) {
             slot.ring().forget_covered();
         }
         inner.adopted.insert(incarnation, root);
         inner.note_root(&slot);
         inner.unchecked.extend(stranded.then_some(incarnation));
+        // The database may now be readable, or in the class of another scheduler.
+        self.committed.moved([incarnation]);
         Ok(())
     }
 

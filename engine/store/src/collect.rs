@@ -54,6 +54,8 @@ pub(crate) struct Claims {
     claimed: Mutex<Claimed>,
     /// held shared while a root is copied here, because the copy relies on existing segments
     bringing: RwLock<()>,
+    /// held during a collection, because a second one would release claims on which the first relies
+    collecting: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -156,6 +158,7 @@ impl Store {
     /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` if a root is incomplete, so that its segments cannot be determined;
     /// `NOT_READY` if a copy that began later takes long; backend errors.
     pub fn collect(&self, roots: &[Hash], quiet: Duration, dry_run: bool) -> Result<Option<Collected>> {
+        let _alone = self.claims.collecting.lock().unwrap_or_else(PoisonError::into_inner);
         if self.claims.bringing.try_write().is_err() {
             return Ok(None);
         }

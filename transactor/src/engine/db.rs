@@ -318,7 +318,9 @@ impl Engine for DbEngine {
         root: &RootRef,
         name: &str,
     ) -> Result<Db, Error> {
-        let value = Db::open(self.published(incarnation, root)?);
+        let base = self.published(incarnation, root)?;
+        log_purge_failure(self.store()?.tidy(&base));
+        let value = Db::open(base);
         self.register_root(incarnation, root, name)?;
         Ok(value)
     }

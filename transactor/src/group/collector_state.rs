@@ -18,6 +18,8 @@ pub struct CollectorState {
     /// How long segments are kept after the last root that references them was live.
     pub(crate) retention: Duration,
     started: Instant,
+    /// Held during a collection.
+    pub(crate) collecting: Mutex<()>,
     /// When each root was last observed to be live.
     seen: Mutex<HashMap<RootHash, Instant>>,
     /// Roots that were published and retired between two refreshes. They may never have been stored on this member; if
@@ -30,6 +32,7 @@ impl CollectorState {
         Self {
             retention: Duration::from_secs(config.retain_seconds),
             started: Instant::now(),
+            collecting: Mutex::default(),
             seen: Mutex::default(),
             missed: Mutex::default(),
         }

@@ -1,6 +1,6 @@
 //! The state that the index jobs of one member share. The tasks that run them are in `indexing`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -25,6 +25,8 @@ pub(crate) struct IndexJobs {
     running: Mutex<BTreeSet<Incarnation>>,
     /// The databases for whose index a caller is waiting.
     requested: Mutex<BTreeSet<Incarnation>>,
+    /// The number of each root that is not adopted yet, and for which a sweep of the log has begun.
+    swept: Mutex<BTreeMap<Incarnation, u64>>,
     /// When the last snapshot was requested, and whether a root has been adopted since.
     snapshot: Mutex<(Option<Instant>, bool)>,
     /// Signals that roots were adopted.
@@ -46,6 +48,7 @@ impl Default for IndexJobs {
             for_leader: Semaphore::new(2),
             running: Mutex::default(),
             requested: Mutex::default(),
+            swept: Mutex::default(),
             snapshot: Mutex::default(),
             adopted: Notify::new(),
             published: Durations::default(),
@@ -69,6 +72,10 @@ impl IndexJobs {
 
     pub(crate) fn requested(&self) -> MutexGuard<'_, BTreeSet<Incarnation>> {
         lock(&self.requested)
+    }
+
+    pub(crate) fn swept(&self) -> MutexGuard<'_, BTreeMap<Incarnation, u64>> {
+        lock(&self.swept)
     }
 
     /// Records that a snapshot would allow more of the log to be purged.

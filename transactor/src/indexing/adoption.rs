@@ -28,16 +28,22 @@ pub(crate) async fn adopt<E: Engine>(group: &GroupMember<E>, slots: &[Arc<Databa
     };
     let roots = slots.iter().filter_map(|slot| Some((slot.clone(), slot.root()?))).filter(is_new);
     let (roots, early): (Vec<_>, Vec<_>) = roots.partition(|(slot, root)| slot.t() >= root.covers_t);
-    let (mut renewed, mut all, mut excised) = (BTreeSet::new(), early.is_empty(), false);
+    // The value of a stranded database does not tell whether its root omits excised data.
+    let excising =
+        roots.iter().filter(|(slot, _)| slot.is_stranded() || engine.has_excised(&slot.tip().value));
+    let excising: Vec<_> = excising.map(|(slot, root)| (slot.incarnation, root.number)).collect();
+    // This comes first, because nothing records that the log has such data once the root is adopted.
+    if excising.iter().any(|(id, number)| group.index_jobs().swept().get(id) != Some(number)) {
+        raft.begin_sweep().await;
+        group.index_jobs().swept().extend(excising);
+    }
+    let (mut renewed, mut all) = (BTreeSet::new(), early.is_empty());
     for some in roots.chunks(BATCH) {
-        let excises: Vec<_> = some.iter().map(|(slot, _)| engine.has_excised(&slot.tip().value)).collect();
-        for (((slot, _), excises), adopted) in
-            some.iter().zip(excises).zip(adopt_batch(group, some.to_vec()).await)
-        {
+        for ((slot, _), adopted) in some.iter().zip(adopt_batch(group, some.to_vec()).await) {
             match adopted {
                 Ok(()) => {
                     renewed.insert(slot.incarnation);
-                    excised |= excises;
+                    group.index_jobs().swept().remove(&slot.incarnation);
                 }
                 Err(error) => {
                     all = false;
@@ -54,9 +60,6 @@ pub(crate) async fn adopt<E: Engine>(group: &GroupMember<E>, slots: &[Arc<Databa
             Ok(())
         };
         drop(blocking(group, look).await);
-    }
-    if excised {
-        raft.begin_sweep().await;
     }
     if !renewed.is_empty() {
         group.index_jobs().want_snapshot();

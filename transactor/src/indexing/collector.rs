@@ -69,6 +69,8 @@ pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) ->
     }
     let is_local = group.store().is_local();
     let min_age = if is_local { state.retention } else { state.retention.max(SHARED_STORE_MIN_AGE) };
+    // Taken before the roots are read, because a collection releases the claims on those that it has seen.
+    let _alone = state.collecting.lock().await;
     for _ in 0..START_ATTEMPTS {
         let ((roots, _), store) = (refresh(group).await, group.store().clone());
         match blocking(group, move || store.collect_garbage(&roots, min_age, dry_run)).await? {

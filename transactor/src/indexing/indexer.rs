@@ -201,7 +201,6 @@ async fn maintain<E: Engine>(group: &GroupMember<E>, sweeps: &watch::Sender<bool
     loop {
         changes.take();
         let complete = segment_quorum::complete(group).await;
-        truncate_log(group, false).await;
         let keeps = replica.keeps_dropped();
         dropped = dropped.filter(|_| keeps).or_else(|| keeps.then(Instant::now));
         if is_due(dropped) {
@@ -209,7 +208,16 @@ async fn maintain<E: Engine>(group: &GroupMember<E>, sweeps: &watch::Sender<bool
             dropped = None;
         }
         let sweeping = raft.is_sweeping();
-        match raft.is_swept().await {
+        let is_swept = match sweeping {
+            // Advancing a sweep takes a snapshot, so it has the same pace.
+            true => {
+                group.index_jobs().want_snapshot();
+                group.index_jobs().take_snapshot_turn(group.committed().count()) && raft.is_swept().await
+            }
+            false => true,
+        };
+        truncate_log(group, false).await;
+        match is_swept {
             true if sweeping => {
                 // The snapshot is newer than the root that omits the excised data.
                 replica.forget_snapshots();
