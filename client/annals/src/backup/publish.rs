@@ -61,6 +61,7 @@ impl Publication {
             Error::new(Code::DbNotFound, format!("the database '{}' has been deleted", self.database.name))
                 .hint(format!("its published copy stays readable until you delete {}", self.to))
         })?;
+        goal.failure().cloned().map_or(Ok(()), Err)?;
         let is_check_due = self.last_check.elapsed() >= CHECK_INTERVAL;
         let mut new = None;
         if goal.t > self.database.t || is_check_due {

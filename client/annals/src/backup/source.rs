@@ -133,7 +133,9 @@ impl Source {
         new: &mut Vec<Copied>,
     ) -> Result<(), Error> {
         let mut databases = self.databases(seen).await?;
-        databases.retain(|it| seen.copied_up_to.get(&it.incarnation).is_none_or(|t| *t < it.t));
+        databases.retain(|it| {
+            it.failure().is_some() || seen.copied_up_to.get(&it.incarnation).is_none_or(|t| *t < it.t)
+        });
         let (mut reached, mut failure) = (Vec::new(), None);
         let collect = |database: &SourceDatabase, result: Result<Copied, Error>| {
             match result {
@@ -307,6 +309,16 @@ fn stored_databases(
     }
     found.sort_by(|x, y| x.name.cmp(&y.name));
     Ok(found)
+}
+
+impl SourceDatabase {
+    /// Why the database cannot be read, in which case its t is unknown.
+    pub(super) fn failure(&self) -> Option<&Error> {
+        match &self.index {
+            Index::Missing(error) if !is_empty_or_deleted(error) => Some(error),
+            _ => None,
+        }
+    }
 }
 
 /// All databases of `store`. One that is empty or has lost its newest files is [`Index::Missing`].
