@@ -35,6 +35,8 @@ pub(crate) struct Entry {
     lineage: Lineage,
     /// The newest t that this peer has acknowledged to a writer while the database was not loaded.
     pub(super) acknowledged_t: AtomicU64,
+    /// The floor when the subscription began. Its snapshot need not include later transactions.
+    earlier_floor: u64,
     /// The newest published root.
     pub(crate) root: Option<PublishedRoot>,
     /// The database is in memory, or is being loaded.
@@ -62,6 +64,11 @@ impl Catalog {
         self.by_name.get(name).filter(|database| database.is_readable())
     }
 
+    /// Records what the snapshot of a new subscription must include.
+    pub(crate) fn begin_subscription(&mut self) {
+        self.entries.values_mut().for_each(|entry| entry.earlier_floor = entry.floor());
+    }
+
     /// The known databases that an update drops, or that a snapshot omits.
     pub(crate) fn missing(&self, update: &v1::CatalogUpdate) -> Vec<Incarnation> {
         if !update.snapshot || self.entries.is_empty() {
@@ -82,8 +89,9 @@ impl Catalog {
     ) -> Option<Incarnation> {
         let known = self.incarnation(&info.name)?;
         // The transactor checks the history of a readable database, because it has the position.
-        let has_diverged =
-            || is_current && info.t < self.entries[&known].floor() && self.readable(&info.name).is_none();
+        let has_diverged = || {
+            is_current && info.t < self.entries[&known].earlier_floor && self.readable(&info.name).is_none()
+        };
         (known != id || has_diverged()).then_some(known)
     }
 
@@ -151,6 +159,7 @@ impl Entry {
             t: 0,
             lineage: Lineage::default(),
             acknowledged_t: AtomicU64::new(0),
+            earlier_floor: 0,
             root: None,
             is_wanted: false,
             error: None,

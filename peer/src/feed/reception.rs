@@ -94,6 +94,7 @@ impl Reception {
     pub(super) fn begin(&mut self) -> Vec<v1::FeedPosition> {
         self.outgoing = Outgoing::default();
         self.is_confirmed = None;
+        self.databases.write().begin_subscription();
         self.reads.pass(u32::MAX);
         self.asked.clear();
         self.anew = self.lagging.iter().filter(|(_, lag)| lag.stuck).map(|(id, _)| *id).collect();
