@@ -57,11 +57,11 @@ impl Account {
         *self.lock().current_load()
     }
 
-    /// Remembers a cancellation. A resend does not extend it.
+    /// Remembers a cancellation. A resend extends it, because the clients of earlier releases resend until they time out.
     pub(super) fn cancelled(&self, key: RequestKey, by: Arc<str>) {
-        if self.canceller(key).is_none() {
-            self.lock().cancelled.push_back((key, by, Instant::now() + CANCELLED_FOR));
-        }
+        let mut history = self.lock();
+        history.cancelled.retain(|(other, ..)| *other != key);
+        history.cancelled.push_back((key, by, Instant::now() + CANCELLED_FOR));
     }
 
     /// Who has recently cancelled the transaction with this key.

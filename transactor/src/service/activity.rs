@@ -59,7 +59,11 @@ impl<E: Engine> Service<E> {
             Some(id) => (self.with_id(caller, id)?, MAX_DETAILED, MAX_DETAIL_BYTES),
         };
         Ok(v1::ServerReport {
-            transactions: visible.iter().take(max_count).map(|one| describe(one, text_bytes)).collect(),
+            transactions: visible
+                .iter()
+                .take(max_count)
+                .map(|one| describe(caller, one, text_bytes))
+                .collect(),
             omitted_queries: visible.len().saturating_sub(max_count) as u64,
             ..self.report()
         })
@@ -72,7 +76,7 @@ impl<E: Engine> Service<E> {
         for transaction in self.with_id(caller, id)? {
             let Some(outcome) = self.group.parts().intake.cancel(&transaction, &by) else { continue };
             note_database(&transaction.database);
-            let listed = describe(&transaction, MAX_LISTED_BYTES);
+            let listed = describe(caller, &transaction, MAX_LISTED_BYTES);
             tracing::info!(id = listed.id, principal = listed.principal, by, "transaction cancelled");
             marked.push((listed, transaction.is_running, outcome));
         }
@@ -108,7 +112,8 @@ impl<E: Engine> Service<E> {
         let principal = caller.principal();
         let mut all = self.group.parts().intake.transactions(|name| caller.scope().includes(name), min_wait);
         all.retain(|one| {
-            one.principal.as_ref() == Some(principal.id()) || principal.has_for(Role::Admin, &one.database)
+            let is_own = one.principal.as_ref() == Some(principal.id());
+            principal.has_for(if is_own { Role::Writer } else { Role::Admin }, &one.database)
         });
         all.sort_by_key(|one| Reverse(one.elapsed));
         all
@@ -214,11 +219,13 @@ fn usage_of<E: Engine>(group: &GroupMember<E>, slot: &DatabaseSlot<E>) -> v1::Da
     }
 }
 
-fn describe(transaction: &Cancellable, text_bytes: usize) -> v1::RunningQuery {
+fn describe(caller: &Caller, transaction: &Cancellable, text_bytes: usize) -> v1::RunningQuery {
     let state =
         if transaction.is_cancelled { v1::QueryState::Stopping } else { state(transaction.is_running) };
     let data = &transaction.request.tx_data;
     let text = match transaction.request.format {
+        // Another credential of the same principal may have written what this one cannot read.
+        _ if caller.policy(&transaction.database).is_some() => format!("<{} bytes>", data.len()),
         DataFormat::Text if data.len() <= text_bytes => String::from_utf8_lossy(data).into_owned(),
         DataFormat::Text => format!("{}…", String::from_utf8_lossy(&data[..text_bytes])),
         // Like the arguments of a query, values are not shown.
