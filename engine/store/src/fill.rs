@@ -33,7 +33,7 @@ pub(crate) struct Filling {
 pub(crate) struct Turn<'a>(&'a Filling, &'a [Hash]);
 
 impl Filling {
-    /// Waits until nobody else is copying any of `roots`.
+    /// Waits until no other thread is copying any of `roots`.
     pub(crate) fn enter<'a>(&'a self, roots: &'a [Hash]) -> Turn<'a> {
         let running = self.roots.lock().unwrap_or_else(PoisonError::into_inner);
         let running =

@@ -1,6 +1,6 @@
 //! Statistics by query shape, in bounded memory.
 //!
-//! A text is redacted only when it is first seen, in any database. While its shape is kept,
+//! A query string is redacted only when it is first seen, in any database. While its shape is kept,
 //! recording a job takes one hash and two lookups.
 
 use std::collections::HashMap;

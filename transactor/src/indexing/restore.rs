@@ -34,7 +34,7 @@ impl<E: Engine> GroupMember<E> {
         let (jobs, id) = (self.index_jobs(), slot.incarnation);
         let is_indexed = || slot.root().is_some_and(|root| root.covers_t >= t);
         while !is_indexed() {
-            // Whoever gets the turn also serves the callers that wait for it.
+            // The caller that gets the turn also serves those that wait for it.
             jobs.requested().insert(id);
             let class = self.committed().usage().ledger().class(id);
             let turn = jobs.turn(class).await;

@@ -104,7 +104,7 @@ impl<E: Engine> Workers<E> {
     pub(super) fn stop(&self) {
         let mut pool = self.lock();
         pool.stopped = true;
-        // The timer thread wakes by itself.
+        // The timer thread wakes at its timeout.
         pool.idle.iter().for_each(Thread::unpark);
         self.task.iter().for_each(Notify::notify_one);
     }
@@ -216,7 +216,7 @@ impl<E: Engine> Pool<E> {
         if self.blocked == 0 { self.lanes.start(now) } else { None }
     }
 
-    /// Whether a thread wakes by itself no later than `due`.
+    /// Whether the timeout of a thread expires no later than `due`.
     fn is_timed(&self, due: Instant) -> bool {
         self.timer.as_ref().is_some_and(|(_, until)| *until <= due)
     }
