@@ -43,7 +43,9 @@ impl Activity {
     pub fn record(&self, job: &Job, error: Option<&Error>) {
         let time = job.server_time();
         self.shapes.record(job, time, error.is_some());
-        self.databases.record(&job.work.database, time);
+        if let Some(incarnation) = job.incarnation {
+            self.databases.record(&job.work.database, incarnation, time);
+        }
         if self.exceeds_threshold(time) {
             self.slow_log.write(job, time, error, self.config.literals);
         }

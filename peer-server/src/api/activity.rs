@@ -12,6 +12,7 @@ use annals_transport::client::ServerCall;
 use annals_transport::context::{note_database, note_query};
 use annals_transport::server::log_level;
 use annals_transport::{Caller, RequestId, Role};
+use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
@@ -82,8 +83,12 @@ impl Api {
         if !named.is_empty() {
             caller.scope().check(named)?;
         }
-        let mut databases = self.workers.activity().databases().usage(named);
-        databases.retain(|database| caller.scope().includes(&database.name));
+        let mut usage = self.workers.activity().databases().usage(named);
+        usage.retain(|(incarnation, usage)| {
+            let is_current = |info: v1::DatabaseInfo| info.incarnation == incarnation_to_wire(*incarnation);
+            caller.scope().includes(&usage.name) && self.peer.describe(&usage.name).is_ok_and(is_current)
+        });
+        let databases = usage.into_iter().map(|(_, usage)| usage).collect();
         let own = v1::ServerReport { databases, ..self.empty_report() };
         Ok(self.with_others(caller, Inquiry::Usage(named), own, request.whole_cluster).await)
     }

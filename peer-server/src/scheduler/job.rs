@@ -9,6 +9,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
+use annals_peer::db::Incarnation;
 use annals_peer::query::Explanation;
 use annals_transport::process::memory::Held;
 use annals_transport::{Caller, Scope};
@@ -90,6 +91,8 @@ pub struct JobData {
     changed: Notify,
     planner: OnceLock<Planner>,
     final_plan: OnceLock<Explanation>,
+    /// The identity of the main database, if the request has resolved it.
+    pub(crate) incarnation: Option<Incarnation>,
     /// The memory that is reserved for parsing the request.
     pub(super) request_memory: Held,
     /// The scheduler and the principal's quota, from the time that the job is queued.
@@ -100,6 +103,11 @@ impl Job {
     /// Creates a job that is not yet queued.
     #[must_use]
     pub fn new(work: Work) -> Job {
+        Job::reading(work, None)
+    }
+
+    /// Like [`Job::new`], with the identity of its main database.
+    pub(crate) fn reading(work: Work, incarnation: Option<Incarnation>) -> Job {
         static NEXT_ID: LazyLock<AtomicU64> = LazyLock::new(|| RandomState::new().hash_one(0).into());
         Job(Arc::new(JobData {
             id: JobId(NEXT_ID.fetch_add(1, Relaxed)),
@@ -112,6 +120,7 @@ impl Job {
             changed: Notify::new(),
             planner: OnceLock::new(),
             final_plan: OnceLock::new(),
+            incarnation,
             request_memory: Held::current(),
             scheduled: OnceLock::new(),
         }))

@@ -61,7 +61,8 @@ impl<'a> Evaluator<'a> {
     ) -> Result<R> {
         let deadline = Instant::now() + Duration::from_millis(self.api.live.limits.timeout_ms) + JOB_MARGIN;
         let (caller, database) = (self.caller.clone(), self.database.to_owned());
-        let job = Job::new(Work { caller, operation, database, text, deadline });
+        let incarnation = self.api.peer.database(self.database).ok().map(|database| database.incarnation);
+        let job = Job::reading(Work { caller, operation, database, text, deadline }, incarnation);
         let runner = Runner { api: self.api.clone(), job: job.clone() };
         self.api.workers.call(job, deadline, move || work(&runner)).await
     }

@@ -188,7 +188,8 @@ impl<'a> Resolver<'a> {
     /// Creates a job of this request, which is attributed to the first database that the request reads.
     pub(crate) fn job(&self, operation: &'static str, text: String) -> Job {
         let (caller, database) = (self.caller.clone(), self.first.clone());
-        Job::new(Work { caller, operation, database, text, deadline: self.deadline })
+        let incarnation = self.read.first().map(|(incarnation, _)| *incarnation);
+        Job::reading(Work { caller, operation, database, text, deadline: self.deadline }, incarnation)
     }
 
     /// Whether any value resolved so far has speculative transactions.

@@ -69,6 +69,20 @@ async fn a_slow_transaction_delays_only_its_database_until_it_is_cancelled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recreated_database_does_not_inherit_query_totals() {
+    let folder = Folder::serving(&[]);
+    let root = User::new(&folder, "root", Role::Admin, &[], 0);
+    let queries = || root.rows(&["db", "usage", "shop"], &["queries"]);
+    for _ in 0..2 {
+        folder.create("shop", NOTE);
+        assert_eq!(queries(), ["0"]);
+        root.cli.ok(&["query", "shop", "[:find ?e :where [?e :db/doc \"a note\"]]"]);
+        assert_eq!(queries(), ["1"]);
+        folder.client().delete_database("shop").await.expect("it exists");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_function_is_interrupted_at_its_time_limit() {
     let folder = Folder::serving(&["--set", FUEL, "--set", "function_timeout_ms=50"]);
     folder.create("shop", FUNCTION);
