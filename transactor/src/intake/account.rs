@@ -92,6 +92,16 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
+    async fn a_cancellation_lasts_while_the_transaction_is_resent() {
+        let account = Account::default();
+        for _ in 0..10 {
+            account.cancelled((7, 0), "ann".into());
+            tokio::time::advance(CANCELLED_FOR * 3 / 4).await;
+            assert_eq!(account.canceller((7, 0)).as_deref(), Some("ann"));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn rates_follow_recent_commits_and_cancellations_expire() {
         let account = Account::default();
         account.cancelled((7, 0), "ann".into());
