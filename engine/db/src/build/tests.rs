@@ -124,7 +124,8 @@ fn a_small_change_names_what_it_does_not_touch_again() {
     let port = Arc::default();
     let (db, all) = indexed(&many(&start(), 0, 30_000), NodeLimits::FORMAT, &port);
     let (same, rest) = indexed(&db, NodeLimits::FORMAT, &port);
-    assert_eq!(rest, 3, "schema, statistics and root");
+    assert_eq!(rest, 2, "statistics and root");
+    assert_eq!(same.base().unwrap().root.schema, db.base().unwrap().root.schema);
     let one = with(&same, vec![(1_000_000, "size", Value::Long(1), true)]);
     let (_, few) = indexed(&one, NodeLimits::FORMAT, &port);
     assert!(all > 30 && few <= 12, "{all} segments, then {few}");
