@@ -73,7 +73,8 @@ pub(crate) async fn adopt<E: Engine>(group: &GroupMember<E>, slots: &[Arc<Databa
 /// Takes a snapshot if one is due, and purges the log that an earlier one covers, or this one if it `waits` for it.
 pub(super) async fn truncate_log<E: Engine>(group: &GroupMember<E>, waits: bool) {
     let raft = &group.parts().raft;
-    if group.index_jobs().take_snapshot_turn(group.committed().count()) {
+    // A sweep takes the snapshots itself, and would otherwise lose its turns.
+    if !raft.is_sweeping() && group.index_jobs().take_snapshot_turn(group.committed().count()) {
         match waits {
             true => raft.snapshot().await,
             false => drop(raft.request_snapshot().await),
