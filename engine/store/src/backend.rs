@@ -240,21 +240,20 @@ pub(crate) fn root_hash(
 
 /// Lists every database that has a root, with its recorded name, if any, and its root numbers in order.
 pub(crate) fn databases(backend: &dyn Backend) -> Result<Vec<Listed>> {
-    let mut found: BTreeMap<u128, BTreeSet<u64>> = BTreeMap::new();
+    let mut found: BTreeMap<Incarnation, BTreeSet<u64>> = BTreeMap::new();
     for root in list_files(backend, "roots")? {
         if let Some((incarnation, number)) = parts(&root) {
-            found.entry(incarnation.0).or_default().extend(number.parse::<u64>());
+            found.entry(incarnation).or_default().extend(number.parse::<u64>());
         }
     }
     let witnesses = Witnesses::read(backend)?;
-    let names = backend.texts(&Vec::from_iter(found.keys().map(|id| name(Incarnation(*id)))))?;
-    let listed = found.into_iter().zip(names).map(|((incarnation, numbers), name)| {
-        let incarnation = Incarnation(incarnation);
-        Listed {
-            incarnation,
-            name: witnesses.name(incarnation, name),
-            numbers: numbers.into_iter().collect(),
-        }
+    // A single witness decides the name, which saves a request per database.
+    let unclear = Vec::from_iter(found.keys().copied().filter(|id| witnesses.of(*id).len() != 1));
+    let texts = backend.texts(&Vec::from_iter(unclear.iter().copied().map(name)))?;
+    let mut texts: BTreeMap<_, _> = unclear.into_iter().zip(texts).collect();
+    let listed = found.into_iter().map(|(incarnation, numbers)| {
+        let name = witnesses.name(incarnation, texts.remove(&incarnation).flatten());
+        Listed { incarnation, name, numbers: numbers.into_iter().collect() }
     });
     Ok(listed.collect())
 }

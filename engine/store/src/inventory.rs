@@ -16,7 +16,7 @@ use annals_db::segment::Hash;
 use annals_edn::{Code, Error};
 
 use crate::Result;
-use crate::backend::{self, Backend, Listed};
+use crate::backend::{self, Backend};
 use crate::owned;
 use crate::store::Store;
 
@@ -24,29 +24,6 @@ use crate::store::Store;
 const WRONG_DIGITS: usize = 8;
 
 impl Store {
-    /// Like [`Store::databases`], but reads the file with a name only if the names of the other files are ambiguous, so
-    /// that it sends no request per database.
-    ///
-    /// # Errors
-    /// If the backend fails.
-    pub fn list_databases(&self) -> Result<Vec<Listed>> {
-        let mut found: BTreeMap<Incarnation, BTreeSet<u64>> = BTreeMap::new();
-        for file in backend::list_files(&*self.backend, ROOTS)? {
-            if let Some((incarnation, number)) = backend::parts(&file) {
-                found.entry(incarnation).or_default().extend(number.parse::<u64>());
-            }
-        }
-        let witnesses = Witnesses::read(&*self.backend)?;
-        let unclear = Vec::from_iter(found.keys().copied().filter(|id| witnesses.of(*id).len() != 1));
-        let texts = self.backend.texts(&Vec::from_iter(unclear.iter().copied().map(backend::name)))?;
-        let mut texts: HashMap<_, _> = unclear.into_iter().zip(texts).collect();
-        let listed = found.into_iter().map(|(incarnation, numbers)| {
-            let name = witnesses.name(incarnation, texts.remove(&incarnation).flatten());
-            Listed { incarnation, name, numbers: Vec::from_iter(numbers) }
-        });
-        Ok(listed.collect())
-    }
-
     /// Writes the listing of a backup's files, for readers on a web server, which cannot list directories.
     ///
     /// # Errors
@@ -160,7 +137,7 @@ impl Store {
 
     /// The databases whose name file is wrong, each with its correct name.
     fn misnamed(&self) -> Result<Vec<(Incarnation, String)>> {
-        let all = self.list_databases()?;
+        let all = self.databases()?;
         let texts =
             self.backend.texts(&Vec::from_iter(all.iter().map(|it| backend::name(it.incarnation))))?;
         let wrong = all.into_iter().zip(texts).filter(|(listed, text)| listed.name != *text);
@@ -197,7 +174,7 @@ impl Witnesses {
         recorded_name(self.of(incarnation), said)
     }
 
-    fn of(&self, incarnation: Incarnation) -> &[String] {
+    pub(crate) fn of(&self, incarnation: Incarnation) -> &[String] {
         self.0.get(&incarnation.to_hex()).map_or(&[], Vec::as_slice)
     }
 }

@@ -63,7 +63,7 @@ impl Store {
     /// # Errors
     /// Backend errors, except those from reading a root.
     pub fn list(&self) -> Result<Vec<Kept>> {
-        Ok(self.describe(self.list_databases()?))
+        Ok(self.describe(self.databases()?))
     }
 
     /// Reads the roots of `databases`, and sorts them as [`Store::list`] does.
@@ -112,7 +112,7 @@ impl Store {
     /// # Errors
     /// Errors from [`Store::list`] and [`StoreReader::most_recent`].
     pub fn find(&self, name: &str) -> Result<Option<Kept>> {
-        let mut listed = self.list_databases()?;
+        let mut listed = self.databases()?;
         listed.retain(|it| it.name.as_deref() == Some(name) || it.incarnation.to_hex() == name);
         let found = self.describe(listed);
         let chosen = self.most_recent(&Vec::from_iter(found.iter().map(|kept| kept.incarnation)))?;

@@ -95,7 +95,7 @@ impl ContinuousBackup {
 /// An upper bound of the number of restore points that a prune removes. Unlike [`retention`], it reads none of them.
 fn surplus(store: &Store, keep: usize) -> Result<usize, Error> {
     let mut by_name: HashMap<Option<String>, usize> = HashMap::new();
-    for database in store.list_databases()? {
+    for database in store.databases()? {
         *by_name.entry(database.name).or_default() += database.numbers.len();
     }
     Ok(by_name.into_values().map(|count| count.saturating_sub(keep)).sum())

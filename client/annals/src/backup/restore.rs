@@ -81,7 +81,7 @@ pub fn find(store: &Store, name: &str) -> Result<Kept, Error> {
     if let Some(database) = store.find(name)? {
         return Ok(database);
     }
-    let all = store.list_databases()?.into_iter();
+    let all = store.databases()?.into_iter();
     let mut names: Vec<String> = all.map(|it| it.name.unwrap_or_else(|| it.incarnation.to_hex())).collect();
     names.sort_unstable();
     if names.len() > HINTED_NAMES {

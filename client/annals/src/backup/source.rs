@@ -185,7 +185,7 @@ impl Source {
         let Source::Store(store) = self else { return Ok(()) };
         let store = store.clone();
         blocking(move || {
-            let checked = store.read_each(&store.list_databases()?, |store, database| {
+            let checked = store.read_each(&store.databases()?, |store, database| {
                 store.expect_newest(database.incarnation)?;
                 store.verify_tail(database.incarnation).map(drop)
             })?;
@@ -282,7 +282,7 @@ fn stored_databases(
     roots: &mut HashMap<Incarnation, Point>,
 ) -> Result<Vec<SourceDatabase>, Error> {
     let snapshot = store.snapshot()?;
-    let all = snapshot.list_databases()?;
+    let all = snapshot.databases()?;
     let known = std::mem::take(roots);
     let ends = store.overlap(&all, |Listed { incarnation, numbers, .. }| {
         let is_newest = |root: &Point| Some(&root.number) == numbers.last();

@@ -101,7 +101,7 @@ fn with_hint(error: &Error) -> String {
 
 impl Verification {
     fn read_roots(&mut self, store: &Store) -> Result<(), Error> {
-        let all = store.list_databases()?;
+        let all = store.databases()?;
         let files = all.iter().flat_map(|it| it.numbers.iter().map(|number| (it.incarnation, *number)));
         for root in
             store.overlap(&Vec::from_iter(files), |&(incarnation, number)| store.root(incarnation, number))

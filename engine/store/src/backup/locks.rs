@@ -129,7 +129,7 @@ impl Store {
             if let Some(other) = self.at_work(&[COPY, PRUNE])?.iter().find(|other| *other != mark) {
                 return Err(occupied(other));
             }
-            let databases = self.list_databases()?;
+            let databases = self.databases()?;
             let go_on = || {
                 self.backend.put_text(CUT_OFF, "")?;
                 if self.is_marked(mark)? { Ok(()) } else { Err(taken_for_dead()) }

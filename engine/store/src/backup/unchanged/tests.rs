@@ -166,7 +166,7 @@ fn work_for_one_database_sends_no_requests_for_the_others() {
     assert_eq!(store.find("firm-7").unwrap().unwrap().roots[0].root, all[7].2);
     store.name_copied_root(all[7].0, "firm-7", 1, &all[7].2, T(1)).unwrap();
     let snapshot = store.snapshot().unwrap();
-    for database in snapshot.list_databases().unwrap() {
+    for database in snapshot.databases().unwrap() {
         assert_eq!(snapshot.last_t(database.incarnation, T(1)).unwrap(), T(1));
     }
     let requests = bucket.take_requests();
