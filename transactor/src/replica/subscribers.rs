@@ -65,8 +65,15 @@ impl Subscribers {
     }
 
     /// Returns the status of each subscriber, with its lag behind `committed`.
-    pub(crate) fn statuses<E: Engine>(&self, committed: &Committed<E>) -> Vec<v1::ProcessStatus> {
+    pub(crate) fn statuses<E: Engine>(
+        &self,
+        committed: &Committed<E>,
+        with_databases: bool,
+    ) -> Vec<v1::ProcessStatus> {
         let status = |subscriber: &mut Subscriber| {
+            if !with_databases {
+                return subscriber.status.clone();
+            }
             subscriber.applied.retain(|id, _| committed.get(*id).is_some());
             let progress = subscriber.applied.iter().filter_map(|(id, &t)| {
                 let slot = committed.get(*id)?;

@@ -52,10 +52,7 @@ impl<E: Engine> Service<E> {
             Role::Follower | Role::Stopped => v1::ProcessRole::Follower,
         };
         let slots = if with_databases { self.group.committed().all() } else { Vec::new() };
-        let mut peers = self.group.parts().subscribers.statuses(self.group.committed());
-        if !with_databases {
-            peers.iter_mut().for_each(|peer| peer.databases = Vec::new());
-        }
+        let peers = self.group.parts().subscribers.statuses(self.group.committed(), with_databases);
         let me = v1::ProcessStatus {
             id: raft.number().to_string(),
             role: role.into(),
