@@ -24,6 +24,8 @@ use annals_transport::telemetry::metrics::Counter;
 use annals_wire::error::RETRY_AFTER_MS;
 
 use self::admission::Admission;
+pub(crate) use annals_wire::error::CANCELLED_BY;
+
 pub(crate) use self::job::CancelOnDrop;
 pub use self::job::{Job, JobData, JobId, State, Usage, Work, principal_of};
 pub use self::memory::MemoryBudget;
@@ -37,8 +39,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const SETTING: &str = "setting";
 /// The key of the limit on result size.
 pub(crate) const RESULT_BYTES_SETTING: &str = "quotas.result_bytes";
-/// The error detail that names who cancelled a job.
-pub(crate) const CANCELLED_BY: &str = "cancelled-by";
 
 /// The memory for parsing the requests of all protocols, which precedes their jobs.
 pub(crate) static REQUESTS: RequestMemory = RequestMemory::new();

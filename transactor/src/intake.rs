@@ -55,7 +55,7 @@ use workers::Workers;
 pub use crate::engine::Receipt;
 pub use annals_transactions::{MAX_REQUEST_BYTES, RequestChain};
 pub use gate::{Epoch, Phase};
-pub(crate) use pending::{CANCELLED_BY, Cancellable};
+pub(crate) use pending::Cancellable;
 pub use workers::Evaluators;
 
 /// The maximum total size of the requests that await evaluation, in bytes. Further requests are rejected as busy,

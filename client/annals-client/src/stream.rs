@@ -11,6 +11,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error, Kind};
 use annals_transport::auth::{is_denial, unknown_outcome};
 use annals_transport::{Backoff, TraceParent};
+use annals_wire::error::CANCELLED_BY;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, may_have_acted, v1};
@@ -290,7 +291,7 @@ impl Sent {
 fn breaks_only_the_call(status: &Status) -> bool {
     let error = from_status(status);
     // `annals cancel` rejects a transaction, which must not be resent.
-    is_transient(status) || (error.kind() == Kind::Interrupted && error.detail("cancelled-by").is_none())
+    is_transient(status) || (error.kind() == Kind::Interrupted && error.detail(CANCELLED_BY).is_none())
 }
 
 fn unheard(timeout: Duration) -> Error {

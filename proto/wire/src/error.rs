@@ -30,6 +30,8 @@ pub const ERROR_DOMAIN: &str = "annals";
 
 /// The detail of an error that specifies how many milliseconds to wait before a retry.
 pub const RETRY_AFTER_MS: &str = "retry_after_ms";
+/// The error detail that names who cancelled a query or a transaction. Clients do not retry an error that has it.
+pub const CANCELLED_BY: &str = "cancelled-by";
 /// The trailer from which the retry policies of gRPC libraries read that delay.
 pub const PUSHBACK_TRAILER: &str = "grpc-retry-pushback-ms";
 /// The detail of an error that is specific to the server, so that a new connection to the same endpoint may reach a

@@ -16,15 +16,13 @@ use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_transactions::errors::reused;
 use annals_transport::RequestId;
+use annals_wire::error::CANCELLED_BY;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Answer;
 use super::account::{Account, CANCELLED_FOR};
 use crate::engine::{Author, Request};
-
-/// The error detail that names the canceller. Client libraries do not retry an error that has it.
-pub(crate) const CANCELLED_BY: &str = "cancelled-by";
 
 /// The requests in flight for one database.
 pub(super) struct Pending {
@@ -195,5 +193,5 @@ fn cancelled(by: &str) -> Error {
     let seconds = CANCELLED_FOR.as_secs();
     Error::new(Code::Cancelled, format!("the transaction was cancelled by {by}, and is not committed"))
         .with(CANCELLED_BY, by)
-        .hint(format!("ask {by} before you send it again; its id is rejected for {seconds} seconds"))
+        .hint(format!("ask {by} before you send it again; its id is rejected until it has not been sent for {seconds} seconds"))
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use annals_transport::context::{note_database, note_query};
 use annals_transport::{Caller, RequestId, Role};
+use annals_wire::error::CANCELLED_BY;
 use annals_wire::v1::activity_service_client::ActivityServiceClient;
 use annals_wire::v1::activity_service_server::ActivityService;
 use annals_wire::{to_status, v1};
@@ -20,7 +21,7 @@ use super::MAX_REPORT_BYTES;
 use super::leader_forward::Origin;
 use crate::engine::{DataFormat, Engine};
 use crate::group::{GroupMember, blocking};
-use crate::intake::{CANCELLED_BY, Cancellable};
+use crate::intake::Cancellable;
 use crate::replica::committed::DatabaseSlot;
 
 /// A queued transaction is listed once it has waited for this long.
