@@ -1,5 +1,5 @@
 //! A batch of index jobs. Each is announced in the log, run by a follower if possible, and published once a majority has
-//! stored its segments. The jobs of a batch share their requests and their syncs, but fail independently.
+//! stored its segments. The jobs of a batch share their requests and their syncs.
 //!
 //! The leader evaluates, replicates and syncs transactions, and an index job occupies a core for seconds, or for half a
 //! minute when it rewrites a large database. The jobs therefore run on the leader's preferred successor. If there is

@@ -39,7 +39,7 @@ pub async fn measure(report: &mut Report, cluster: &Cluster<'_>) -> Result<()> {
                 value("write p99", percentile(outcomes.latencies_ms.clone(), 0.99), "ms");
             }
             value("index jobs", after.jobs - before.jobs, "jobs");
-            value("novelty growth", after.novelty_mb - before.novelty_mb, "MB");
+            value("growth of the novelty metric", after.novelty_mb - before.novelty_mb, "MB");
             value("rejected and retried", after.rejected - before.rejected, "commits");
             anyhow::Ok([earlier, outcomes])
         };
@@ -72,8 +72,11 @@ async fn warm_up(report: &mut Report, cluster: &Cluster<'_>, tally: &Tally) -> R
                 (false, true) => "INCOMPLETE",
                 (false, false) => "running",
             };
-            let progress =
-                format!("{} commits, {jobs} index jobs, {:.0} MB of novelty", tally.calls(), now.novelty_mb);
+            let progress = format!(
+                "{} commits, {jobs} index jobs, novelty metric {:.0} MB",
+                tally.calls(),
+                now.novelty_mb
+            );
             cluster.note(report, &format!("warm-up {state} after {elapsed:.0?}: {progress}"));
         }
         if is_steady || is_late {

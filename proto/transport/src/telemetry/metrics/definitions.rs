@@ -117,7 +117,8 @@ metrics! {
         QUEUED_BYTES = Gauge "annals_transaction_queue_bytes" []
             "Size of the text of the transactions queued for the writer";
         NOVELTY = Gauge "annals_novelty_bytes" []
-            "Size of the in-memory facts that are not yet indexed, across all databases";
+            "Amount of unindexed facts that the thresholds apply to: that of the large databases, \
+             or the scaled amount of the small ones if that is higher";
         NOVELTY_THRESHOLD = Gauge "annals_novelty_threshold_bytes" [] "Amount of novelty that starts an index job";
         NOVELTY_MAX = Gauge "annals_novelty_max_bytes" []
             "Amount of novelty at which transactions are rejected. Throttling starts between a quarter and half of this amount";
