@@ -215,6 +215,8 @@ fn run_file(system: &Arc<dyn System>, file: &Path, selection: &Selection) -> Res
 
 /// Runs a case in a thread of its own; one that hangs is left behind.
 fn run_guarded(system: &Arc<dyn System>, case: &Case, verbose: bool) -> Outcome {
+    // The first use of a data set loads it, which is not part of the case. The case reports an error of the load.
+    drop(case.database.as_ref().map(|name| system.open(name)));
     let (done, result) = mpsc::channel();
     let (system, moved) = (Arc::clone(system), case.clone());
     let run = move || {
