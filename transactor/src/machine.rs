@@ -16,6 +16,7 @@ mod rules;
 mod state;
 
 pub use apply::{Action, CommittedTx, Machine};
+pub(crate) use checkpoint::NO_ROOT;
 pub use command::{
     BuildStart, Command, CreateDb, OpenEpoch, PublishRoot, RestoreDb, RetireRoots, Section, Tx,
 };

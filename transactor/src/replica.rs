@@ -23,7 +23,8 @@ use bytes::Bytes;
 
 use crate::engine::Engine;
 use crate::machine::{
-    Action, CommandResult, CommittedTx, Database, LogPosition, Machine, RetireRoots, RootHash, RootRef, State,
+    Action, CommandResult, CommittedTx, Database, LogPosition, Machine, NO_ROOT, RetireRoots, RootHash,
+    RootRef, State,
 };
 use crate::raft::{Replicated, trace_contexts};
 use committed::{Committed, DatabaseSlot, Tip};
@@ -56,6 +57,8 @@ struct Inner<E: Engine> {
     unchecked: BTreeSet<Incarnation>,
     /// The deleted databases that still have an adopted root.
     dropped: BTreeSet<Incarnation>,
+    /// The novelty of the databases that were deleted since the last checkpoint.
+    dropped_bytes: u64,
     /// Whether no root can be adopted yet, because the member is replaying its log at startup.
     is_starting: bool,
     covered: CoveredFrames<E>,
@@ -72,6 +75,7 @@ impl<E: Engine> Inner<E> {
             unadopted: BTreeSet::new(),
             unchecked: BTreeSet::new(),
             dropped: BTreeSet::new(),
+            dropped_bytes: 0,
             is_starting: true,
             covered: CoveredFrames::default(),
             actions: Vec::new(),
@@ -176,6 +180,11 @@ impl<E: Engine> Replica<E> {
     #[must_use]
     pub fn keeps_dropped(&self) -> bool {
         !self.lock().dropped.is_empty()
+    }
+
+    /// Whether deletions have freed enough of the log to justify a snapshot.
+    pub(crate) fn has_dropped_log(&self) -> bool {
+        self.lock().dropped_bytes > self.committed.usage().budget.log_bytes
     }
 
     /// Releases the roots that only earlier snapshots reference. The snapshot on disk must cover all adopted roots.
@@ -298,7 +307,7 @@ impl<E: Engine> Replica<E> {
                     // Its root stays adopted, because the next snapshot may be of a state that still has the database.
                     tips.remove(&incarnation);
                     self.committed.remove(incarnation);
-                    self.ledger().reduce(incarnation, 0, 0, 0);
+                    inner.dropped_bytes += self.ledger().remove(incarnation);
                     inner.unadopted.remove(&incarnation);
                     inner.dropped.extend(inner.adopted.contains_key(&incarnation).then_some(incarnation));
                 }
@@ -416,6 +425,7 @@ impl<E: Engine> Replicated for Replica<E> {
         let mut inner = self.lock();
         let inner = &mut *inner;
         let checkpoint = inner.machine.checkpoint(&inner.adopted);
+        inner.dropped_bytes = 0;
         if checkpoint.is_some() {
             inner.remember_snapshot();
         }
@@ -435,6 +445,7 @@ impl<E: Engine> Replicated for Replica<E> {
         // Set before any new t is visible, so that rejections from an older epoch are not released against it.
         self.committed.set_epoch(state.epoch);
         inner.adopted = adopted;
+        inner.adopted.retain(|_, root| root.hash != NO_ROOT);
         inner.remember_snapshot();
         inner.unadopted.clear();
         inner.dropped.clear();

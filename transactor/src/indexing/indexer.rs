@@ -207,6 +207,9 @@ async fn maintain<E: Engine>(group: &GroupMember<E>, sweeps: &watch::Sender<bool
             raft.begin_sweep().await;
             dropped = None;
         }
+        if replica.has_dropped_log() {
+            group.index_jobs().want_snapshot();
+        }
         let sweeping = raft.is_sweeping();
         let is_swept = match sweeping {
             // Advancing a sweep takes a snapshot, so it has the same pace.

@@ -3,6 +3,10 @@
 //! A snapshot at log index L replaces all entries up to L, but its scalars and root hashes represent only the
 //! transactions that roots cover. The journal therefore keeps the commands since the last checkpoint, without
 //! transaction bodies, and finds the latest index at which every database's t is covered by its adopted root.
+//!
+//! No root ever covers the last transactions of a deleted database. If such databases overlap in the log, no index may
+//! be covered, so a snapshot is also taken at a deletion. It refers to the others, which a later entry deletes, by
+//! [`NO_ROOT`]. As with any root that no longer exists, a member replays their entries without reading them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,8 +16,13 @@ use bytes::{Bytes, BytesMut};
 use super::LogPosition;
 use super::apply::{Machine, apply};
 use super::command::{Command, Section};
-use super::state::{Lineage, RootRef, State, get_incarnation, get_root, put_incarnation, put_root};
+use super::state::{
+    Database, Lineage, RootHash, RootRef, State, get_incarnation, get_root, put_incarnation, put_root,
+};
 use crate::encoding::{Malformed, Reader, put_count};
+
+/// A hash that no segment has.
+pub(crate) const NO_ROOT: RootHash = [0; 32];
 
 /// A compact summary of what one entry changed.
 #[derive(Debug)]
@@ -119,8 +128,10 @@ impl Journal {
                     }
                 }
                 Change::Command(command) => {
-                    if let Command::DropDb(id) = &**command {
-                        open.remove(id);
+                    if let Command::DropDb(id) = &**command
+                        && open.remove(id)
+                    {
+                        covered = count + 1;
                     }
                 }
                 Change::Nothing => {}
@@ -184,12 +195,19 @@ impl Machine {
             return None;
         }
         let base = &self.journal.base;
-        let reading: Vec<_> = adopted.iter().filter(|(id, _)| base.databases.contains_key(id)).collect();
+        let root_of = |(id, database): (&Incarnation, &Database)| {
+            let root = adopted.get(id).copied();
+            let is_lost =
+                database.t > root.map_or(0, |root| root.covers_t) && self.journal.drops.contains_key(id);
+            let none = RootRef { number: 0, hash: NO_ROOT, covers_t: database.t, lineage: database.lineage };
+            Some((*id, if is_lost { none } else { root? }))
+        };
+        let reading: Vec<_> = base.databases.iter().filter_map(root_of).collect();
         let mut out = BytesMut::from(&base.encode()[..]);
         put_count(&mut out, reading.len());
         for (incarnation, root) in reading {
-            put_incarnation(&mut out, *incarnation);
-            put_root(&mut out, root);
+            put_incarnation(&mut out, incarnation);
+            put_root(&mut out, &root);
         }
         Some((self.journal.base_position, out.freeze()))
     }

@@ -16,6 +16,8 @@ const SMALL_DATOM_BYTES: u64 = 100;
 const LOG_BYTES_PER_SMALL: u64 = 64 << 10;
 /// The maximum of that extension, as a multiple of the reserve.
 const LOG_RESERVES: u64 = 3;
+/// The reserve divided by this is the maximum number of entries in that extension, because each one occupies memory.
+const RESERVE_PER_ENTRY: u64 = 512;
 
 /// How much novelty a database has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +62,8 @@ impl Ledger {
 
     /// Records that the next entry of the log has `bytes`.
     pub(super) fn begin_entry(&mut self, bytes: u64) {
-        self.entry = (self.entry.1, self.entry.1 + bytes);
+        let min_bytes = self.log_extension() * RESERVE_PER_ENTRY / self.budget.reserve_bytes.max(1);
+        self.entry = (self.entry.1, self.entry.1 + bytes.max(min_bytes));
     }
 
     /// Adds a transaction of the current entry, after which its database has `datoms` in its novelty.
@@ -79,6 +82,13 @@ impl Ledger {
             account.offsets.drain(..account.offsets.len().saturating_sub(transactions as usize));
             account.offsets.shrink_to_fit();
         });
+    }
+
+    /// Forgets a deleted database, and returns the size of its novelty.
+    pub(super) fn remove(&mut self, id: Incarnation) -> u64 {
+        let before = self.bytes;
+        self.reduce(id, 0, 0, 0);
+        before - self.bytes
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -200,6 +210,17 @@ mod tests {
     }
 
     #[test]
+    fn many_tiny_entries_exhaust_the_extension_of_the_log() {
+        let mut ledger = ledger();
+        write(&mut ledger, 1, 1);
+        let pins = |ledger: &Ledger| ledger.pinning(Class::Small, ledger.log_extension()).count();
+        (0..20_000 / RESERVE_PER_ENTRY).for_each(|_| ledger.begin_entry(1));
+        assert_eq!(pins(&ledger), 0);
+        ledger.begin_entry(1);
+        assert_eq!(pins(&ledger), 1);
+    }
+
+    #[test]
     fn backpressure_falls_on_the_database_that_causes_it() {
         let mut ledger = ledger();
         for (id, bytes) in [(1, MAX), (2, 300), (3, 20)] {
@@ -226,8 +247,9 @@ mod tests {
                 ledger.reduce(Incarnation(id as u128), novelty.len() as u64, sum(novelty), 0);
             } else {
                 novelty.push((end, bytes));
-                end += bytes;
                 write(&mut ledger, id as u128, bytes);
+                assert!(ledger.entry.1 >= end + bytes);
+                end = ledger.entry.1;
             }
             let large = (0..).zip(&model).filter(|(_, novelty)| sum(novelty) >= 250);
             let mut pinning: Vec<_> =

@@ -11,7 +11,7 @@ use annals_store::parallel::for_each;
 use super::Replica;
 use super::committed::{DatabaseSlot, Tip};
 use crate::engine::Engine;
-use crate::machine::{Database, RootRef, State};
+use crate::machine::{Database, NO_ROOT, RootRef, State};
 
 /// How many times a member tries to open the root of a restored database before it stops.
 const OPENING_ATTEMPTS: u32 = 60;
@@ -73,6 +73,7 @@ impl<E: Engine> Replica<E> {
         let open = |&(incarnation, database): &(&Incarnation, &Database)| {
             let options: Options = database.options;
             let value = match adopted.get(incarnation) {
+                Some(root) if root.hash == NO_ROOT => None,
                 Some(root) => self.open_if_there(*incarnation, options, root)?,
                 None => Some(self.engine.empty(*incarnation, options)),
             };

@@ -43,7 +43,8 @@ impl Member {
 
     /// Reads every database from its newest root.
     fn adopt(&self) {
-        for slot in self.replica.committed().all() {
+        // Here, a database is stranded only if a later entry deletes it.
+        for slot in self.replica.committed().all().into_iter().filter(|slot| !slot.is_stranded()) {
             let (tip, adopted) = (slot.tip(), self.replica.adopted(slot.incarnation));
             let newer = |root: &RootRef| adopted.is_none_or(|adopted| adopted.number < root.number);
             if let Some(root) = tip.root.filter(|root| root.covers_t <= tip.t && newer(root)) {
@@ -392,6 +393,28 @@ fn a_snapshot_keeps_the_root_of_a_database_that_is_dropped_behind_it() {
     member.install(&snapshot);
     member.apply(&group.log, usize::MAX);
     assert_eq!(member.replica.committed().all().len(), 1);
+}
+
+#[test]
+fn overlapping_deleted_databases_do_not_pin_the_log() {
+    let mut group = Group::new();
+    let slot = |group: &Group, id| group.truth().get(Incarnation(id)).unwrap();
+    group.create();
+    for id in 2..20 {
+        let before = group.log.len() as u64;
+        group.create();
+        group.commit(&slot(&group, id));
+        group.commit(&slot(&group, id - 1));
+        group.enter(&Command::DropDb(Incarnation(id - 1)));
+        let snapshot = group.members[0].replica.checkpoint().unwrap();
+        assert!(snapshot.0.index >= before, "{snapshot:?}");
+        let mut member = Member::new(&group.engine);
+        member.install(&snapshot);
+        assert_eq!(member.replica.roots(), Default::default());
+        member.apply(&group.log, usize::MAX);
+        assert_eq!(member.replica.state(), group.members[0].replica.state());
+        assert_eq!(member.replica.committed().get(Incarnation(id)).unwrap().tip().value.total, 1);
+    }
 }
 
 /// The database and the t of each frame in the next message.
