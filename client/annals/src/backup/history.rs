@@ -77,6 +77,8 @@ pub(super) fn add_restore_points(
     existing: Existing,
 ) -> Vec<Result<T, Error>> {
     let mut reached = store.overlap(roots, |new| {
+        // The readers of a published copy could read the segments even without a restore point.
+        store.refuse_published(Some(new.incarnation))?;
         Ok(store.newest_state(new.incarnation)?.1.map_or(new.t, |newest| newest.t.max(new.t)))
     });
     let is_newest = |at: &usize| reached[*at].as_ref().is_ok_and(|t| *t == roots[*at].t);
@@ -139,7 +141,6 @@ pub(super) fn record_roots(store: &Store, roots: &[&NewRoot]) -> Result<Vec<Resu
 
 fn place(store: &Store, new: &NewRoot) -> Result<Place, Error> {
     let (incarnation, root, t) = (new.incarnation, new.root, new.t);
-    store.refuse_published(Some(incarnation))?;
     let (number, newest) = store.newest_state(incarnation)?;
     let Some(newest) = newest else { return Ok(Place::Number(number + 1)) };
     if newest.t > t {

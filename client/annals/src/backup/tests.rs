@@ -98,6 +98,15 @@ fn a_backup_after_a_rollback_does_not_pass_for_the_same_history() {
 }
 
 #[test]
+fn a_published_copy_receives_no_segment_of_another_database() {
+    let (_directories, store, roots) = directories(1);
+    store.take_for_publication(Incarnation(INCARNATION.0 + 1)).unwrap();
+    let error = add_restore_point(&store, INCARNATION, "docs", roots[0], T(1), Trust).unwrap_err();
+    assert_eq!(error.code(), Code::Config);
+    assert!(!store.has(&roots[0]));
+}
+
+#[test]
 fn a_prune_refuses_where_a_state_cannot_be_read() {
     let (directories, store, roots) = directories(4);
     for (t, root) in (1..).zip(&roots) {
