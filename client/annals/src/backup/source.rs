@@ -330,7 +330,10 @@ fn verified_databases(store: &Store) -> Result<Vec<SourceDatabase>, Error> {
             cut_short.remove(&database.incarnation).map_or(end, Err).map(|t| (database.last().copied(), t));
         stored(database.incarnation, database.name, end)
     });
-    Ok(found.collect())
+    let mut found: Vec<SourceDatabase> = found.collect();
+    // These have lost all their roots, so they are not listed.
+    found.extend(cut_short.into_iter().map(|(id, error)| stored(id, id.to_hex(), Err(error))));
+    Ok(found)
 }
 
 /// A database of a store, given its newest root and its last t.

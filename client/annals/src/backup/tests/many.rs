@@ -104,3 +104,17 @@ async fn a_continuous_backup_does_not_read_idle_databases() {
     backup.pass(&mut new).await.unwrap();
     assert_eq!(Vec::from_iter(new.iter().map(|copied| (copied.name.as_str(), copied.t))), [("firm-4", T(2))]);
 }
+
+#[tokio::test]
+async fn a_source_database_that_has_lost_its_only_root_is_reported() {
+    let firms = Firms::new();
+    firms.store.put_listing().unwrap();
+    fs::remove_file(firms.directories[0].path().join(layout::root(Incarnation(3), 1))).unwrap();
+    let (source, mut failures) = (Source::Store(firms.store.clone()), Vec::new());
+    let collect = |name: &str, result: Result<crate::backup::copy::Copied, Error>| {
+        failures.extend(result.err().map(|error| (name.to_owned(), error.code())));
+        Ok::<(), Error>(())
+    };
+    source.back_up_all(&firms.to, &Reporter::new(|_| ()), collect).await.unwrap();
+    assert_eq!(failures, [(Incarnation(3).to_hex(), Code::DataLoss)]);
+}
