@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use annals_client::{Client, Code, Error, Profile};
-use annals_db::T;
+use annals_db::{Lineage, T};
 use annals_store::{Location, Store};
+use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use tokio::task::JoinSet;
 
@@ -86,6 +87,24 @@ impl Cluster {
             return all.iter().map(|info| described(info, current_index(info))).collect();
         }
         self.client.list_databases().await?.iter().map(|info| described(info, Index::Unknown)).collect()
+    }
+
+    /// The last t of a database, or `None` if it has been deleted. Lists the others only if a request fails.
+    pub(super) async fn newest_t(&self, database: &SourceDatabase) -> Result<Option<T>, Error> {
+        // The name may belong to a successor. This request returns no transactions, but fails for a deleted database.
+        let probe = v1::ReadTailRequest {
+            incarnation: incarnation_to_wire(database.incarnation),
+            t: u64::MAX,
+            lineage: Lineage::default().0.to_vec().into(),
+        };
+        if let Some(member) = self.synced_member().await
+            && let Ok(t) = member.sync(&database.name, Some(0), SYNC_TIMEOUT).await
+            && self.client.read_tail(&probe).await.is_ok()
+        {
+            return Ok(Some(T(t)));
+        }
+        let all = self.databases().await?;
+        Ok(all.iter().find(|found| found.incarnation == database.incarnation).map(|found| found.t))
     }
 
     /// The first transactor to apply everything that the leader has committed.

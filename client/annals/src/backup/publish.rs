@@ -10,12 +10,12 @@ use annals_client::{Code, Error};
 use annals_db::{Db, Incarnation};
 use annals_store::{Location, Store};
 
-use super::copy::{Copied, SourceDatabase};
+use super::copy::{Copied, Index, SourceDatabase};
 use super::follow::{CHECK_INTERVAL, GRACE_PERIOD};
 use super::history::Existing;
 use super::progress::Reporter;
 use super::prune::prune;
-use super::source::{Mode, Seen, Source};
+use super::source::{Mode, Source};
 use super::{blocking, location};
 
 /// The state of a publication between passes.
@@ -23,7 +23,6 @@ pub struct Publication {
     source: Source,
     /// The database, and the t that the copy has reached.
     database: SourceDatabase,
-    seen: Seen,
     to: Location,
     reporter: Reporter,
     last_check: Instant,
@@ -47,21 +46,19 @@ impl Publication {
         source.repair_ends(&to, &reporter).await?;
         let copied = source.copy(database.clone(), &to, Mode::Checkpoint, &reporter).await?;
         database.t = copied.t;
-        let (last_check, last_prune, inspected_root, seen) = (Instant::now(), None, 0, Seen::default());
-        let mut this =
-            Publication { source, database, seen, to, reporter, last_check, last_prune, inspected_root };
+        let (last_check, last_prune, inspected_root) = (Instant::now(), None, 0);
+        let mut this = Publication { source, database, to, reporter, last_check, last_prune, inspected_root };
         this.remove_superseded().await?;
         Ok((this, copied))
     }
 
     /// Copies what has been committed since the last pass. Returns `None` if nothing was new.
     pub async fn pass(&mut self) -> Result<Option<Copied>, Error> {
-        let mut all = self.source.databases(&mut self.seen).await?.into_iter();
-        let goal = all.find(|found| found.incarnation == self.database.incarnation).ok_or_else(|| {
+        let t = self.source.newest_t(&self.database).await?.ok_or_else(|| {
             Error::new(Code::DbNotFound, format!("the database '{}' has been deleted", self.database.name))
                 .hint(format!("its published copy stays readable until you delete {}", self.to))
         })?;
-        goal.failure().cloned().map_or(Ok(()), Err)?;
+        let goal = SourceDatabase { t, index: Index::Unknown, ..self.database.clone() };
         let is_check_due = self.last_check.elapsed() >= CHECK_INTERVAL;
         let mut new = None;
         if goal.t > self.database.t || is_check_due {

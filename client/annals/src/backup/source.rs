@@ -179,6 +179,17 @@ impl Source {
         }
     }
 
+    /// The last t that `database` has now, or `None` if it has been deleted.
+    pub(super) async fn newest_t(&self, database: &SourceDatabase) -> Result<Option<T>, Error> {
+        match self {
+            Source::Cluster(cluster) => cluster.newest_t(database).await,
+            Source::Store(store) => {
+                let (store, incarnation) = (store.clone(), database.incarnation);
+                blocking(move || store.newest_t(incarnation)).await
+            }
+        }
+    }
+
     /// Fails if the source has lost its newest files. A continuous backup waits for them, but a one-time copy must not
     /// appear to be complete.
     async fn expect_complete(&self) -> Result<(), Error> {
@@ -262,7 +273,7 @@ impl Source {
     }
 
     /// Lists the databases by name.
-    pub(super) async fn databases(&self, seen: &mut Seen) -> Result<Vec<SourceDatabase>, Error> {
+    async fn databases(&self, seen: &mut Seen) -> Result<Vec<SourceDatabase>, Error> {
         match self {
             Source::Cluster(cluster) => cluster.databases().await,
             Source::Store(store) => {
@@ -313,7 +324,7 @@ fn stored_databases(
 
 impl SourceDatabase {
     /// Why the database cannot be read, in which case its t is unknown.
-    pub(super) fn failure(&self) -> Option<&Error> {
+    fn failure(&self) -> Option<&Error> {
         match &self.index {
             Index::Missing(error) if !is_empty_or_deleted(error) => Some(error),
             _ => None,

@@ -10,7 +10,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use annals_db::layout::{Piece, StoreReader};
+use annals_db::layout::{Piece, ROOTS, StoreReader};
 use annals_db::segment::Hash;
 use annals_db::{Db, Incarnation, Lineage, T, TxBody, TxHead};
 use annals_edn::{Code, Error};
@@ -83,6 +83,19 @@ impl Store {
     /// If the backend fails.
     pub fn last_t(&self, incarnation: Incarnation, t: T) -> Result<T> {
         Ok(self.pieces_after(incarnation, t)?.last().map_or(t, |piece| T(piece.last)))
+    }
+
+    /// The current last t of a database, including its tail; `None` if it has no root. Reads no other database, except
+    /// in a standalone store.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn newest_t(&self, incarnation: Incarnation) -> Result<Option<T>> {
+        if self.backend.is_standalone() {
+            // This brings its view up to date.
+            self.backend.names(ROOTS)?;
+        }
+        self.at_newest_root(incarnation, |root| self.last_t(incarnation, root.t))
     }
 
     /// The log position of a root.

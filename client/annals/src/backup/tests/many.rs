@@ -7,6 +7,7 @@ use annals_db::layout::{self, StoreReader};
 
 use super::*;
 use crate::backup::follow::ContinuousBackup;
+use crate::backup::publish::Publication;
 
 const COUNT: u128 = 6;
 
@@ -117,4 +118,23 @@ async fn a_source_database_that_has_lost_its_only_root_is_reported() {
     };
     source.back_up_all(&firms.to, &Reporter::new(|_| ()), collect).await.unwrap();
     assert_eq!(failures, [(Incarnation(3).to_hex(), Code::DataLoss)]);
+}
+
+#[tokio::test]
+async fn a_publication_does_not_list_the_other_databases() {
+    let firms = Firms::new();
+    let started = Publication::start(
+        Source::Store(firms.store.clone()),
+        "firm-4",
+        firms.to.clone(),
+        Reporter::new(|_| ()),
+    );
+    let (mut publication, _) = started.await.unwrap();
+    assert!(publication.pass().await.unwrap().is_none());
+    firms.advance(4, 2);
+    // Listing the names would fail the pass.
+    let names = firms.directories[0].path().join(layout::DATABASES);
+    fs::remove_dir_all(&names).unwrap();
+    fs::write(names, "").unwrap();
+    assert_eq!(publication.pass().await.unwrap().map(|copied| copied.t), Some(T(2)));
 }
