@@ -37,6 +37,8 @@ pub async fn check(backup: &Location, reporter: &Reporter) -> Result<Verificatio
         let names = store.verify_names()?;
         let tails = broken_tails(&store)?.into_iter().map(|(_, error)| error);
         result.problems.extend(names.into_iter().chain(tails).map(|error| error.message().to_owned()));
+        let covered = store.corrupt_covered_pieces()?.into_iter();
+        result.problems.extend(covered.map(|file| format!("{file} is corrupt, but other files cover it")));
         result.read_roots(&store)?;
         if let Some(store) = standalone::open(&backup)? {
             let found = store.inspect()?;
@@ -58,10 +60,11 @@ pub async fn check(backup: &Location, reporter: &Reporter) -> Result<Verificatio
     .await
 }
 
-/// Repairs the database names and the listing of `backup`, which needs no source.
+/// Repairs the database names and the listing of `backup`, and removes the corrupt tail files that others cover. This
+/// needs no source.
 pub async fn repair_names(backup: &Location) -> Result<(), Error> {
     let store = location::open(backup)?;
-    blocking(move || store.mend_names()).await.map(drop)
+    blocking(move || store.mend_names().and_then(|_| store.remove_corrupt_covered_pieces())).await
 }
 
 /// Replaces the files that [`check`] found missing or corrupt with copies from `source`.

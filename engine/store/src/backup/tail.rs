@@ -219,6 +219,38 @@ impl Store {
         Ok(verified?.unwrap_or(T(0)))
     }
 
+    /// The files of the corrupt pieces that a root or other pieces cover, which [`Store::verify_tail`] does not read.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn corrupt_covered_pieces(&self) -> Result<Vec<String>> {
+        let found = self.read_each(&self.databases_with_tail()?, |store, &incarnation| {
+            // The check of the roots reports one that cannot be read.
+            let Ok((_, Some(root))) = store.newest_state(incarnation) else { return Ok(Vec::new()) };
+            let all = store.pieces(incarnation)?;
+            let needed = Piece::after(all.clone(), root.t);
+            let (end, mut corrupt) = (needed.last().map_or(root.t.0, |piece| piece.last), Vec::new());
+            for piece in all.into_iter().filter(|piece| piece.last <= end && !needed.contains(piece)) {
+                let file = piece.file(incarnation);
+                // A copy may have removed it since it was listed.
+                if store.backend.text(&file)?.is_some_and(|text| piece.decode(&text).is_none()) {
+                    corrupt.push(file);
+                }
+            }
+            Ok(corrupt)
+        })?;
+        Ok(found.into_iter().collect::<Result<Vec<Vec<String>>>>()?.concat())
+    }
+
+    /// Removes the [corrupt covered pieces](Store::corrupt_covered_pieces), which needs no other copy.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn remove_corrupt_covered_pieces(&self) -> Result<()> {
+        let files = self.corrupt_covered_pieces()?;
+        if files.is_empty() { Ok(()) } else { self.backend.remove(files).and_then(|()| self.put_listing()) }
+    }
+
     /// Replaces corrupt or missing pieces with the transactions that `other` has after this store's newest root.
     ///
     /// # Errors
@@ -233,7 +265,7 @@ impl Store {
         let (corrupt, kept): (Vec<_>, Vec<_>) =
             pieces.into_iter().partition(|piece| piece.last <= end && is_damaged(*piece));
         self.backend.remove(corrupt.into_iter().map(|piece| piece.file(incarnation)).collect())?;
-        // Only the gaps are filled, because a piece that another one covers is never read or verified.
+        // Only the gaps are filled, because a piece that another one covers is of no use to readers.
         let mut t = self.last_t(incarnation, start.t)?.0;
         while t < end {
             let next = kept.iter().map(|piece| piece.first - 1).filter(|next| *next > t).fold(end, u64::min);

@@ -83,3 +83,23 @@ fn another_copy_mends_what_is_damaged_or_gone_before_the_last_piece() {
     std::fs::write(file(4), "damaged").unwrap();
     assert_eq!(store.verify_tail(INCARNATION).unwrap_err().code(), Code::DataLoss);
 }
+
+#[test]
+fn a_corrupt_piece_is_removed_only_if_it_is_covered() {
+    let ((dir, store), history) = (store(), History::new(8, 1));
+    store.put_root(INCARNATION, 1, &history.index(&store, 2)).unwrap();
+    for (from, to) in [(1, 2), (2, 5), (3, 4), (4, 5), (5, 6), (7, 8)] {
+        store.append(INCARNATION, history.at(from), &history.bodies[from..to]).unwrap();
+    }
+    let file = |t: u64| Piece { first: t, last: t }.file(INCARNATION);
+    // These are covered by the root, covered by a piece, needed, and after a gap.
+    for t in [2, 4, 6, 8] {
+        std::fs::write(dir.path().join(file(t)), "corrupt").unwrap();
+    }
+    let mut found = store.corrupt_covered_pieces().unwrap();
+    found.sort_unstable();
+    assert_eq!(found, [file(2), file(4)]);
+    store.remove_corrupt_covered_pieces().unwrap();
+    assert_eq!(store.pieces(INCARNATION).unwrap().len(), 4);
+    assert!(store.corrupt_covered_pieces().unwrap().is_empty() && store.verify_names().unwrap().is_empty());
+}
