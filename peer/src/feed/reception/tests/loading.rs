@@ -171,3 +171,22 @@ fn idle_databases_are_acknowledged_to_each_transactor() {
         assert_eq!(acknowledgement(&mut reception).applied.len(), 2);
     }
 }
+
+#[test]
+fn a_snapshot_keeps_only_the_floors_of_writes_that_it_need_not_include() {
+    for is_concurrent in [true, false] {
+        let shelf = Shelf::new();
+        let (mut reception, databases) = on_demand(&shelf, Loading::up_to(1));
+        let origins = indexed(&shelf, 1);
+        reception.take(&catalog(&origins)).unwrap();
+        reception.begin();
+        assert!(databases.require_on_load(&origins[0].position().incarnation, 2));
+        if !is_concurrent {
+            reception.begin();
+        }
+        reception.is_confirmed = Some(true);
+        reception.take(&catalog(&origins)).unwrap();
+        load(&mut reception, "db1");
+        assert_eq!(databases.get("db1").is_err(), is_concurrent);
+    }
+}
