@@ -11,12 +11,15 @@ pub struct Loading {
     /// Whether segments are cached on disk. The peer then also reads the new roots of databases that are not loaded,
     /// to remove excised data from that cache.
     pub has_disk_cache: bool,
+    /// The memory for transactions that arrive while a newer root of their database has not been read. Above it, those
+    /// databases stop advancing until their roots are read. Unlimited by default.
+    pub max_backlog_bytes: u64,
 }
 
 impl Loading {
     /// Keeps up to `max_databases`, and loads none before its first use.
     #[must_use]
     pub fn up_to(max_databases: usize) -> Loading {
-        Loading { max_databases, preload: 0, has_disk_cache: false }
+        Loading { max_databases, preload: 0, has_disk_cache: false, max_backlog_bytes: u64::MAX }
     }
 }

@@ -26,6 +26,8 @@ const OWN_KEYS: [&str; 5] = [
 const IDLE_SECONDS: RangeInclusive<u64> = 1..=3600;
 /// By default, one database is kept in memory per this much of the memory limit.
 const MEMORY_PER_DATABASE: u64 = 192 << 10;
+/// The memory limit divided by this is [`Loading::max_backlog_bytes`].
+const LIMIT_PER_BACKLOG: u64 = 8;
 
 /// Every setting of a peer server.
 #[derive(Clone, Debug)]
@@ -132,6 +134,7 @@ impl ServerConfig {
         let mut loading = Loading::up_to(self.max_databases.map_or(fitting, usize::from));
         loading.preload = self.preload_databases;
         loading.has_disk_cache = self.core.caches().disk.is_some();
+        loading.max_backlog_bytes = self.core.memory.limit_bytes() / LIMIT_PER_BACKLOG;
         loading
     }
 

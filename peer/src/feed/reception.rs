@@ -33,6 +33,8 @@ const MAX_STALLED_HEARTBEATS: u32 = 6;
 const DOUBLINGS: u32 = 5;
 /// Applying and sorting this many bytes of transactions takes milliseconds, so other tasks move to another thread.
 const BLOCKING_BYTES: usize = 128 << 10;
+/// The approximate memory of a datom in novelty, in addition to its encoded size.
+const DATOM_BYTES: u64 = 200;
 
 /// The receiving side of a peer's feed.
 pub(super) struct Reception {
@@ -216,12 +218,7 @@ impl Reception {
             let database = incarnation_of(&run[0].incarnation).and_then(|id| self.databases.of(id));
             let Some(database) = database else { continue };
             let (id, before, was_readable) = (database.incarnation, database.basis(), database.is_readable());
-            let spans = self.spans(&database, run);
-            let is_long = run.iter().map(|frame| frame.tx_body.len()).sum::<usize>() >= BLOCKING_BYTES
-                || database.db().is_maintenance_behind();
-            let taken =
-                if is_long { tokio::task::block_in_place(|| database.take(run)) } else { database.take(run) };
-            drop(spans);
+            let taken = self.apply(&database, run);
             if database.basis() > before {
                 self.asked.remove(&id);
                 self.outgoing.moved(id);
@@ -246,6 +243,26 @@ impl Reception {
                 self.outgoing.resume(id);
             }
         }
+    }
+
+    /// Applies frames of one database, unless it is waiting for a root and the backlog is full.
+    fn apply(&mut self, database: &crate::Database, run: &[v1::Frame]) -> Result<FramesTaken> {
+        let is_full =
+            self.loading.is_some_and(|loading| self.reads.backlog_bytes() >= loading.max_backlog_bytes);
+        if is_full && self.reads.is_due(database.incarnation) {
+            let message = "novelty is at its memory limit until the newest root has been read";
+            return Err(Error::new(Code::SegmentUnavailable, message));
+        }
+        let _spans = self.spans(database, run);
+        let (before, bytes) = (database.db(), run.iter().map(|frame| frame.tx_body.len()).sum::<usize>());
+        let is_long = bytes >= BLOCKING_BYTES || before.is_maintenance_behind();
+        let taken =
+            if is_long { tokio::task::block_in_place(|| database.take(run)) } else { database.take(run) };
+        if database.basis() > before.basis().0 {
+            let datoms = database.db().novelty_datoms().saturating_sub(before.novelty_datoms());
+            self.reads.add_backlog(database.incarnation, bytes as u64 + datoms * DATOM_BYTES);
+        }
+        taken
     }
 
     /// Begins a span for each sampled transaction in `frames`, which become visible together.

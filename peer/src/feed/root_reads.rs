@@ -37,6 +37,8 @@ pub(super) struct RootReads {
     running: [usize; 3],
     failures: BTreeMap<Incarnation, Failures>,
     last_ticket: u64,
+    /// The sum of the backlogs in `due`.
+    backlog_bytes: u64,
 }
 
 struct Due {
@@ -45,6 +47,8 @@ struct Due {
     ticket: u64,
     /// The feed must resume afterwards, because frames are missing.
     resumes: bool,
+    /// The memory of the transactions that the database has applied since it was queued.
+    backlog_bytes: u64,
 }
 
 #[derive(Default)]
@@ -86,7 +90,7 @@ impl RootReads {
     pub(super) fn request(&mut self, id: Incarnation, lane: Lane) {
         let Some(due) = self.due.get_mut(&id) else {
             self.last_ticket += 1;
-            self.due.insert(id, Due { lane, ticket: self.last_ticket, resumes: false });
+            self.due.insert(id, Due { lane, ticket: self.last_ticket, resumes: false, backlog_bytes: 0 });
             self.queues[lane as usize].insert(self.last_ticket, id);
             return;
         };
@@ -103,6 +107,18 @@ impl RootReads {
         let Some(due) = self.due.get_mut(&id) else { return false };
         due.resumes = true;
         true
+    }
+
+    /// Counts new novelty of a database, if it is waiting for a root.
+    pub(super) fn add_backlog(&mut self, id: Incarnation, bytes: u64) {
+        if let Some(due) = self.due.get_mut(&id) {
+            due.backlog_bytes += bytes;
+            self.backlog_bytes += bytes;
+        }
+    }
+
+    pub(super) fn backlog_bytes(&self) -> u64 {
+        self.backlog_bytes
     }
 
     pub(super) fn is_due(&self, id: Incarnation) -> bool {
@@ -144,6 +160,7 @@ impl RootReads {
         self.failures.remove(&id);
         let Some(due) = self.due.remove(&id) else { return false };
         self.queues[due.lane as usize].remove(&due.ticket);
+        self.backlog_bytes -= due.backlog_bytes;
         due.resumes
     }
 

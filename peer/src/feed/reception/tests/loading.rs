@@ -190,3 +190,34 @@ fn a_snapshot_keeps_only_the_floors_of_writes_that_it_need_not_include() {
         assert_eq!(databases.get("db1").is_err(), is_concurrent);
     }
 }
+
+#[test]
+fn novelty_stops_growing_while_a_root_cannot_be_read() {
+    let shelf = Shelf::new();
+    let (mut reception, databases) =
+        on_demand(&shelf, Loading { preload: 2, max_backlog_bytes: 1, ..Loading::up_to(2) });
+    let mut origins = [Origin::new(1), Origin::new(2)];
+    reception.take(&catalog(&origins)).unwrap();
+    reception.take(&frames(vec![origins[0].commit()])).unwrap();
+    shelf.reachable.store(false, Ordering::Relaxed);
+    reception.take(&published(vec![origins[0].publish(&shelf)])).unwrap();
+    read_roots(&mut reception);
+    reception.take(&frames(vec![origins[0].commit()])).unwrap();
+    let third = origins[0].commit();
+    reception.take(&frames(vec![third.clone(), origins[1].commit()])).unwrap();
+    let bases = || ["db1", "db2"].map(|name| databases.get(name).unwrap().basis());
+    assert_eq!(bases(), [2, 1]);
+    for _ in 0..MAX_STALLED_HEARTBEATS {
+        reception.take(&heartbeat(Vec::new())).unwrap();
+    }
+    assert!(reception.trouble().unwrap().contains("memory limit"));
+    resumed(&mut reception);
+
+    shelf.reachable.store(true, Ordering::Relaxed);
+    read_roots(&mut reception);
+    assert_eq!(resumed(&mut reception), [2]);
+    assert_eq!(reception.reads.backlog_bytes(), 0);
+    reception.take(&frames(vec![third])).unwrap();
+    assert_eq!(bases(), [3, 1]);
+    assert_eq!(reception.trouble(), None);
+}
