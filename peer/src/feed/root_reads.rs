@@ -86,7 +86,7 @@ impl RootRead {
 }
 
 impl RootReads {
-    /// Queues a database, or moves it to a more urgent lane.
+    /// Queues a database, or moves it to a more urgent lane, which ends its pause.
     pub(super) fn request(&mut self, id: Incarnation, lane: Lane) {
         let Some(due) = self.due.get_mut(&id) else {
             self.last_ticket += 1;
@@ -95,7 +95,8 @@ impl RootReads {
             return;
         };
         if lane < due.lane {
-            if self.queues[due.lane as usize].remove(&due.ticket).is_some() {
+            let pause = self.failures.get_mut(&id).map_or(0, |failures| std::mem::take(&mut failures.pause));
+            if self.queues[due.lane as usize].remove(&due.ticket).is_some() || pause > 0 {
                 self.queues[lane as usize].insert(due.ticket, id);
             }
             due.lane = lane;
@@ -176,9 +177,48 @@ impl RootReads {
     pub(super) fn pass(&mut self, heartbeats: u32) {
         for (id, failures) in self.failures.iter_mut().filter(|(_, failures)| failures.pause > 0) {
             failures.pause = failures.pause.saturating_sub(heartbeats);
-            if let Some(due) = self.due.get(id).filter(|_| failures.pause == 0) {
+            if let Some(due) = self.due.get_mut(id).filter(|_| failures.pause == 0) {
+                // At the front of the queue, reads that fail slowly would occupy all threads.
+                self.last_ticket += 1;
+                due.ticket = self.last_ticket;
                 self.queues[due.lane as usize].insert(due.ticket, *id);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A queue in which database 1 has failed and is paused.
+    fn after_failure(lane: Lane) -> RootReads {
+        let mut reads = RootReads::default();
+        reads.request(Incarnation(1), lane);
+        let ticket = reads.start().unwrap();
+        assert!(reads.end(ticket));
+        reads.retry(ticket.database);
+        reads
+    }
+
+    fn started(reads: &mut RootReads) -> Vec<u128> {
+        std::iter::from_fn(|| reads.start()).map(|ticket| ticket.database.0).collect()
+    }
+
+    #[test]
+    fn a_retry_does_not_overtake_queued_reads() {
+        let mut reads = after_failure(Lane::Urgent);
+        reads.request(Incarnation(2), Lane::Urgent);
+        reads.pass(1);
+        assert_eq!(started(&mut reads), [2, 1]);
+    }
+
+    #[test]
+    fn a_load_does_not_wait_for_the_pause_of_a_failed_cleanup() {
+        let mut reads = after_failure(Lane::Cleanup);
+        reads.request(Incarnation(1), Lane::Urgent);
+        assert_eq!(started(&mut reads), [1]);
+        reads.pass(1);
+        assert!(reads.start().is_none());
     }
 }
