@@ -42,6 +42,7 @@ impl Reception {
             return;
         }
         let id = ticket.database;
+        let was_preloading = self.preloading.remove(&id);
         let read_t = root.as_ref().map_or(0, |(base, _)| base.t().0);
         match root.and_then(|(base, lineage)| self.take_root(id, base, lineage)) {
             Ok(()) => {
@@ -53,7 +54,7 @@ impl Reception {
             }
             Err(error) => self.retry(id, error),
         }
-        if self.preloading.remove(&id) && self.is_preloaded() {
+        if was_preloading && self.is_preloaded() {
             self.databases.told();
         }
     }

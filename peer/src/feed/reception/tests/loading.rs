@@ -221,3 +221,17 @@ fn novelty_stops_growing_while_a_root_cannot_be_read() {
     assert_eq!(bases(), [3, 1]);
     assert_eq!(reception.trouble(), None);
 }
+
+#[test]
+fn the_catalog_is_listed_although_the_last_preload_is_evicted() {
+    let shelf = Shelf::new();
+    let (mut reception, databases) = on_demand(&shelf, Loading { preload: 1, ..Loading::up_to(1) });
+    let mut origins = indexed(&shelf, 1);
+    reception.take(&catalog(&origins)).unwrap();
+    let _waiter = databases.demand.request("db2");
+    origins.push(Origin::new(2));
+    reception.take(&catalog(&origins)).unwrap();
+    read_roots(&mut reception);
+    assert_eq!(loaded(&databases), ["db2"]);
+    assert_eq!(databases.describe_all(|_| true).unwrap().len(), 2);
+}
