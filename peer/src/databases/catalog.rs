@@ -49,6 +49,8 @@ pub(crate) struct Entry {
 pub(crate) struct PublishedRoot {
     pub(crate) hash: Vec<u8>,
     pub(crate) t: u64,
+    /// It has been read before, which removed excised data from the disk cache.
+    pub(crate) was_read: bool,
 }
 
 impl Catalog {
@@ -107,6 +109,13 @@ impl Catalog {
         }
         entry.advance(info.t, &info.lineage);
         entry.publish(&info.root_hash, info.root_t)
+    }
+
+    /// Records that a root has been read, if it is still the newest.
+    pub(crate) fn mark_read(&mut self, id: Incarnation, hash: &[u8]) {
+        if let Some(root) = self.entries.get_mut(&id).and_then(|entry| entry.root.as_mut()) {
+            root.was_read |= root.hash == hash;
+        }
     }
 
     /// Removes a database and its entry. The caller drops the result after it has released the lock.
@@ -183,7 +192,7 @@ impl Entry {
         let is_newer = |known: &PublishedRoot| t >= known.t && known.hash != hash;
         let is_new = !hash.is_empty() && self.root.as_ref().is_none_or(is_newer);
         if is_new {
-            self.root = Some(PublishedRoot { hash: hash.to_vec(), t });
+            self.root = Some(PublishedRoot { hash: hash.to_vec(), t, was_read: false });
         }
         is_new
     }

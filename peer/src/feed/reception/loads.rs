@@ -29,10 +29,10 @@ impl Reception {
     pub(in crate::feed) fn start_read(&mut self) -> Option<RootRead> {
         let ticket = self.reads.start()?;
         let root = self.databases.read().entries.get(&ticket.database).and_then(|entry| entry.root.clone());
-        let (hash, t) = root.map(|root| (root.hash, root.t)).unwrap_or_default();
+        let (hash, t, was_read) = root.map(|root| (root.hash, root.t, root.was_read)).unwrap_or_default();
         // A value knows of an excision only if it has applied that transaction.
         let db = self.databases.of(ticket.database).map(|database| database.db());
-        let tidies = db.is_none_or(|db| db.has_excised() || db.basis().0 < t);
+        let tidies = !was_read && db.is_none_or(|db| db.has_excised() || db.basis().0 < t);
         Some(RootRead { ticket, databases: self.databases.clone(), hash, tidies })
     }
 
@@ -166,6 +166,7 @@ impl Reception {
     }
 
     fn take_root(&mut self, id: Incarnation, base: Base, lineage: Lineage) -> Result<()> {
+        self.databases.write().mark_read(id, &base.hash.0);
         let Some(database) = self.databases.of(id) else {
             self.open(id, Some((base, lineage)));
             return Ok(());

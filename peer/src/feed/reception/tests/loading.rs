@@ -156,6 +156,8 @@ fn a_disk_cache_is_tidied_once_for_each_root_of_an_unloaded_database() {
     reception.take(&published(vec![root])).unwrap();
     assert_eq!(read_roots(&mut reception), 0);
     assert!(loaded(&databases).is_empty());
+    reception.load(Incarnation(1), Lane::Urgent);
+    assert!(!reception.start_read().unwrap().tidies, "a load does not scan the cache again");
 }
 
 #[test]
