@@ -17,7 +17,7 @@ pub(super) struct Outgoing {
     resume: BTreeSet<Incarnation>,
     /// Databases that have advanced since the last acknowledgement.
     moved: BTreeSet<Incarnation>,
-    /// Databases that have been evicted since the last acknowledgement.
+    /// Databases that have been evicted or deleted since the last acknowledgement.
     unloaded: BTreeSet<Incarnation>,
     /// Acknowledgements must list every database, because the transactor keeps only the last one.
     pub(super) whole: bool,

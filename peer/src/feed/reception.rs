@@ -202,6 +202,10 @@ impl Reception {
     }
 
     fn forget(&mut self, id: Incarnation) {
+        // The transactor keeps the progress of a database until it is reported as unloaded.
+        if self.databases.of(id).is_some() {
+            self.outgoing.unloaded(id);
+        }
         self.databases.forget(id);
         self.untrack(id);
     }

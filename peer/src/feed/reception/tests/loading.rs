@@ -237,3 +237,12 @@ fn the_catalog_is_listed_although_the_last_preload_is_evicted() {
     assert_eq!(loaded(&databases), ["db2"]);
     assert_eq!(databases.describe_all(|_| true).unwrap().len(), 2);
 }
+
+#[test]
+fn a_deleted_database_is_reported_as_unloaded() {
+    let (mut reception, _) = peer(&Shelf::new());
+    let origins = [Origin::new(1)];
+    reception.take(&catalog(&origins)).unwrap();
+    reception.take(&catalog(&[])).unwrap();
+    assert_eq!(acknowledgement(&mut reception).unloaded, [origins[0].position().incarnation]);
+}
