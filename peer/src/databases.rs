@@ -140,11 +140,11 @@ impl Databases {
         if !catalog.heard {
             return Err(unheard());
         }
-        let names = catalog.names().filter(|name| includes(name));
-        let mut all: Vec<_> = names.filter_map(|name| catalog.describe(name)).collect();
+        let mut names: Vec<String> = catalog.names().filter(|name| includes(name)).cloned().collect();
+        // While the feed waits for this lock, every request waits behind it.
         drop(catalog);
-        all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        Ok(all)
+        names.sort_unstable();
+        Ok(names.iter().filter_map(|name| self.read().describe(name)).collect())
     }
 
     /// If a database is neither in memory nor being loaded, returns true and ensures that it includes `t` once it is
