@@ -7,8 +7,9 @@ use annals_db::Incarnation;
 use tokio::sync::watch;
 use tokio::sync::watch::error::RecvError;
 
-/// The number of changes retained. A reader that has missed more examines every database.
-const KEPT: usize = 4096;
+/// The number of changes retained. A reader that has missed more examines every database. With up to this many
+/// databases, that is no more work than the missed changes, so it does not make the reader fall behind again.
+const KEPT: usize = 100_000;
 
 /// The change log. A change is recorded after it has become visible.
 #[derive(Default)]
