@@ -5,6 +5,9 @@
 //! task. When the queue is full, a stream of large messages waits, and flow control applies backpressure to its sender.
 //! A stream of small messages is rejected as overloaded, after the messages already queued. Messages that arrive after
 //! the consumer has finished are read and discarded.
+//!
+//! Stalled streams can hold the whole shared budget. Another stream of large messages then passes them on one at a
+//! time, and a stream of small messages, which must not wait, queues them in a reserve.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,6 +24,10 @@ use tonic::Status;
 const STREAM_BYTES: usize = 16 << 20;
 /// The maximum size of the queued messages of all streams that share a [`Backlog`].
 const BACKLOG_BYTES: usize = 256 << 20;
+/// The additional budget for streams of small messages.
+const RESERVE_BYTES: usize = 8 << 20;
+/// A stream that has queued more than this cannot use the reserve. A client library has 1,024 messages in flight.
+const RESERVE_SHARE_BYTES: usize = 1024 * 2 * MESSAGE_BYTES;
 /// The overhead charged per message. Messages below this size count as small.
 const MESSAGE_BYTES: usize = 256;
 /// How long to keep discarding messages, so that the client can notice that its call has ended.
@@ -28,7 +35,10 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The memory budget for queued messages, shared by the streams of a service. Clones share the budget.
 #[derive(Clone)]
-pub struct Backlog(Arc<Semaphore>);
+pub struct Backlog {
+    shared: Arc<Semaphore>,
+    reserve: Arc<Semaphore>,
+}
 
 impl Default for Backlog {
     fn default() -> Self {
@@ -37,10 +47,11 @@ impl Default for Backlog {
 }
 
 impl Backlog {
-    /// A budget of `bytes`, but at least what one stream may queue.
+    /// A budget of `bytes`, but at least what one stream may queue, plus a reserve of 8 MiB for small messages.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
-        Self(Arc::new(Semaphore::new(bytes.max(STREAM_BYTES))))
+        let shared = Arc::new(Semaphore::new(bytes.max(STREAM_BYTES)));
+        Self { shared, reserve: Arc::new(Semaphore::new(RESERVE_BYTES)) }
     }
 }
 
@@ -102,9 +113,10 @@ async fn read<T: Message>(
         let size = message.encoded_len();
         (messages, bytes) = (messages + 1, bytes + size);
         let size = u32::try_from((size + MESSAGE_BYTES).min(STREAM_BYTES)).expect("a stream's room is small");
-        let room = match take(&own, &backlog, size) {
+        let is_small = bytes < messages * MESSAGE_BYTES;
+        let room = match take(&own, &backlog, size, is_small) {
             Some(room) => room,
-            None if bytes < messages * MESSAGE_BYTES => {
+            None if is_small => {
                 let _ = queue.send(QueuedMessage { message: Err(overloaded()), _room: None });
                 break;
             }
@@ -116,6 +128,13 @@ async fn read<T: Message>(
         if queue.send(QueuedMessage { message: Ok(message), _room: Some(room) }).is_err() {
             break;
         }
+        // A stream holds at most one message outside the budget: the one that it has read, or the one passed on.
+        if !is_small && own.available_permits() == 0 {
+            tokio::select! {
+                _ = own.acquire() => {}
+                () = queue.closed() => break,
+            }
+        }
     }
     drop(queue);
     let discard = async { while let Some(Ok(_)) = requests.next().await {} };
@@ -123,15 +142,32 @@ async fn read<T: Message>(
     let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard).await;
 }
 
-fn take(own: &Arc<Semaphore>, backlog: &Backlog, size: u32) -> Option<[OwnedSemaphorePermit; 2]> {
-    let own = own.clone().try_acquire_many_owned(size).ok()?;
-    Some([own, backlog.0.clone().try_acquire_many_owned(size).ok()?])
+fn take(
+    own: &Arc<Semaphore>,
+    backlog: &Backlog,
+    size: u32,
+    is_small: bool,
+) -> Option<[OwnedSemaphorePermit; 2]> {
+    let take_from = |budget: &Arc<Semaphore>| Arc::clone(budget).try_acquire_many_owned(size).ok();
+    let of_stream = take_from(own)?;
+    let is_within_share = STREAM_BYTES - own.available_permits() <= RESERVE_SHARE_BYTES;
+    let of_backlog = match take_from(&backlog.shared) {
+        None if is_small && is_within_share => take_from(&backlog.reserve),
+        taken => taken,
+    };
+    Some([of_stream, of_backlog?])
 }
 
+/// Waits for room in the shared budget, or until the stream's queue is empty. The message then takes the whole queue.
 async fn wait(own: &Arc<Semaphore>, backlog: &Backlog, size: u32) -> [OwnedSemaphorePermit; 2] {
     let closed = "the semaphore is never closed";
-    let own = own.clone().acquire_many_owned(size).await.expect(closed);
-    [own, backlog.0.clone().acquire_many_owned(size).await.expect(closed)]
+    let of_stream = Arc::clone(own).acquire_many_owned(size).await.expect(closed);
+    let rest = tokio::select! {
+        biased;
+        shared = Arc::clone(&backlog.shared).acquire_many_owned(size) => shared,
+        whole = Arc::clone(own).acquire_many_owned(STREAM_BYTES as u32 - size) => whole,
+    };
+    [of_stream, rest.expect(closed)]
 }
 
 fn overloaded() -> Status {
@@ -188,12 +224,33 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_stalled_stream_that_holds_the_budget_does_not_block_others() {
+        let backlog = Backlog::with_capacity(STREAM_BYTES);
+        let _stalled = BufferedRequests::open(messages(1, STREAM_BYTES), &backlog);
+        let flood = BufferedRequests::open(messages(1_000_000, 10), &backlog);
+        while !flood.0.is_closed() {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(backlog.shared.available_permits(), 0);
+        for (count, size, max_queued) in [(1000, 10, 1000), (10, 100_000, 1)] {
+            let mut requests = BufferedRequests::open(messages(count, size), &backlog);
+            for _ in 0..count {
+                tokio::task::yield_now().await;
+                assert!(requests.0.len() <= max_queued);
+                let next = tokio::time::timeout(Duration::from_secs(10), requests.message());
+                next.await.unwrap().unwrap().unwrap();
+            }
+            assert!(requests.message().await.is_none());
+        }
+    }
+
+    #[tokio::test]
     async fn large_messages_wait_where_they_are() {
         let (backlog, count) = (Backlog::default(), 3 * STREAM_BYTES / 100_000);
         let mut requests = BufferedRequests::open(messages(count, 100_000), &backlog);
         for _ in 0..count {
             tokio::task::yield_now().await;
-            assert!(backlog.0.available_permits() >= BACKLOG_BYTES - STREAM_BYTES);
+            assert!(backlog.shared.available_permits() >= BACKLOG_BYTES - STREAM_BYTES);
             requests.message().await.unwrap().unwrap();
         }
         assert!(requests.message().await.is_none());
