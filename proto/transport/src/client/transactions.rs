@@ -142,6 +142,8 @@ impl Drop for Endpoint {
 }
 
 /// A transaction that awaits its response. Dropping it abandons the wait.
+///
+/// Once sent, it counts until its response arrives, as it does on the server, which stops reading a call that is full.
 struct PendingTransaction {
     shared: Arc<Shared>,
     number: u64,
@@ -151,8 +153,9 @@ struct PendingTransaction {
 impl Drop for PendingTransaction {
     fn drop(&mut self) {
         let mut state = self.shared.state();
-        if state.waiting.remove(&self.number).is_some() {
-            state.queue.retain(|sent| sent.number != self.number);
+        if let Ok(at) = state.queue.binary_search_by_key(&self.number, |unsent| unsent.number) {
+            state.queue.remove(at);
+            state.waiting.remove(&self.number);
         }
     }
 }
@@ -339,5 +342,21 @@ mod tests {
         let messages = Outbound(Arc::new(Shared(Mutex::new(State { queue, ..State::default() }))));
         let counts: Vec<usize> = messages.map(|message| message.transactions.len()).collect().await;
         assert_eq!(counts, [1, 2, 2]);
+    }
+
+    #[tokio::test]
+    async fn abandoned_transactions_fill_a_call_until_the_server_responds() {
+        let shared = Arc::new(Shared(Mutex::new(State { is_open: true, ..State::default() })));
+        let mut messages = Outbound(shared.clone());
+        let push = || shared.push(&v1::TransactRequest::default(), None);
+        // This one is never sent.
+        drop(push());
+        for _ in 0..MAX_PENDING {
+            let _abandoned = push().unwrap();
+            assert_eq!(messages.next().await.unwrap().transactions.len(), 1);
+        }
+        assert!(push().is_none());
+        shared.answer(vec![v1::NumberedOutcome { number: 1, outcome: None }]);
+        assert!(push().is_some());
     }
 }
