@@ -44,6 +44,8 @@ pub type Responses = BoxStream<'static, Result<v1::TransactStreamResponse, Statu
 pub struct Forward {
     peer: Peer,
     transactors: Connections,
+    /// For transaction streams, because a few stalled ones use up the flow control window of their connection.
+    streams: Connections,
     contact: Arc<Contact>,
 }
 
@@ -52,7 +54,8 @@ impl Forward {
     #[must_use]
     pub fn new(peer: Peer, identity: TlsIdentity) -> Forward {
         let contact = Arc::new(Contact::new(peer.group()));
-        Forward { peer, transactors: Connections::new(identity, ConnectOptions::node()), contact }
+        let streams = Connections::new(identity.clone(), ConnectOptions::node());
+        Forward { peer, transactors: Connections::new(identity, ConnectOptions::node()), streams, contact }
     }
 
     /// Waits for `read`, which depends on the transactors, unless this server is cut off from them.

@@ -48,7 +48,8 @@ impl Forward {
             _ => "",
         };
         let read_error = Arc::new(OnceLock::new());
-        let opened = self.call(&first, Instant::now() + OPEN_TIMEOUT, |channel, first| {
+        let connect = |endpoint: &str| self.streams.to(endpoint);
+        let opened = self.call_over(&first, Instant::now() + OPEN_TIMEOUT, connect, |channel, first| {
             let first = caller.attach(Request::new(first.into_inner()), database);
             open(channel, first, Arc::clone(&read_error), draining.clone())
         });
