@@ -82,7 +82,7 @@ impl Prepared {
         let inputs: Vec<InputShape> = args.iter().map(shape).collect();
         let checked = Arc::new(check(&parsed, rules.as_ref(), &inputs)?);
         let logic = Arc::new(lower(&checked, &bind::databases(&checked.query, args))?);
-        let shapes = shapes(&parsed, args, depends_on_facts || logic.depends_on_facts);
+        let shapes = shapes(&parsed, args, depends_on_facts);
         let point = is_point(&logic);
         let forms = shapes.iter().map(|shape| match shape {
             ArgumentShape::Rules(form) => size::compiled_bytes(form),
@@ -131,6 +131,11 @@ impl Prepared {
                 .enumerate()
                 .zip(&self.shapes)
                 .all(|((i, argument), shape)| has_shape(&self.checked.query, i, argument, shape))
+            && self
+                .logic
+                .lookups
+                .iter()
+                .all(|lookup| lookup.holds(&bind::databases(&self.checked.query, args)))
     }
 
     /// The validated query.

@@ -15,13 +15,14 @@ pub(crate) mod transitive_closure;
 
 use std::sync::{Arc, OnceLock};
 
-use annals_db::{Attribute, ValueType};
+use annals_db::{AttrId, Attribute, Db, ValueType};
 use annals_edn::{Edn, Span, Symbol};
 use rustc_hash::FxHashMap;
 
 use crate::functions::Function;
 use crate::syntax::ast::{Binding, Clause, ConstId, SourceId};
-use crate::values::identify::Role;
+use crate::values::datum::Datum;
+use crate::values::identify::{self, Role};
 use crate::values::variable::{VarId, VarSet};
 use computed::Computed;
 
@@ -55,8 +56,24 @@ pub(crate) struct LogicalPlan {
     pub written: Vec<WrittenClause>,
     /// maps each variable introduced by lowering to the original variable
     pub names: FxHashMap<VarId, VarId>,
-    /// an attribute may have been identified by a lookup ref, so this form depends on the facts of its databases
-    pub depends_on_facts: bool,
+    /// the facts that this form depends on
+    pub lookups: Vec<AttributeLookup>,
+}
+
+/// A lookup ref, and the attribute that it identified when the query was lowered.
+#[derive(Clone, Debug)]
+pub(crate) struct AttributeLookup {
+    source: SourceId,
+    lookup_ref: Datum,
+    attribute: Option<AttrId>,
+}
+
+impl AttributeLookup {
+    /// Whether it has the same result in `databases`, which are indexed by source.
+    pub(crate) fn holds(&self, databases: &[Option<&Db>]) -> bool {
+        let found = |db| identify::attribute(db, &self.lookup_ref).ok().map(|attribute| attribute.id);
+        databases.get(self.source.0 as usize).copied().flatten().and_then(found) == self.attribute
+    }
 }
 
 /// A clause as it was written.

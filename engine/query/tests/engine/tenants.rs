@@ -202,3 +202,17 @@ fn fingerprints_follow_the_schema_and_not_the_facts() {
         changes.iter().map(|change| commit(&db, change)).chain((0..4).map(|kind| tenant(0, kind, 3)));
     assert_eq!(others.map(|db| of(&db)).collect::<std::collections::HashSet<_>>().len(), 8);
 }
+
+#[test]
+fn a_cached_query_follows_a_lookup_ref_to_another_attribute() {
+    let (cell, query) = (PreparedCell::default(), "[:find ?v :where [_ [:t/alias \"chosen\"] ?v]]");
+    let before = tenant(0, 0, 5);
+    let after = commit(&before, "[[:db/retract :t/size :t/alias \"chosen\"]]");
+    let after = commit(&after, "[[:db/add :t/name :t/alias \"chosen\"]]");
+    assert_ne!(outcome(&before, query), outcome(&after, query));
+    for db in [&before, &after, &before] {
+        let args = arguments(db, "");
+        let found = answer(&cached(&cell, query, &args).unwrap(), &args, QueryCtx::default()).unwrap();
+        assert_eq!(found.to_string(), outcome(db, query));
+    }
+}

@@ -4,7 +4,7 @@
 mod binding;
 mod names;
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use annals_db::Db;
@@ -13,9 +13,9 @@ use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use super::{
-    AttributeTerm, Call, CallArg, ClauseId, Conjunction, DataPattern, Fixed, InputPattern, LogicalPlan, Node,
-    NotNode, OrNode, RecursiveRule, RuleBranch, RuleComponent, RuleNode, RuleParam, TableDelta, TableNode,
-    TuplePattern, WrittenClause, rewrite,
+    AttributeLookup, AttributeTerm, Call, CallArg, ClauseId, Conjunction, DataPattern, Fixed, InputPattern,
+    LogicalPlan, Node, NotNode, OrNode, RecursiveRule, RuleBranch, RuleComponent, RuleNode, RuleParam,
+    TableDelta, TableNode, TuplePattern, WrittenClause, rewrite,
 };
 use crate::functions::Function;
 use crate::syntax::ast::{self, Arg, Binding, Clause, ConstId, Query, RuleCall, SourceId, Term};
@@ -68,7 +68,7 @@ fn lower_with(
         component: None,
         params: Vec::new(),
         calls: 0,
-        depends_on_facts: Cell::new(false),
+        lookups: RefCell::default(),
     };
     let mut main = lowering.inputs();
     let scope = Scope { names: FxHashMap::default(), caller: SourceId::CALLER, open: true };
@@ -76,20 +76,11 @@ fn lower_with(
         lowering.clause(clause, &scope, &mut main)?;
     }
     lowering.resolve_names(&mut main, &OuterNames::default());
-    let (width, depends_on_facts) = (lowering.width as usize, lowering.depends_on_facts.get());
+    let (width, lookups) = (lowering.width as usize, lowering.lookups.take());
     let Lowering { fixed, written, names, .. } = lowering;
     let (computed, assumed_types, fallback) = Default::default();
-    let mut logic = LogicalPlan {
-        main,
-        width,
-        fixed,
-        computed,
-        assumed_types,
-        fallback,
-        written,
-        names,
-        depends_on_facts,
-    };
+    let mut logic =
+        LogicalPlan { main, width, fixed, computed, assumed_types, fallback, written, names, lookups };
     rewrite::rewrite(&mut logic, query, databases, optimistic);
     Ok(logic)
 }
@@ -118,7 +109,7 @@ struct Lowering<'a> {
     params: Vec<Vec<RuleParam>>,
     /// the number of calls added by lowering
     calls: u32,
-    depends_on_facts: Cell<bool>,
+    lookups: RefCell<Vec<AttributeLookup>>,
 }
 
 /// The variable scope of one body.
@@ -376,7 +367,7 @@ impl Lowering<'_> {
         let known = match pattern.a() {
             Term::Const(id) => {
                 let form = self.query.constant(id);
-                Some(self.attribute(db, form).map_err(|error| {
+                Some(self.attribute(source, db, form).map_err(|error| {
                     let hint = match pattern.e() {
                         Term::Const(key) => unwrapped_lookup_ref(db, self.query.constant(key), form),
                         _ => None,

@@ -21,10 +21,10 @@ use rustc_hash::FxHashMap;
 use super::Lowering;
 use crate::functions::Function;
 use crate::plan::logical::{
-    Call, CallArg, ClauseId, Conjunction, Node, NotNode, RecursiveRule, RestrictedPlace, RuleBranch,
-    RuleComponent, RuleNode, RuleParam,
+    AttributeLookup, Call, CallArg, ClauseId, Conjunction, Node, NotNode, RecursiveRule, RestrictedPlace,
+    RuleBranch, RuleComponent, RuleNode, RuleParam,
 };
-use crate::syntax::ast::Binding;
+use crate::syntax::ast::{Binding, SourceId};
 use crate::values::datum::Datum;
 use crate::values::identify;
 use crate::values::variable::{VarId, VarSet};
@@ -78,11 +78,14 @@ impl ConjunctionNames<'_> {
 
 impl Lowering<'_> {
     /// The attribute that a constant identifies. This is the only place where lowering may read facts.
-    pub(super) fn attribute(&self, db: &Db, form: &Edn) -> Result<Arc<Attribute>, Error> {
+    pub(super) fn attribute(&self, source: SourceId, db: &Db, form: &Edn) -> Result<Arc<Attribute>, Error> {
+        let datum = Datum::from_edn(form)?;
+        let found = identify::attribute(db, &datum);
         if form.is_collection() {
-            self.depends_on_facts.set(true);
+            let attribute = found.as_ref().ok().map(|attribute| attribute.id);
+            self.lookups.borrow_mut().push(AttributeLookup { source, lookup_ref: datum, attribute });
         }
-        identify::attribute(db, &Datum::from_edn(form)?)
+        found
     }
 
     /// Splits the variables of `nodes` whose values need conversion for their positions. True if any were split, here

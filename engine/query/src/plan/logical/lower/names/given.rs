@@ -164,7 +164,7 @@ impl Lowering<'_> {
             Fixed::Const(id) if call.vars().any(|arg| arg == *var) => Some(self.query.constant(*id)),
             _ => None,
         });
-        let mut attributes = constants.filter_map(|form| self.attribute(db, form).ok());
+        let mut attributes = constants.filter_map(|form| self.attribute(*source, db, form).ok());
         attributes.any(|attribute| self.holds_bigints(*source, &attribute))
     }
 
