@@ -84,6 +84,29 @@ pub fn build(db: &Db, build: Build, lineage: Lineage, sink: &mut dyn SegmentSink
     build_within(NodeLimits::FORMAT, LevelPolicy::FORMAT, db, build, lineage, sink)
 }
 
+/// Like [`build`], for a database whose jobs each add little. Most of their work is rewriting the leaves that they
+/// touch, so this writes leaves of about `leaf_bytes` for as long as the database has few.
+///
+/// # Errors
+/// As [`build`].
+pub fn build_with_small_leaves(
+    db: &Db,
+    build: Build,
+    lineage: Lineage,
+    leaf_bytes: usize,
+    sink: &mut dyn SegmentSink,
+) -> Result<Hash> {
+    /// Every process that opens a root holds an entry for each leaf.
+    const MAX_LEAVES: usize = 128;
+    let levels = db.base().into_iter().flat_map(|base| base.levels.iter());
+    let leaves: usize = levels.map(|level| level.current(Index::Eavt).entries().len()).sum();
+    let mut limits = NodeLimits::FORMAT;
+    if leaves < MAX_LEAVES {
+        limits.weight = leaf_bytes.clamp(1, limits.weight);
+    }
+    build_within(limits, LevelPolicy::FORMAT, db, build, lineage, sink)
+}
+
 /// Runs an index job with the given node limits and level policy.
 pub(crate) fn build_within(
     limits: NodeLimits,

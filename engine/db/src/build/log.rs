@@ -14,8 +14,9 @@ use crate::transaction::TxBody;
 
 /// Maximum weight of the rows in a log leaf, in bytes.
 const LEAF_WEIGHT: usize = 256 << 10;
-/// A last leaf with a smaller stored size is rewritten together with the new transactions.
-const SMALL_LEAF_BYTES: u64 = 64 << 10;
+/// A last leaf is rewritten together with the new transactions if its stored size is below this, or below a quarter of
+/// the limit for the leaves of an index.
+const SMALL_LEAF_BYTES: usize = 16 << 10;
 
 /// Appends the unindexed transactions of `db` to the old log (its tree and the root's reference to it), and drops the
 /// data in `removal`.
@@ -33,8 +34,9 @@ pub(super) fn append(
     let kept = old.map_or(&[][..], LogTree::entries).iter().cloned().enumerate();
     let mut entries: Vec<DirectoryChild> =
         kept.map(|(at, entry)| DirectoryChild { entry, origin: Some(at) }).collect();
+    let small_bytes = SMALL_LEAF_BYTES.max(writer.limits.weight / 4) as u64;
     let small =
-        db.basis() > db.base_t() && entries.last().is_some_and(|last| last.entry.stored < SMALL_LEAF_BYTES);
+        db.basis() > db.base_t() && entries.last().is_some_and(|last| last.entry.stored < small_bytes);
     let last = match old.filter(|_| small) {
         Some(log) => Some(log.leaf(entries.len() - 1)?),
         None => None,
