@@ -54,7 +54,7 @@ def execute(method: str, target: str, headers: dict[str, str], body: bytes) -> t
 
 
 async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, delay: float) -> None:
-    with closing(writer), suppress(asyncio.IncompleteReadError, ConnectionError):
+    with closing(writer), suppress(asyncio.CancelledError, asyncio.IncompleteReadError, ConnectionError):
         while True:
             first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
             method, target, _ = first.split()

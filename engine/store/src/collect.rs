@@ -27,6 +27,8 @@ use crate::walk::{AT_A_TIME, Walk};
 
 /// A claim expires after this long: its holder is assumed to have given up.
 const CLAIM: Duration = Duration::from_secs(86_400);
+/// The time in which a member usually builds or copies a root, and adopts it.
+const RECENT: Duration = Duration::from_secs(60);
 /// How far the file system's clock may lag behind the process's.
 const SKEW: Duration = Duration::from_secs(60);
 /// The number of segments removed per batch.
@@ -103,6 +105,11 @@ impl Claims {
     /// Protects all segments of a root that is complete in this store.
     pub(crate) fn claim_root(&self, root: Hash) {
         self.lock().roots.insert(root, Instant::now());
+    }
+
+    /// Whether a root was recently complete in this store, and is still protected.
+    pub(crate) fn has_root(&self, root: &Hash) -> bool {
+        self.lock().roots.get(root).is_some_and(|since| since.elapsed() < RECENT)
     }
 
     /// Releases the claims on roots that were published and are now obsolete.

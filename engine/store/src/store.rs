@@ -182,7 +182,9 @@ impl Store {
 
     fn complete(&self, roots: &[Hash], thorough: bool) -> Result<()> {
         let nobody = no_segments();
-        let has = |all: bool, root| Result::Ok(all && self.read_expected(root)?.is_some());
+        let is_known = |root| self.backend.is_afar() && self.claims.has_root(root);
+        let has =
+            |all: bool, root| Result::Ok(all && (is_known(root) || self.read_expected(root)?.is_some()));
         let others = match (&self.others, &self.lenders) {
             (Some(others), _) => others,
             (None, Some(lenders)) if thorough || !roots.iter().try_fold(true, has)? => lenders,
