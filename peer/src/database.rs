@@ -2,7 +2,7 @@
 
 use annals_wire::db::incarnation_to_wire;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use annals_db::segment::Base;
@@ -10,7 +10,6 @@ use annals_db::{Db, Incarnation, Lineage, TxBody};
 use annals_edn::{Code, Error};
 use annals_transactions::catalog::options_to_wire;
 use annals_wire::v1;
-use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
@@ -22,7 +21,8 @@ pub struct Database {
     pub name: String,
     /// distinguishes databases that have had the same name
     pub incarnation: Incarnation,
-    value: ArcSwap<Newest>,
+    /// locked only to copy the pointer; replacing an `ArcSwap` takes time in proportion to the number of threads
+    value: RwLock<Arc<Newest>>,
     basis: watch::Sender<u64>,
     /// the newest t that the cluster is known to have committed
     committed: watch::Sender<u64>,
@@ -63,7 +63,7 @@ impl Database {
         Database {
             name,
             incarnation,
-            value: ArcSwap::from_pointee(Newest { db, lineage }),
+            value: RwLock::new(Arc::new(Newest { db, lineage })),
             basis: watch::Sender::new(basis),
             committed: watch::Sender::new(basis),
             wake_maintainer: OnceLock::new(),
@@ -110,7 +110,7 @@ impl Database {
     /// The newest value. Never waits.
     #[must_use]
     pub fn db(&self) -> Db {
-        self.value.load().db.clone()
+        self.newest().db.clone()
     }
 
     /// The newest t.
@@ -170,7 +170,7 @@ impl Database {
     /// The position of this value in the feed.
     #[must_use]
     pub fn position(&self) -> v1::FeedPosition {
-        let held = self.value.load();
+        let held = self.newest();
         v1::FeedPosition {
             incarnation: incarnation_to_wire(self.incarnation),
             t: held.db.basis().0,
@@ -182,7 +182,7 @@ impl Database {
     #[must_use]
     pub fn describe(&self) -> v1::DatabaseInfo {
         let v1::FeedPosition { incarnation, t, lineage } = self.position();
-        let (name, options) = (self.name.clone(), Some(options_to_wire(self.value.load().db.options())));
+        let (name, options) = (self.name.clone(), Some(options_to_wire(self.newest().db.options())));
         v1::DatabaseInfo { name, incarnation, options, t, lineage, ..v1::DatabaseInfo::default() }
     }
 
@@ -191,7 +191,7 @@ impl Database {
     /// # Errors
     /// `DATA_LOSS` if a frame is corrupt or has another format version.
     pub(crate) fn take(&self, frames: &[v1::Frame]) -> Result<FramesTaken> {
-        let held = self.value.load();
+        let held = self.newest();
         let (mut db, mut lineage) = (held.db.clone(), held.lineage);
         let mut taken = Ok(FramesTaken::All);
         for frame in frames {
@@ -224,7 +224,7 @@ impl Database {
     /// # Errors
     /// If the value cannot be read from the root.
     pub(crate) fn take_root(&self, base: Base, lineage: Lineage) -> Result<()> {
-        let held = self.value.load();
+        let held = self.newest();
         if held.db.basis().0 < base.t().0 {
             let db = Db::open(base);
             self.attach_maintainer(&db);
@@ -248,9 +248,16 @@ impl Database {
         }
     }
 
+    fn newest(&self) -> Arc<Newest> {
+        self.value.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     fn replace(&self, db: Db, lineage: Lineage) {
         let basis = db.basis().0;
-        self.value.store(Arc::new(Newest { db, lineage }));
+        let newest = Arc::new(Newest { db, lineage });
+        // The old value is freed after the lock is released.
+        let _old =
+            std::mem::replace(&mut *self.value.write().unwrap_or_else(PoisonError::into_inner), newest);
         self.basis.send_replace(basis);
         self.knows_committed(basis);
     }

@@ -4,7 +4,7 @@
 //! block the replica for longer than a pointer copy. A database keeps the same slot for its whole life, whichever root
 //! it is read from, so a reference to a slot stays current.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -193,13 +193,13 @@ pub struct Committed<E: Engine> {
 }
 
 struct Catalog<E: Engine> {
-    slots: BTreeMap<Incarnation, Arc<DatabaseSlot<E>>>,
+    slots: HashMap<Incarnation, Arc<DatabaseSlot<E>>>,
     names: HashMap<String, Arc<DatabaseSlot<E>>>,
 }
 
 impl<E: Engine> Default for Catalog<E> {
     fn default() -> Self {
-        Self { slots: BTreeMap::new(), names: HashMap::new() }
+        Self { slots: HashMap::new(), names: HashMap::new() }
     }
 }
 
@@ -249,7 +249,9 @@ impl<E: Engine> Committed<E> {
 
     /// All databases, by incarnation.
     pub fn all(&self) -> Vec<Arc<DatabaseSlot<E>>> {
-        self.read().slots.values().cloned().collect()
+        let mut all: Vec<_> = self.read().slots.values().cloned().collect();
+        all.sort_by_cached_key(|slot| slot.incarnation);
+        all
     }
 
     /// The newest epoch applied here.

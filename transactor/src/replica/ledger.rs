@@ -4,7 +4,7 @@
 //! than those of one busy database. Databases are therefore in one of two classes, each with its own *load*, its own
 //! index jobs and its own backpressure. The thresholds of the configuration apply to each load.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use annals_db::Incarnation;
 
@@ -47,7 +47,7 @@ struct Pool {
 /// The accounts of the databases that have novelty.
 pub(crate) struct Ledger {
     budget: MemoryBudget,
-    accounts: BTreeMap<Incarnation, Account>,
+    accounts: HashMap<Incarnation, Account>,
     pools: [Pool; 2],
     /// The encoded size of all novelty.
     bytes: u64,
@@ -57,7 +57,7 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(super) fn new(budget: MemoryBudget) -> Self {
-        Self { budget, accounts: BTreeMap::new(), pools: Default::default(), bytes: 0, entry: (0, 0) }
+        Self { budget, accounts: HashMap::new(), pools: Default::default(), bytes: 0, entry: (0, 0) }
     }
 
     /// Records that the next entry of the log has `bytes`.
@@ -96,7 +96,7 @@ impl Ledger {
     }
 
     pub(crate) fn class(&self, id: Incarnation) -> Class {
-        self.weigh(self.accounts.get(&id).unwrap_or(&Account::default())).0
+        self.weigh(id).0
     }
 
     /// The amount of novelty that the thresholds apply to. That of the small databases is scaled, so that it reaches
@@ -124,7 +124,7 @@ impl Ledger {
         if self.highest_load() > max.saturating_add(max / 2) {
             return self.highest_load();
         }
-        match self.weigh(self.accounts.get(&id).unwrap_or(&Account::default())) {
+        match self.weigh(id) {
             (Class::Small, _) => self.load(Class::Small),
             (Class::Large, weight) => {
                 let count = self.pools[Class::Large as usize].by_weight.len() as u64;
@@ -155,30 +155,45 @@ impl Ledger {
         (count * LOG_BYTES_PER_SMALL).min(self.budget.reserve_bytes * LOG_RESERVES)
     }
 
-    fn weigh(&self, account: &Account) -> (Class, u64) {
-        match account.bytes + account.datoms * SMALL_DATOM_BYTES {
-            weight if weight < self.budget.small_bytes => (Class::Small, weight),
-            _ => (Class::Large, account.bytes.max(account.datoms * self.budget.datom_bytes)),
-        }
+    fn weigh(&self, id: Incarnation) -> (Class, u64) {
+        self.accounts.get(&id).unwrap_or(&Account::default()).weigh(&self.budget)
     }
 
     fn update(&mut self, id: Incarnation, change: impl FnOnce(&mut Account)) {
-        let mut account = self.accounts.remove(&id).unwrap_or_default();
-        if let Some(offset) = account.offsets.front() {
-            let (class, weight) = self.weigh(&account);
-            let pool = &mut self.pools[class as usize];
+        let account = self.accounts.entry(id).or_default();
+        let place = |account: &Account| {
+            let (class, weight) = account.weigh(&self.budget);
+            account.offsets.front().map(|offset| ((class as usize, *offset), weight, account.bytes))
+        };
+        let before = place(account);
+        change(account);
+        let after = place(account);
+        // Most commits change neither the class nor the oldest offset.
+        let has_moved = before.map(|(key, ..)| key) != after.map(|(key, ..)| key);
+        if let Some(((class, offset), weight, bytes)) = before {
+            let pool = &mut self.pools[class];
             pool.by_weight.remove(&(weight, id));
-            pool.by_offset.remove(&(*offset, id));
-            (pool.weight, self.bytes) = (pool.weight - weight, self.bytes - account.bytes);
+            if has_moved {
+                pool.by_offset.remove(&(offset, id));
+            }
+            (pool.weight, self.bytes) = (pool.weight - weight, self.bytes - bytes);
         }
-        change(&mut account);
-        if let Some(offset) = account.offsets.front() {
-            let (class, weight) = self.weigh(&account);
-            let pool = &mut self.pools[class as usize];
-            pool.by_weight.insert((weight, id));
-            pool.by_offset.insert((*offset, id));
-            (pool.weight, self.bytes) = (pool.weight + weight, self.bytes + account.bytes);
-            self.accounts.insert(id, account);
+        let Some(((class, offset), weight, bytes)) = after else {
+            self.accounts.remove(&id);
+            return;
+        };
+        let pool = &mut self.pools[class];
+        pool.by_weight.insert((weight, id));
+        pool.by_offset.extend(has_moved.then_some((offset, id)));
+        (pool.weight, self.bytes) = (pool.weight + weight, self.bytes + bytes);
+    }
+}
+
+impl Account {
+    fn weigh(&self, budget: &MemoryBudget) -> (Class, u64) {
+        match self.bytes + self.datoms * SMALL_DATOM_BYTES {
+            weight if weight < budget.small_bytes => (Class::Small, weight),
+            _ => (Class::Large, self.bytes.max(self.datoms * budget.datom_bytes)),
         }
     }
 }
