@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_transport::Channel;
+use annals_transport::client::LINEARIZABLE;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{fill_lag, v1};
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response};
 
 use crate::Result;
@@ -19,6 +21,8 @@ use crate::pool::Pool;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout of a status request to the transactors.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for one transactor that must first catch up with the leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Lists the databases, sorted by name.
@@ -32,6 +36,33 @@ impl Client {
                 databases(channel).list_databases(request).await
             });
         Ok(answer.await?.databases)
+    }
+
+    /// Lists the databases with every transaction that was acknowledged before the call. Returns `None` if the
+    /// transactor is of a release that cannot guarantee that.
+    ///
+    /// # Errors
+    /// `UNREACHABLE`, also without a majority of the transactors.
+    pub async fn committed_databases(&self) -> Result<Option<Vec<v1::DatabaseInfo>>> {
+        let list = |channel, request| async move {
+            databases(channel).list_databases(linearizable(request)).await.map(if_confirmed)
+        };
+        let (pool, request) = (&self.shared.transactors, v1::ListDatabasesRequest {});
+        Ok(retry_each(pool, STATUS_TIMEOUT, CATCH_UP_TIMEOUT, &request, list).await?.map(|all| all.databases))
+    }
+
+    /// Like [`Client::committed_databases`], for one database.
+    ///
+    /// # Errors
+    /// The same, and `DB_NOT_FOUND`.
+    pub async fn committed_database(&self, name: &str) -> Result<Option<v1::DatabaseInfo>> {
+        let basis = |channel, request| async move {
+            databases(channel).basis(linearizable(request)).await.map(if_confirmed)
+        };
+        let (pool, request) = (&self.shared.transactors, v1::BasisRequest { database: name.to_owned() });
+        Ok(retry_each(pool, STATUS_TIMEOUT, CATCH_UP_TIMEOUT, &request, basis)
+            .await?
+            .and_then(|it| it.database))
     }
 
     /// Returns the status of the group's members and peers.
@@ -154,4 +185,14 @@ fn unreachable(pool: &Pool, role: v1::ProcessRole) -> Vec<v1::ProcessStatus> {
 
 fn silent(endpoint: String, role: v1::ProcessRole) -> v1::ProcessStatus {
     v1::ProcessStatus { endpoint, role: role.into(), ..v1::ProcessStatus::default() }
+}
+
+fn linearizable<T>(mut request: Request<T>) -> Request<T> {
+    request.metadata_mut().insert(LINEARIZABLE, MetadataValue::from_static("true"));
+    request
+}
+
+fn if_confirmed<T>(response: Response<T>) -> Response<Option<T>> {
+    let is_confirmed = response.metadata().contains_key(LINEARIZABLE);
+    response.map(|message| is_confirmed.then_some(message))
 }

@@ -20,3 +20,7 @@ pub use connections::Connections;
 pub use pipe::Pipe;
 pub use server_call::{ServerCall, is_same_server};
 pub use transactions::Transactions;
+
+/// The metadata key that makes a transactor catch up with the leader before it responds to `ListDatabases` or `Basis`.
+/// The response repeats it, unless the server is of a release that ignores it.
+pub const LINEARIZABLE: &str = "annals-linearizable";

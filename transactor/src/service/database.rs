@@ -3,12 +3,14 @@
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
 use annals_transactions::catalog::options_of;
+use annals_transport::client::LINEARIZABLE;
 use annals_transport::{Caller, timed};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::database_service_server::DatabaseService;
 use annals_wire::{to_status, v1};
 use bytes::Bytes;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use super::leader_forward::{Origin, outside};
@@ -43,6 +45,16 @@ impl<E: Engine> Service<E> {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Applies everything that is committed, if the request has [`LINEARIZABLE`]. Returns the metadata of the response.
+    async fn catch_up(&self, request: &MetadataMap) -> Result<MetadataMap, Error> {
+        let mut response = MetadataMap::new();
+        if let Some(value) = request.get(LINEARIZABLE) {
+            self.group.parts().raft.read_index(timeout(0)).await?;
+            response.insert(LINEARIZABLE, value.clone());
+        }
+        Ok(response)
     }
 
     async fn reach(&self, call: &v1::SyncRequest) -> Result<v1::SyncResponse, Error> {
@@ -98,18 +110,21 @@ impl<E: Engine> DatabaseService for Service<E> {
         if self.group.parts().raft.is_outside() {
             return Err(to_status(&outside()));
         }
+        let metadata = self.catch_up(request.metadata()).await.map_err(|error| to_status(&error))?;
         let (caller, slots) = (caller(&request)?, self.group.committed().all());
         let visible = slots.iter().filter(|slot| caller.scope().includes(&slot.name));
         let mut databases: Vec<_> = visible.map(|slot| shown_to(&caller, slot.info())).collect();
         databases.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(Response::new(v1::ListDatabasesResponse { databases }))
+        Ok(Response::from_parts(metadata, v1::ListDatabasesResponse { databases }, Default::default()))
     }
 
     async fn basis(&self, request: Request<v1::BasisRequest>) -> Result<Response<v1::BasisResponse>, Status> {
         check_scope(&request, &request.get_ref().database)?;
+        let metadata = self.catch_up(request.metadata()).await.map_err(|error| to_status(&error))?;
         let slot =
             self.group.database(&request.get_ref().database, None).map_err(|error| to_status(&error))?;
-        Ok(Response::new(v1::BasisResponse { database: Some(shown_to(&caller(&request)?, slot.info())) }))
+        let database = Some(shown_to(&caller(&request)?, slot.info()));
+        Ok(Response::from_parts(metadata, v1::BasisResponse { database }, Default::default()))
     }
 
     async fn sync(&self, request: Request<v1::SyncRequest>) -> Result<Response<v1::SyncResponse>, Status> {

@@ -158,7 +158,7 @@ fn selected_store<'a>(profile: Option<&Path>, stores: &'a [String]) -> Result<Op
 }
 
 fn open_cluster(profile: Option<&Path>) -> Result<Cluster, Error> {
-    Cluster::new(profile, connect(profile)?)
+    Ok(Cluster { profile: profile.map(Path::to_path_buf), client: connect(profile)? })
 }
 
 fn open_backup(argument: &str) -> Result<Store, Error> {

@@ -299,3 +299,20 @@ async fn the_admin_of_one_database_is_told_that_a_backup_needs_all() {
         assert!(!Path::new(backup).exists());
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_transactor_lists_what_was_just_acknowledged() {
+    let (folder, client) = load::serve(&["--nodes", "3"]).await;
+    for address in folder.profile().transactors {
+        let profile = annals_client::Profile { transactors: vec![address], ..folder.profile() };
+        let member = annals_client::Client::new(&profile).expect("a client");
+        let t_of =
+            async || member.committed_database(DATABASE).await.expect("it exists").expect("confirmed").t;
+        for _ in 0..10 {
+            let before = t_of().await;
+            client.transact(DATABASE, "[{:db/doc \"x\"}]").await.expect("it is committed");
+            let all = member.committed_databases().await.expect("a list").expect("confirmed");
+            assert_eq!(Vec::from_iter(all.iter().map(|info| info.t)), [before + 1]);
+        }
+    }
+}
