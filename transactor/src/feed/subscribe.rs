@@ -29,6 +29,7 @@ use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::machine::{ACCESS_VERSION, Rules};
 use crate::raft::{RaftStatus, number_of};
+use crate::replica::changes::ChangeReader;
 use crate::replica::subscribers::Entry;
 
 const HEARTBEAT: Duration = Duration::from_millis(500);
@@ -94,7 +95,9 @@ pub(crate) async fn start<E: Engine>(
     let until = in_touch(&group).unwrap_or_else(|| Instant::now() + WITHOUT_LEADER);
     let mut rules = group.committed().watch_rules();
     rules.mark_changed();
-    let subscription = Subscription { group, out, entry, cursors, until, version, rules, unconfirmed_since };
+    let changes = group.committed().follow();
+    let subscription =
+        Subscription { group, out, entry, cursors, changes, until, version, rules, unconfirmed_since };
     tokio::spawn(subscription.run(requests, draining));
     let stream =
         futures_util::stream::unfold(out_rx, |mut rx| async move { rx.recv().await.map(|item| (item, rx)) });
@@ -146,6 +149,7 @@ struct Subscription<E: Engine> {
     out: mpsc::Sender<Out>,
     entry: Entry,
     cursors: Cursors<E>,
+    changes: ChangeReader,
     /// When the subscription ends, unless contact with the cluster is confirmed again.
     until: Instant,
     /// The latest cluster version that the subscriber supports.
@@ -179,26 +183,25 @@ impl<E: Engine> Subscription<E> {
     }
 
     async fn follow(&mut self, mut requests: Streaming<v1::SubscribeRequest>) -> End {
-        let mut changes = self.group.committed().follow();
         let mut status = self.group.parts().raft.status();
         let mut ticks = interval(HEARTBEAT);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut rules = self.group.committed().watch_rules();
         // The snapshot covers all changes so far.
-        changes.take();
+        self.changes.take();
         if let Err(end) = self.begin().await {
             return end;
         }
         loop {
             // Changes are taken before they are processed, so that concurrent ones trigger another round.
-            self.cursors.stir(changes.take());
+            self.cursors.stir(self.changes.take());
             while let Some(item) = self.cursors.next() {
                 if let Err(end) = self.send(item).await {
                     return end;
                 }
             }
             let step = tokio::select! {
-                changed = changes.changed() => changed.map_err(|_| End::Gone),
+                changed = self.changes.changed() => changed.map_err(|_| End::Gone),
                 // Sends the rules too.
                 _ = rules.changed() => self.heartbeat().await,
                 _ = status.changed() => self.heartbeat().await,
@@ -264,6 +267,8 @@ impl<E: Engine> Subscription<E> {
         self.unconfirmed_since.take_if(|since| silence.is_some_and(|silence| silence < since.elapsed()));
         let silence = silence.filter(|_| self.unconfirmed_since.is_none());
         let status = self.group.parts().raft.status().borrow().clone();
+        // The subscriber takes a database that a heartbeat omits as unchanged.
+        self.cursors.stir(self.changes.take());
         let (committed, roots) = self.cursors.news();
         let heartbeat = v1::FeedHeartbeat {
             committed,
