@@ -21,6 +21,7 @@ pub use command::{
     BuildStart, Command, CreateDb, OpenEpoch, PublishRoot, RestoreDb, RetireRoots, Section, Tx,
 };
 pub use result::{CommandResult, Refusal, SectionResult};
+pub(crate) use rules::TENANTS_VERSION;
 pub use rules::{ACCESS_VERSION, ChangeAccess, FIRST_VERSION, Finalize, Rules};
 pub use state::{Build, Database, Lineage, RootHash, RootRef, State};
 

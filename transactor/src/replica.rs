@@ -450,7 +450,7 @@ impl<E: Engine> Replicated for Replica<E> {
         inner.unadopted.clear();
         inner.dropped.clear();
         inner.covered = CoveredFrames::default();
-        *self.ledger() = Ledger::new(self.committed.usage().budget);
+        self.ledger().clear();
         for OpenedDatabase { slot, tip, covered_t, stranded } in &opened {
             slot.strand(*stranded);
             slot.reopen(tip.clone(), *covered_t);

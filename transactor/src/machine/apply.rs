@@ -56,7 +56,7 @@ pub enum Action {
 /// The state and the journal from which covered snapshots are made.
 #[derive(Debug, Default)]
 pub struct Machine {
-    state: State,
+    pub(super) state: State,
     pub(super) journal: Journal,
 }
 

@@ -16,6 +16,7 @@ use bytes::{Bytes, BytesMut};
 use super::LogPosition;
 use super::apply::{Machine, apply};
 use super::command::{Command, Section};
+use super::rules::TENANTS_VERSION;
 use super::state::{
     Database, Lineage, RootHash, RootRef, State, get_incarnation, get_root, put_incarnation, put_root,
 };
@@ -110,7 +111,7 @@ impl Journal {
     }
 
     /// Moves the base to the latest covered index. O(databases + entries up to the first that pins the log).
-    fn settle(&mut self, adopted: &BTreeMap<Incarnation, RootRef>) {
+    fn settle(&mut self, now: &State, adopted: &BTreeMap<Incarnation, RootRef>) {
         let uncovered = |id: &Incarnation, t: u64| t > adopted.get(id).map_or(0, |root| root.covers_t);
         let based = self.base.databases.iter().filter(|(id, database)| uncovered(id, database.t));
         // The databases that have an uncovered transaction. Only their deletion makes a later index covered.
@@ -130,6 +131,7 @@ impl Journal {
                 Change::Command(command) => {
                     if let Command::DropDb(id) = &**command
                         && open.remove(id)
+                        && now.rules().cluster_version() >= TENANTS_VERSION
                     {
                         covered = count + 1;
                     }
@@ -190,7 +192,7 @@ impl Machine {
     /// Returns the position and encoding of the latest state that the `adopted` roots fully cover, including those
     /// roots. Returns `None` if no entry is covered yet.
     pub fn checkpoint(&mut self, adopted: &BTreeMap<Incarnation, RootRef>) -> Option<(LogPosition, Bytes)> {
-        self.journal.settle(adopted);
+        self.journal.settle(&self.state, adopted);
         if self.journal.base_position == LogPosition::default() {
             return None;
         }

@@ -19,6 +19,8 @@ use crate::encoding::Malformed;
 pub const FIRST_VERSION: u32 = 1;
 /// The first cluster version that has access rules.
 pub const ACCESS_VERSION: u32 = 2;
+/// The first cluster version that has the reserve for small databases, and snapshots that omit deleted databases.
+pub(crate) const TENANTS_VERSION: u32 = 3;
 
 /// The keys, grants and revoked certificates of a cluster, and its version. Clones share the individual rules.
 #[derive(Clone, PartialEq)]

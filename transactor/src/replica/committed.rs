@@ -21,7 +21,7 @@ use super::ring::Ring;
 use super::usage::MemoryUsage;
 use crate::config::MemoryBudget;
 use crate::engine::Engine;
-use crate::machine::{Lineage, RootRef, Rules};
+use crate::machine::{Lineage, RootRef, Rules, TENANTS_VERSION};
 
 /// The latest committed state of a database.
 #[derive(Clone)]
@@ -270,6 +270,10 @@ impl<E: Engine> Committed<E> {
     }
 
     pub(crate) fn set_rules(&self, rules: &Arc<Rules>) {
+        // A leader of an earlier release would reject all writes until it had indexed the reserve.
+        if rules.cluster_version() >= TENANTS_VERSION && self.usage.ledger().set_budget(self.usage.budget) {
+            self.changes.note_all();
+        }
         self.rules.send_if_modified(|known| {
             std::mem::replace(known, Arc::clone(rules)).revision() != rules.revision()
         });

@@ -135,8 +135,8 @@ groups:
         annotations:
           summary: Cluster {{ $labels.annals }} is running mixed versions after an incomplete upgrade
       - alert: AnnalsUpgradeNotFinalized
-        # 2 is the latest cluster version of this release.
-        expr: max by (namespace, annals) (annals_cluster_version) < 2
+        # 3 is the latest cluster version of this release.
+        expr: max by (namespace, annals) (annals_cluster_version) < 3
         for: 24h
         labels: {severity: warning}
         annotations:

@@ -166,10 +166,10 @@ impl Cluster {
     }
 
     async fn reject(&mut self, old: &Path, new: &Path) {
-        self.launch(4, old).errors.until("the cluster has version 2").expect("it is rejected");
+        self.launch(4, old).errors.until("the cluster has version 3").expect("it is rejected");
         self.restart(4, new).await;
 
-        self.launch(2, old).errors.until("has data format 3").expect("it is rejected");
+        self.launch(2, old).errors.until("has data format 4").expect("it is rejected");
         self.processes[2] = None;
         fs::remove_dir_all(self.folder.path().join("node-3")).expect("its data directory");
         self.launch(2, old);

@@ -237,3 +237,23 @@ fn replay_from_a_checkpoint_ends_in_the_same_state() {
     }
     assert_eq!(other.state(), rig.machine.state());
 }
+
+#[test]
+fn a_checkpoint_omits_a_deleted_database_only_after_finalization() {
+    use crate::machine::{Finalize, NO_ROOT, TENANTS_VERSION};
+    let (mut rig, [first, last]) = (Rig::new(), [8, 9].map(Incarnation));
+    rig.create(first, "first");
+    rig.create(last, "last");
+    rig.commit(&["a"]);
+    for (written, deleted) in [(first, first), (last, DB)] {
+        rig.apply(Command::Batch { epoch: 1, sections: vec![rig.section(written, &["b"])] });
+        rig.apply(Command::DropDb(deleted));
+    }
+    let checkpoint = |rig: &mut Rig| {
+        let (position, bytes) = rig.machine.checkpoint(&BTreeMap::new()).unwrap();
+        (position.index, Machine::read_checkpoint(bytes).unwrap().1.get(&DB).map(|root| root.hash))
+    };
+    assert_eq!(checkpoint(&mut rig), (4, None));
+    rig.apply(Command::Finalize(Finalize { version: TENANTS_VERSION, token_secret: [0; 32] }));
+    assert_eq!(checkpoint(&mut rig), (7, Some(NO_ROOT)));
+}
