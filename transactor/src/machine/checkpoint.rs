@@ -15,7 +15,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::LogPosition;
 use super::apply::{Machine, apply};
-use super::command::{Command, Section};
+use super::command::{Command, RestoreDb, Section};
 use super::rules::TENANTS_VERSION;
 use super::state::{
     Database, Lineage, RootHash, RootRef, State, get_incarnation, get_root, put_incarnation, put_root,
@@ -117,25 +117,29 @@ impl Journal {
         // The databases that have an uncovered transaction. Only their deletion makes a later index covered.
         let mut open: BTreeSet<Incarnation> = based.map(|(id, _)| *id).collect();
         let mut is_pinned = open.iter().any(|id| !self.drops.contains_key(id));
-        let mut covered = 0;
+        let (mut covered, omits_deleted) = (0, now.rules().cluster_version() >= TENANTS_VERSION);
         for (count, entry) in self.changes.iter().enumerate() {
+            let is_deleted_later = |id| self.drops.get(id).is_some_and(|at| *at > entry.position);
             match &entry.change {
                 _ if is_pinned => break,
                 Change::Advanced(advances) => {
                     for advance in advances.iter().filter(|it| uncovered(&it.incarnation, it.t)) {
                         open.insert(advance.incarnation);
-                        is_pinned |=
-                            self.drops.get(&advance.incarnation).is_none_or(|at| *at < entry.position);
+                        is_pinned |= !is_deleted_later(&advance.incarnation);
                     }
                 }
-                Change::Command(command) => {
-                    if let Command::DropDb(id) = &**command
-                        && open.remove(id)
-                        && now.rules().cluster_version() >= TENANTS_VERSION
+                Change::Command(command) => match &**command {
+                    Command::DropDb(id) if open.remove(id) && omits_deleted => covered = count + 1,
+                    // Its root is gone, and no later one is adopted yet. A rejected restore has created no database.
+                    Command::RestoreDb(RestoreDb { incarnation: id, root, .. })
+                        if uncovered(id, root.covers_t)
+                            && (is_deleted_later(id) || now.databases.contains_key(id)) =>
                     {
-                        covered = count + 1;
+                        open.insert(*id);
+                        is_pinned |= !is_deleted_later(id);
                     }
-                }
+                    _ => {}
+                },
                 Change::Nothing => {}
             }
             if open.is_empty() {

@@ -257,3 +257,23 @@ fn a_checkpoint_omits_a_deleted_database_only_after_finalization() {
     rig.apply(Command::Finalize(Finalize { version: TENANTS_VERSION, token_secret: [0; 32] }));
     assert_eq!(checkpoint(&mut rig), (7, Some(NO_ROOT)));
 }
+
+#[test]
+fn a_checkpoint_waits_for_a_root_of_a_restored_database() {
+    let (mut rig, options) = (Rig::new(), Options::default());
+    let root = RootRef { number: 1, hash: [1; 32], covers_t: 5, lineage: Lineage::default() };
+    // The first name is taken.
+    for (id, name) in [(8, "music"), (9, "copy")] {
+        let (incarnation, name) = (Incarnation(id), name.to_owned());
+        rig.apply(Command::RestoreDb(RestoreDb {
+            incarnation,
+            name,
+            options,
+            root,
+            next_counter: 0,
+            last_instant: 0,
+        }));
+    }
+    assert_eq!(rig.machine.checkpoint(&BTreeMap::new()).unwrap().0.index, 3);
+    assert_eq!(rig.machine.checkpoint(&BTreeMap::from([(Incarnation(9), root)])).unwrap().0.index, 4);
+}
