@@ -59,6 +59,8 @@ struct Inner<E: Engine> {
     dropped: BTreeSet<Incarnation>,
     /// The novelty of the databases that were deleted since the last checkpoint.
     dropped_bytes: u64,
+    /// Whether a database was deleted before a root without its excised data was adopted.
+    has_dropped_excision: bool,
     /// Whether no root can be adopted yet, because the member is replaying its log at startup.
     is_starting: bool,
     covered: CoveredFrames<E>,
@@ -76,6 +78,7 @@ impl<E: Engine> Inner<E> {
             unchecked: BTreeSet::new(),
             dropped: BTreeSet::new(),
             dropped_bytes: 0,
+            has_dropped_excision: false,
             is_starting: true,
             covered: CoveredFrames::default(),
             actions: Vec::new(),
@@ -185,6 +188,16 @@ impl<E: Engine> Replica<E> {
     /// Whether deletions have freed enough of the log to justify a snapshot.
     pub(crate) fn has_dropped_log(&self) -> bool {
         self.lock().dropped_bytes > self.committed.usage().budget.log_bytes
+    }
+
+    /// Whether the log may have excised data of a database. The value of a stranded one does not show that.
+    pub(crate) fn may_have_excised(&self, slot: &DatabaseSlot<E>) -> bool {
+        slot.is_stranded() || self.engine.has_excised(&slot.tip().value)
+    }
+
+    /// Whether such a database was deleted since the last call.
+    pub(crate) fn take_dropped_excision(&self) -> bool {
+        std::mem::take(&mut self.lock().has_dropped_excision)
     }
 
     /// Releases the roots that only earlier snapshots reference. The snapshot on disk must cover all adopted roots.
@@ -306,7 +319,8 @@ impl<E: Engine> Replica<E> {
                 Action::Dropped(incarnation) => {
                     // Its root stays adopted, because the next snapshot may be of a state that still has the database.
                     tips.remove(&incarnation);
-                    self.committed.remove(incarnation);
+                    let slot = self.committed.remove(incarnation);
+                    inner.has_dropped_excision |= slot.is_some_and(|slot| self.may_have_excised(&slot));
                     inner.dropped_bytes += self.ledger().remove(incarnation);
                     inner.unadopted.remove(&incarnation);
                     inner.dropped.extend(inner.adopted.contains_key(&incarnation).then_some(incarnation));

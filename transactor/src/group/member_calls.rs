@@ -7,6 +7,7 @@ use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
+use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -53,10 +54,23 @@ pub(crate) struct GrpcCalls {
 
 impl GrpcCalls {
     fn client(&self, id: NodeId) -> Result<SegmentServiceClient<Channel>, Error> {
+        self.channel(id).map(SegmentServiceClient::new)
+    }
+
+    fn channel(&self, id: NodeId) -> Result<Channel, Error> {
         let member = self.raft.status().borrow().members.get(&id).map(|(member, _)| member.clone());
         let member = member
             .ok_or_else(|| Error::new(Code::MemberNotFound, "the node is not a member of the cluster"))?;
-        Ok(SegmentServiceClient::new(self.channels.get(id, &member, Purpose::Forward)))
+        Ok(self.channels.get(id, &member, Purpose::Forward))
+    }
+
+    /// Has the leader index everything that is committed in a database.
+    pub(crate) async fn checkpoint(&self, leader: NodeId, database: &str) -> Result<(), Error> {
+        let mut request =
+            tonic::Request::new(v1::CheckpointRequest { database: database.to_owned(), timeout_ms: 0 });
+        request.set_timeout(HOLD_WITHIN);
+        let response = AdminServiceClient::new(self.channel(leader)?).checkpoint(request).await;
+        response.map(drop).map_err(|status| annals_wire::from_status(&status))
     }
 
     /// Reports to a member which superseded roots are still in use.

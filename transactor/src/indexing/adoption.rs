@@ -22,15 +22,13 @@ const BATCH: usize = 128;
 /// Adopts the latest roots of `slots`, then truncates the log as far as the roots allow. Returns false if a root could
 /// not be adopted yet.
 pub(crate) async fn adopt<E: Engine>(group: &GroupMember<E>, slots: &[Arc<DatabaseSlot<E>>]) -> bool {
-    let Parts { replica, engine, raft, .. } = group.parts();
+    let Parts { replica, raft, .. } = group.parts();
     let is_new = |(slot, root): &(Arc<DatabaseSlot<E>>, RootRef)| {
         replica.adopted(slot.incarnation).is_none_or(|adopted| adopted.number < root.number)
     };
     let roots = slots.iter().filter_map(|slot| Some((slot.clone(), slot.root()?))).filter(is_new);
     let (roots, early): (Vec<_>, Vec<_>) = roots.partition(|(slot, root)| slot.t() >= root.covers_t);
-    // The value of a stranded database does not tell whether its root omits excised data.
-    let excising =
-        roots.iter().filter(|(slot, _)| slot.is_stranded() || engine.has_excised(&slot.tip().value));
+    let excising = roots.iter().filter(|(slot, _)| replica.may_have_excised(slot));
     let excising: Vec<_> = excising.map(|(slot, root)| (slot.incarnation, root.number)).collect();
     // This comes first, because nothing records that the log has such data once the root is adopted.
     if excising.iter().any(|(id, number)| group.index_jobs().swept().get(id) != Some(number)) {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_db::Incarnation;
+use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -21,6 +22,7 @@ use super::segment_quorum;
 use crate::config::IndexConfig;
 use crate::engine::Engine;
 use crate::group::GroupMember;
+use crate::group::member_calls::GrpcCalls;
 use crate::replica::changes::Changed;
 use crate::replica::committed::DatabaseSlot;
 use crate::replica::ledger::Class;
@@ -33,6 +35,8 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The time for the other members to adopt the same root and rotate their log files.
 const SWEEP_PAUSE: Duration = Duration::from_secs(10);
+/// The pause between a follower's requests for indexes, in which it adopts them.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// The time until the remains of a deleted database are removed from disk, which requires indexing the others.
 const DROPPED_AFTER: Duration = Duration::from_secs(3_600);
 /// The maximum size of the log with few databases, as a multiple of the indexing threshold.
@@ -56,6 +60,7 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
         biased;
         () = scheduler(Class::Small).run() => {}
         () = scheduler(Class::Large).run() => {}
+        () = request_indexes(&group, sweeps.subscribe()) => {}
         () = maintain(&group, &sweeps) => {}
     }
 }
@@ -203,7 +208,7 @@ async fn maintain<E: Engine>(group: &GroupMember<E>, sweeps: &watch::Sender<bool
         let complete = segment_quorum::complete(group).await;
         let keeps = replica.keeps_dropped();
         dropped = dropped.filter(|_| keeps).or_else(|| keeps.then(Instant::now));
-        if is_due(dropped) {
+        if replica.take_dropped_excision() || is_due(dropped) {
             raft.begin_sweep().await;
             dropped = None;
         }
@@ -240,6 +245,25 @@ async fn maintain<E: Engine>(group: &GroupMember<E>, sweeps: &watch::Sender<bool
                 () = wait_for_maintenance(group, complete, dropped) => {}
             }
         }
+    }
+}
+
+/// While a follower `sweeps`, has the leader index the databases that pin its log. The leader may have finished its own
+/// sweep before they were written to.
+async fn request_indexes<E: Engine>(group: &GroupMember<E>, mut sweeps: watch::Receiver<bool>) {
+    let calls = GrpcCalls { raft: group.parts().raft.clone(), channels: group.parts().channels.clone() };
+    let oldest = |class| {
+        let ledger = group.committed().usage().ledger();
+        Vec::from_iter(ledger.pinning(class, 0).take(MAX_JOBS).map(|(_, id)| id))
+    };
+    while sweeps.wait_for(|sweeps| *sweeps).await.is_ok() {
+        if let Some((leader, _)) = group.leader_elsewhere() {
+            let ids = [Class::Small, Class::Large].map(oldest).concat();
+            let slots = Vec::from_iter(ids.into_iter().filter_map(|id| group.committed().get(id)));
+            // The next round repeats a request that fails.
+            join_all(slots.iter().map(|slot| calls.checkpoint(leader, &slot.name))).await;
+        }
+        sleep(REQUEST_INTERVAL).await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use annals_suite::harness::{Folder, accept, eventually, files};
+use annals_suite::harness::{Folder, Signal, accept, eventually, files, signal, wait_until};
 
 /// Nothing in it repeats, so that no compression breaks it up.
 const SECRET: &str = "qV7#zK!pX2@mW9&rT5";
@@ -58,4 +58,44 @@ async fn an_excised_text_leaves_every_answer_at_once_and_then_every_file() {
     dev.kill();
     let _dev = folder.dev(&[]);
     assert_eq!(everything(), told, "after a restart");
+}
+
+/// Creates a database with the secret, and returns the transaction that excises it.
+fn create_with_secret(folder: &Folder) -> String {
+    folder.create("people", &format!("[{{:db/doc \"{SECRET}\"}}]"));
+    let e = folder.ok(&["query", "people", &format!("[:find ?e . :where [?e :db/doc \"{SECRET}\"]]")]);
+    format!("[{{:db/excise {e}}}]")
+}
+
+fn is_in_log(folder: &Folder, member: &str) -> bool {
+    !with_secret(&folder.path().join(format!("node-{member}/raft"))).is_empty()
+}
+
+#[test]
+fn an_excision_leaves_the_log_although_its_database_is_deleted_before_it_is_indexed() {
+    let folder = Folder::serving(&[]);
+    let excision = create_with_secret(&folder);
+    // A file in place of this directory makes every index job fail.
+    std::fs::create_dir_all(folder.file("store")).expect("a directory");
+    folder.write("store/seg", "");
+    folder.transact("people", &excision);
+    assert!(is_in_log(&folder, "1"));
+    folder.ok(&["db", "delete", "people"]);
+    wait_until("the log is swept", || !is_in_log(&folder, "1"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_returns_after_an_excision_sweeps_its_log_past_later_writes() {
+    let folder = Folder::serving(&["--nodes", "3"]);
+    let excision = create_with_secret(&folder);
+    let status = folder.client().status().await.expect("the status");
+    let leader = status.leader_id.to_string();
+    let follower = status.members.iter().find(|member| member.id != leader).expect("a follower");
+    wait_until("the follower has it", || is_in_log(&folder, &follower.id));
+    signal(Signal::KILL, follower.pid);
+    folder.transact("people", &excision);
+    wait_until("the leader's log is swept", || !is_in_log(&folder, &leader));
+    folder.create("quiet", "[{:db/doc \"later\"}]");
+    let _follower = folder.start_server(&format!("node-{}", follower.id), &[]);
+    wait_until("the follower's log is swept", || !is_in_log(&folder, &follower.id));
 }

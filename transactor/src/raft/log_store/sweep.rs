@@ -47,8 +47,11 @@ impl DiskLog {
     /// # Errors
     /// I/O errors.
     pub(crate) fn end_sweep(&self) -> io::Result<bool> {
-        let Some(due) = self.unswept() else { return Ok(true) };
+        // Read under the same lock, or this could end a sweep that has just begun.
         let mut log = self.write();
+        let Some(Ok(due)) = log.log_state().user_data.as_deref().map(str::parse::<u64>) else {
+            return Ok(true);
+        };
         if log.log_state().purged().is_none_or(|purged| purged.1 < due) {
             return Ok(false);
         }
