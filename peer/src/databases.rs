@@ -258,9 +258,8 @@ impl Databases {
     /// Store errors.
     pub(crate) fn read_root(&self, id: Incarnation, hash: &[u8], tidies: bool) -> Result<(Base, Lineage)> {
         let (base, lineage) = self.roots.open(id, hash)?;
-        // Nothing depends on this cleanup, so a failure is only logged.
-        if tidies && let Err(error) = self.roots.tidy(&base) {
-            tracing::warn!(%error, "the disk cache may still contain excised data");
+        if tidies {
+            self.roots.tidy(&base)?;
         }
         Ok((base, lineage))
     }

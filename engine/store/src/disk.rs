@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use annals_db::Incarnation;
 use annals_db::segment::{Hash, Segment};
@@ -34,8 +35,8 @@ pub struct DiskCache {
 /// The files of one cache.
 pub(crate) struct CachedFiles {
     folder: PathBuf,
-    /// sizes in KiB, by name
-    sizes: Cache<Hash, u32>,
+    /// by name: the size in KiB, and the database once a cleanup has read it from the file
+    sizes: Cache<Hash, (u32, Arc<OnceLock<Incarnation>>)>,
     /// makes temporary names unique within the process
     next: AtomicU64,
 }
@@ -51,7 +52,7 @@ impl CachedFiles {
         let backend = config.folder.clone();
         let sizes = Cache::builder()
             .max_capacity(config.bytes >> 10)
-            .weigher(|_: &Hash, size: &u32| *size)
+            .weigher(|_: &Hash, entry: &(u32, _)| entry.0)
             .eviction_listener(move |hash, _, cause| {
                 evicted(Tier::Disk, usize::from(cause == RemovalCause::Size));
                 // Two readers that fetch a segment concurrently both insert it; the file then belongs to the second
@@ -66,7 +67,7 @@ impl CachedFiles {
             let entry = entry.map_err(failed)?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if let (Some(hash), Ok(about)) = (Hash::from_hex(&name), entry.metadata()) {
-                sizes.insert(hash, size(about.len()));
+                sizes.insert(hash, (size(about.len()), Arc::default()));
             } else if name.strip_prefix(DRAFT).is_some_and(|number| number.parse::<u64>().is_ok()) {
                 fs::remove_file(entry.path()).unwrap_or_default();
             }
@@ -100,10 +101,11 @@ impl CachedFiles {
 
     /// Evicts the segments that a database wrote and that are not `needed`.
     pub(crate) fn tidy(&self, incarnation: Incarnation, needed: &HashSet<Hash>) {
-        let idle: Vec<Hash> =
-            self.sizes.iter().map(|(hash, _)| *hash).filter(|hash| !needed.contains(hash)).collect();
-        for hash in idle.into_iter().filter(|hash| writer(&path(&self.folder, hash)) == Some(incarnation)) {
-            self.sizes.invalidate(&hash);
+        for (hash, (_, known)) in self.sizes.iter().filter(|(hash, _)| !needed.contains(&**hash)) {
+            let read = || writer(&path(&self.folder, &hash)).map(|found| known.get_or_init(|| found));
+            if known.get().or_else(read) == Some(&incarnation) {
+                self.sizes.invalidate(&*hash);
+            }
         }
         self.sizes.run_pending_tasks();
     }
@@ -113,7 +115,7 @@ impl CachedFiles {
         let draft = self.folder.join(format!("{DRAFT}{}", self.next.fetch_add(1, Ordering::Relaxed)));
         let written = fs::write(&draft, stored).and_then(|()| fs::rename(&draft, path(&self.folder, &hash)));
         match written {
-            Ok(()) => self.sizes.insert(hash, size(stored.len() as u64)),
+            Ok(()) => self.sizes.insert(hash, (size(stored.len() as u64), Arc::default())),
             Err(_) => fs::remove_file(&draft).unwrap_or_default(),
         }
     }
