@@ -2,8 +2,8 @@
 
     python3 tests/bench/slow_bucket.py MILLISECONDS COMMAND...
 
-The command gets the endpoint and dummy credentials in its environment. The server implements only what a cluster's store
-uses. Unlike Moto, it serves thousands of requests per second, so a benchmark measures the latency and not the server.
+The command gets the endpoint and dummy credentials in its environment. The server implements only what a cluster
+uses, and takes far less CPU time than Moto.
 """
 
 import asyncio
