@@ -203,8 +203,7 @@ impl Machine {
         let base = &self.journal.base;
         let root_of = |(id, database): (&Incarnation, &Database)| {
             let root = adopted.get(id).copied();
-            let is_lost =
-                database.t > root.map_or(0, |root| root.covers_t) && self.journal.drops.contains_key(id);
+            let is_lost = database.t > root.map_or(0, |root| root.covers_t);
             let none = RootRef { number: 0, hash: NO_ROOT, covers_t: database.t, lineage: database.lineage };
             Some((*id, if is_lost { none } else { root? }))
         };
