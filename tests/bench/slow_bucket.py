@@ -3,7 +3,7 @@
     python3 tests/bench/slow_bucket.py MILLISECONDS COMMAND...
 
 The command gets the endpoint and dummy credentials in its environment. The server implements only what a cluster
-uses, and takes far less CPU time than Moto.
+uses, to leave the CPU to the benchmark.
 """
 
 import asyncio

@@ -42,7 +42,7 @@ fn threads(store: &Store, jobs: usize) -> usize {
 
 /// Returns a result for each job, in order. The segments of those that succeeded are durable.
 pub(super) fn build(store: &Store, jobs: &[(Db, IndexJob)]) -> Vec<Result<RootRef, Error>> {
-    // In a bucket, the additional objects would cost more than the bytes that they save.
+    // In a bucket, each additional object would be a request.
     let has_small_leaves = jobs.len() >= MANY_JOBS && store.concurrency() == 1;
     in_parts(jobs, threads(store, jobs.len()), |jobs| build_part(store, jobs, has_small_leaves))
 }
