@@ -51,9 +51,18 @@ impl Cluster {
 
     /// Returns a root with everything that is committed in a database, which may take an index job.
     pub(super) async fn checkpoint(&self, name: &str) -> Result<NewRoot, Error> {
-        let info = self.client.checkpoint(name, INDEX_TIMEOUT).await?;
-        let (incarnation, root) = (incarnation(&info)?, root(&info.root_hash)?);
-        Ok(NewRoot { incarnation, name: name.to_owned(), root, t: T(info.root_t) })
+        published_root(name, &self.client.checkpoint(name, INDEX_TIMEOUT).await?)
+    }
+
+    /// Returns a root that covers the listed transactions of `database`. A busy cluster has often published one since
+    /// the listing, which saves an index job.
+    pub(super) async fn covering_root(&self, database: &SourceDatabase) -> Result<NewRoot, Error> {
+        match self.client.committed_database(&database.name).await {
+            Ok(Some(info)) if incarnation(&info)? == database.incarnation && T(info.root_t) >= database.t => {
+                published_root(&database.name, &info)
+            }
+            _ => self.checkpoint(&database.name).await,
+        }
     }
 
     /// Lists the databases. Their roots are given only if the list has every transaction that was acknowledged before
@@ -76,11 +85,16 @@ impl Cluster {
     }
 }
 
+fn published_root(name: &str, info: &v1::DatabaseInfo) -> Result<NewRoot, Error> {
+    let (incarnation, root) = (incarnation(info)?, root(&info.root_hash)?);
+    Ok(NewRoot { incarnation, name: name.to_owned(), root, t: T(info.root_t) })
+}
+
 fn current_index(info: &v1::DatabaseInfo) -> Index {
     match root(&info.root_hash) {
         _ if info.t == 0 => Index::Missing(no_transactions(&info.name)),
         Ok(root) if info.root_t == info.t => Index::Root(root),
-        _ => Index::Unknown,
+        _ => Index::Pending,
     }
 }
 

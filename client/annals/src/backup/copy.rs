@@ -34,7 +34,9 @@ pub(super) struct SourceDatabase {
 #[derive(Clone)]
 pub(super) enum Index {
     Root(Hash),
-    /// It may not exist yet.
+    /// It did not exist when the database was listed, with every transaction that was acknowledged by then.
+    Pending,
+    /// It may not exist yet, and the database may have later transactions.
     Unknown,
     /// There is nothing to copy, for this reason.
     Missing(Error),
@@ -80,6 +82,7 @@ impl Cluster {
         let name = &database.name;
         let mut new = match database.index {
             Index::Root(root) => database.at(root, database.t),
+            Index::Pending => self.covering_root(database).await?,
             _ => self.checkpoint(name).await?,
         };
         let mut restarts = 0;
