@@ -124,16 +124,16 @@ impl CachedPort {
         Ok(CachedPort { shelf, ahead })
     }
 
-    /// After an excision, evicts from the disk cache the segments of this database that `base` does not need.
+    /// After an excision, evicts from the disk cache the segments of this database that `base` does not need, or all
+    /// of them if the root cannot be read completely.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` if the root is incomplete.
+    /// None.
     pub fn tidy(&self, base: &Base) -> Result<()> {
         let Some(disk) = &self.shelf.disk else { return Ok(()) };
-        if Db::open(base.clone()).last_excision()? == T(0) {
-            return Ok(());
+        if !Db::open(base.clone()).last_excision().is_ok_and(|t| t == T(0)) {
+            disk.tidy(base.incarnation(), &base.reachable().unwrap_or_default().into_iter().collect());
         }
-        disk.tidy(base.incarnation(), &base.reachable()?.into_iter().collect());
         Ok(())
     }
 
