@@ -59,8 +59,8 @@ struct Inner<E: Engine> {
     dropped: BTreeSet<Incarnation>,
     /// The novelty of the databases that were deleted since the last checkpoint.
     dropped_bytes: u64,
-    /// Whether a database was deleted before a root without its excised data was adopted.
-    has_dropped_excision: bool,
+    /// The databases that were deleted before a root without their excised data was adopted, and have no sweep yet.
+    unswept_deletions: usize,
     /// Whether no root can be adopted yet, because the member is replaying its log at startup.
     is_starting: bool,
     covered: CoveredFrames<E>,
@@ -78,7 +78,7 @@ impl<E: Engine> Inner<E> {
             unchecked: BTreeSet::new(),
             dropped: BTreeSet::new(),
             dropped_bytes: 0,
-            has_dropped_excision: false,
+            unswept_deletions: 0,
             is_starting: true,
             covered: CoveredFrames::default(),
             actions: Vec::new(),
@@ -195,9 +195,14 @@ impl<E: Engine> Replica<E> {
         slot.is_stranded() || self.engine.has_excised(&slot.tip().value)
     }
 
-    /// Whether such a database was deleted since the last call.
-    pub(crate) fn take_dropped_excision(&self) -> bool {
-        std::mem::take(&mut self.lock().has_dropped_excision)
+    /// How many such databases were deleted, and need a sweep.
+    pub(crate) fn unswept_deletions(&self) -> usize {
+        self.lock().unswept_deletions
+    }
+
+    /// Records that a sweep has begun for `count` of them.
+    pub(crate) fn note_sweep(&self, count: usize) {
+        self.lock().unswept_deletions -= count;
     }
 
     /// Releases the roots that only earlier snapshots reference. The snapshot on disk must cover all adopted roots.
@@ -320,7 +325,8 @@ impl<E: Engine> Replica<E> {
                     // Its root stays adopted, because the next snapshot may be of a state that still has the database.
                     tips.remove(&incarnation);
                     let slot = self.committed.remove(incarnation);
-                    inner.has_dropped_excision |= slot.is_some_and(|slot| self.may_have_excised(&slot));
+                    inner.unswept_deletions +=
+                        usize::from(slot.is_some_and(|slot| self.may_have_excised(&slot)));
                     inner.dropped_bytes += self.ledger().remove(incarnation);
                     inner.unadopted.remove(&incarnation);
                     inner.dropped.extend(inner.adopted.contains_key(&incarnation).then_some(incarnation));
@@ -438,6 +444,10 @@ impl<E: Engine> Replicated for Replica<E> {
     fn checkpoint(&mut self) -> Option<(LogPosition, Bytes)> {
         let mut inner = self.lock();
         let inner = &mut *inner;
+        if inner.unswept_deletions > 0 {
+            // After a restart, only the replay of a deletion shows that it needs a sweep.
+            return None;
+        }
         let checkpoint = inner.machine.checkpoint(&inner.adopted);
         inner.dropped_bytes = 0;
         if checkpoint.is_some() {

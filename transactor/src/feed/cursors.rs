@@ -248,6 +248,11 @@ impl<E: Engine> Cursors<E> {
         }
     }
 
+    /// Whether the subscriber has not been sent the deletion of a marked database yet.
+    pub(super) fn has_unsent_deletion(&self) -> bool {
+        self.stirred.keys().any(|id| self.cursors.contains_key(id) && self.committed.get(*id).is_none())
+    }
+
     /// Returns the positions and latest roots of the databases that changed since the last call.
     pub(super) fn news(&mut self) -> (Vec<v1::FeedPosition>, Vec<v1::FeedBehind>) {
         let (mut committed, mut roots) = (Vec::new(), Vec::new());

@@ -269,6 +269,7 @@ impl<E: Engine> Subscription<E> {
         let status = self.group.parts().raft.status().borrow().clone();
         // The subscriber takes a database that a heartbeat omits as unchanged.
         self.cursors.stir(self.changes.take());
+        let silence = silence.filter(|_| !self.cursors.has_unsent_deletion());
         let (committed, roots) = self.cursors.news();
         let heartbeat = v1::FeedHeartbeat {
             committed,

@@ -208,8 +208,10 @@ async fn maintain<E: Engine>(group: &GroupMember<E>, sweeps: &watch::Sender<bool
         let complete = segment_quorum::complete(group).await;
         let keeps = replica.keeps_dropped();
         dropped = dropped.filter(|_| keeps).or_else(|| keeps.then(Instant::now));
-        if replica.take_dropped_excision() || is_due(dropped) {
+        let deletions = replica.unswept_deletions();
+        if deletions > 0 || is_due(dropped) {
             raft.begin_sweep().await;
+            replica.note_sweep(deletions);
             dropped = None;
         }
         if replica.has_dropped_log() {
@@ -259,7 +261,9 @@ async fn request_indexes<E: Engine>(group: &GroupMember<E>, mut sweeps: watch::R
     while sweeps.wait_for(|sweeps| *sweeps).await.is_ok() {
         if let Some((leader, _)) = group.leader_elsewhere() {
             let ids = [Class::Small, Class::Large].map(oldest).concat();
-            let slots = Vec::from_iter(ids.into_iter().filter_map(|id| group.committed().get(id)));
+            let mut slots = Vec::from_iter(ids.into_iter().filter_map(|id| group.committed().get(id)));
+            // Another root is of no use to a member that has not adopted the last one.
+            slots.retain(|slot| group.parts().replica.adopted(slot.incarnation) == slot.root());
             // The next round repeats a request that fails.
             join_all(slots.iter().map(|slot| calls.checkpoint(leader, &slot.name))).await;
         }

@@ -418,6 +418,33 @@ fn overlapping_deleted_databases_do_not_pin_the_log() {
     }
 }
 
+#[test]
+fn no_snapshot_passes_a_deletion_that_still_needs_its_sweep() {
+    let mut group = Group::new();
+    group.create();
+    group.truth().all()[0].strand(true);
+    group.enter(&Command::DropDb(Incarnation(1)));
+    let replica = &mut group.members[0].replica;
+    assert_eq!((replica.unswept_deletions(), replica.checkpoint()), (1, None));
+    replica.note_sweep(1);
+    assert!(replica.checkpoint().is_some());
+}
+
+#[test]
+fn a_deletion_is_unsent_until_its_catalog_message() {
+    let mut group = Group::new();
+    group.create();
+    let start = v1::SubscribeStart { all: true, ..Default::default() };
+    let mut cursors = Cursors::new(Arc::clone(group.truth()), Default::default(), &start);
+    cursors.snapshot();
+    assert!(!cursors.has_unsent_deletion());
+    group.enter(&Command::DropDb(Incarnation(1)));
+    cursors.stir(Changed::Any);
+    assert!(cursors.has_unsent_deletion());
+    while cursors.next().is_some() {}
+    assert!(!cursors.has_unsent_deletion());
+}
+
 /// The database and the t of each frame in the next message.
 fn next_frames(cursors: &mut Cursors<Sums>) -> Vec<(u128, u64)> {
     let Some(FeedItem::Frames(frames)) = cursors.next() else { return Vec::new() };
