@@ -19,6 +19,7 @@
 mod account;
 mod actor;
 mod actors;
+mod bulk;
 mod completion;
 mod gate;
 mod interrupt;

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::Answer;
 use super::RequestChain;
 use super::account::Account;
+use super::bulk::InFlight;
 use super::gate::Epoch;
 use super::pending::Pending;
 use super::stages::Stages;
@@ -85,7 +86,7 @@ pub(super) struct EvaluatorState<E: Engine> {
     /// The streams that have a deferred rejection. Their later requests are deferred with it.
     pub(super) cut: Vec<RequestChain>,
     /// Sections handed to the submitter and not settled yet.
-    pub(super) unsettled: usize,
+    pub(super) unsettled: InFlight,
     /// A section was not applied, so evaluation pauses until all sections are settled.
     pub(super) poisoned: bool,
 }
@@ -112,7 +113,7 @@ impl<E: Engine> Actor<E> {
             speculation: None,
             deferred: VecDeque::new(),
             cut: Vec::new(),
-            unsettled: 0,
+            unsettled: InFlight::default(),
             poisoned: false,
         };
         Self {
@@ -212,7 +213,7 @@ impl<E: Engine> Actor<E> {
 
 impl<E: Engine> EvaluatorState<E> {
     fn settle(&mut self, settled: Settled) {
-        self.unsettled -= 1;
+        self.unsettled.settle();
         match settled {
             Settled::Committed => {}
             Settled::Void(work) => {
@@ -225,7 +226,14 @@ impl<E: Engine> EvaluatorState<E> {
 
     /// Whether it has no request to evaluate, to reject or to wait for.
     pub(super) fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.deferred.is_empty() && self.unsettled == 0
+        self.queue.is_empty() && self.deferred.is_empty() && self.unsettled.is_empty()
+    }
+
+    /// Whether a request can be evaluated now. Otherwise an arrival or a settled section leads to the next turn.
+    pub(super) fn has_ready(&self) -> bool {
+        self.queue
+            .front()
+            .is_some_and(|work| work.chain.is_none() || !self.unsettled.blocks_streams(Instant::now()))
     }
 
     /// Requeues requests at their original positions.

@@ -4,7 +4,7 @@
 //! value and no queue, and work for all actors does not depend on the number of databases.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use annals_db::Incarnation;
@@ -21,6 +21,7 @@ pub(super) struct Actors<E: Engine> {
     registry: Mutex<Registry<E>>,
     /// The size of the requests that await evaluation in all actors.
     queued_bytes: AtomicUsize,
+    sections: AtomicU64,
 }
 
 struct Registry<E: Engine> {
@@ -32,7 +33,16 @@ struct Registry<E: Engine> {
 impl<E: Engine> Actors<E> {
     pub(super) fn new() -> Self {
         let registry = Registry { active: BTreeMap::new(), accounts: HashMap::new() };
-        Self { registry: Mutex::new(registry), queued_bytes: AtomicUsize::new(0) }
+        Self {
+            registry: Mutex::new(registry),
+            queued_bytes: AtomicUsize::new(0),
+            sections: AtomicU64::new(0),
+        }
+    }
+
+    /// The next of the consecutive numbers that the sections of all actors get.
+    pub(super) fn number_section(&self) -> u64 {
+        self.sections.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Calls `enter` with the actor of `slot`, if there is room for `size` bytes in a queue of `max_bytes`. Returns the

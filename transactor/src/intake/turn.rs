@@ -61,13 +61,15 @@ pub(super) fn take<E: Engine>(shared: &Shared<E>, actor: &Arc<Actor<E>>) -> Turn
     // The inbox first, then the phase: a request that came in after an epoch closed must not see the epoch as open.
     actor.collect(&mut state);
     let mut turn = Turn { job: None, more: false, evaluation_time: None };
-    if let Some(epoch) = prepare(shared, actor, &mut state).filter(|_| !state.queue.is_empty()) {
+    if let Some(epoch) = prepare(shared, actor, &mut state).filter(|_| state.has_ready()) {
         let started = Instant::now();
         let job = evaluate(shared, actor, &mut state, epoch, started);
         let time = started.elapsed();
         actor.account.evaluated(time);
-        state.unsettled += usize::from(job.is_some());
-        turn = Turn { job, more: !state.queue.is_empty(), evaluation_time: Some(time) };
+        if let Some(job) = &job {
+            state.unsettled.add(shared.actors.number_section(), job.section.encoded_len(), started);
+        }
+        turn = Turn { job, more: state.has_ready(), evaluation_time: Some(time) };
     }
     if state.is_idle() {
         shared.actors.retire(actor);
@@ -109,14 +111,14 @@ fn make_sound<E: Engine>(actor: &Actor<E>, state: &mut EvaluatorState<E>, epoch:
     }
     if state.poisoned {
         state.forget();
-        if state.unsettled > 0 {
+        if !state.unsettled.is_empty() {
             return false;
         }
         state.poisoned = false;
     }
     if state.speculation.is_none() {
         // Everything before the epoch is applied, so the tip is current unless sections of this database are in flight.
-        if state.unsettled > 0 {
+        if !state.unsettled.is_empty() {
             state.poisoned = true;
             return false;
         }
