@@ -1,6 +1,7 @@
 //! The `storage` suite: size on disk, time to the first result and copy time, measured through the command line.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -33,7 +34,15 @@ pub fn storage(report: &mut Report) -> Result<()> {
         node.annals(&["clone", &url, &copy], &[])?;
         copies.push(started.elapsed().as_secs_f64() * 1e3);
         let started = Instant::now();
-        let answer = node.annals(&["query", "--store", &copy, DATABASE, QUERY], &[])?;
+        // With a profile, the command would also connect to the cluster.
+        let mut command = Command::new(node.command().get_program());
+        let output = command.args(["query", "--store", &copy, DATABASE, QUERY]).output()?;
+        ensure!(
+            output.status.success(),
+            "cannot query the copy: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        let answer = String::from_utf8(output.stdout)?;
         answers.push(started.elapsed().as_secs_f64() * 1e3);
         ensure!(answer == expected, "the copy answers {answer}, the server {expected}");
     }
