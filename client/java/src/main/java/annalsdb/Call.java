@@ -31,6 +31,7 @@ final class Call<R extends Message> {
 
     private static final long MIN_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
     private static final long MAX_BACKOFF_NANOS = TimeUnit.SECONDS.toNanos(1);
+    private static final String SUSPENDED = "suspended by the client";
     private static final Metadata.Key<String> AUTHORIZATION =
         Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
 
@@ -57,10 +58,12 @@ final class Call<R extends Message> {
 
     private record End(Status status, Metadata trailers) {}
 
-    private final class Attempt extends ClientCall.Listener<R> {
+    private final class Attempt extends ClientCall.Listener<R> implements IdleResults.Result {
         final BlockingQueue<Object> events = new LinkedBlockingQueue<>(); // bounded by request()
         final ClientCall<Message, R> call;
+        final IdleResults idle = pool.idleResults(at);
         boolean responded;
+        volatile boolean closed;
 
         Attempt(ClientCall<Message, R> call) {
             this.call = call;
@@ -73,7 +76,16 @@ final class Call<R extends Message> {
 
         @Override
         public void onClose(Status status, Metadata trailers) {
+            closed = true;
+            idle.remove(this);
             events.add(new End(status, trailers));
+        }
+
+        @Override
+        public void suspend() {
+            synchronized (Call.this) {
+                call.cancel(SUSPENDED, null);
+            }
         }
     }
 
@@ -120,6 +132,7 @@ final class Call<R extends Message> {
     /** Returns the next wanted response. On each new attempt, {@code start} sends what is still unanswered. */
     R receive(MethodDescriptor.MethodType type, Runnable start, Predicate<R> wanted) {
         long deadline = nextDeadline();
+        if (attempt != null) attempt.idle.remove(attempt);
         try {
             for (int failures = 0; ; ) {
                 checkCancelled();
@@ -133,7 +146,8 @@ final class Call<R extends Message> {
                 Object event = current.events.poll(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
                 if (event == null) event = new End(Status.DEADLINE_EXCEEDED, new Metadata());
                 if (event instanceof End end) {
-                    retry(end, ++failures, deadline);
+                    if (SUSPENDED.equals(end.status().getDescription())) abandon();
+                    else retry(end, ++failures, deadline);
                     continue;
                 }
                 current.responded = true;
@@ -150,6 +164,14 @@ final class Call<R extends Message> {
         }
     }
 
+    /** Allows the stream to be suspended until the next {@link #receive}, which then starts another attempt. */
+    void markIdle() {
+        var current = attempt;
+        if (current == null || current.closed) return;
+        current.idle.add(current);
+        if (current.closed) current.idle.remove(current);
+    }
+
     private long nextDeadline() {
         return System.nanoTime() + TimeUnit.NANOSECONDS.convert(timeout);
     }
@@ -164,7 +186,7 @@ final class Call<R extends Message> {
         var headers = new Metadata();
         headers.merge(trace);
         if (pool.accessKey != null) headers.put(AUTHORIZATION, "Bearer " + pool.accessKey.current());
-        context.run(() -> attempt = new Attempt(pool.channel(at).newCall(descriptor, options)));
+        context.run(() -> attempt = new Attempt(pool.newCall(at, descriptor, options)));
         attempt.call.start(attempt, headers);
         attempt.call.request(3); // a header, a chunk and a trailer
     }

@@ -1,8 +1,11 @@
 package annalsdb;
 
 import com.google.protobuf.ByteString;
-import io.grpc.Grpc;
+import io.grpc.CallOptions;
+import io.grpc.ChannelCredentials;
+import io.grpc.ClientCall;
 import io.grpc.ManagedChannel;
+import io.grpc.MethodDescriptor;
 import io.grpc.TlsChannelCredentials;
 import java.io.IOException;
 import java.util.ArrayList;
@@ -10,9 +13,13 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
 
-/** The channels to the endpoints, in round-robin order. They are replaced when the certificate files change. */
-final class Pool {
+/**
+ * The channels to the endpoints, in round-robin order. An endpoint gets another channel when its others are full. All
+ * are replaced when the certificate files change.
+ */
+class Pool {
     static final int MAX_MESSAGE_BYTES = 64 << 20;
     private static final long RENEWAL_CHECK_NANOS = TimeUnit.SECONDS.toNanos(1);
     private static final long FAILURE_PENALTY_NANOS = TimeUnit.SECONDS.toNanos(1);
@@ -23,7 +30,10 @@ final class Pool {
     private final Profile profile;
     private final long[] avoidUntil;
     private final List<ManagedChannel> opened = new ArrayList<>();
-    private List<ManagedChannel> channels = List.of();
+    private final List<IdleResults> idleResults;
+    /** By endpoint. */
+    private List<List<CountedChannel>> channels = List.of();
+    private ChannelCredentials credentials;
     private List<ByteString> files = List.of();
     private long checkedAt = System.nanoTime();
     private int turn;
@@ -32,6 +42,8 @@ final class Pool {
     Pool(Profile profile, AccessKey accessKey) {
         this.profile = accessKey == null ? profile : new Profile(profile.endpoints(), profile.ca(), null, null);
         this.accessKey = accessKey;
+        GrpcProviders.registerMissing();
+        idleResults = Stream.generate(IdleResults::new).limit(size()).toList();
         avoidUntil = new long[size()];
         Arrays.fill(avoidUntil, checkedAt);
         turn = ThreadLocalRandom.current().nextInt(size());
@@ -42,7 +54,7 @@ final class Pool {
         }
     }
 
-    int size() {
+    final int size() {
         return profile.endpoints().size();
     }
 
@@ -57,10 +69,16 @@ final class Pool {
 
     synchronized void failed(int at) {
         avoidUntil[at] = System.nanoTime() + FAILURE_PENALTY_NANOS;
-        channels.get(at).resetConnectBackoff(); // gRPC would wait up to two minutes; calls have their own backoff
+        // gRPC would wait up to two minutes; calls have their own backoff.
+        channels.get(at).forEach(counted -> counted.channel.resetConnectBackoff());
     }
 
-    synchronized ManagedChannel channel(int at) {
+    IdleResults idleResults(int at) {
+        return idleResults.get(at);
+    }
+
+    /** Returns a call on a channel that has room for it. Tests override this to script a server. */
+    synchronized <Q, R> ClientCall<Q, R> newCall(int at, MethodDescriptor<Q, R> method, CallOptions options) {
         if (!closed && System.nanoTime() - checkedAt > RENEWAL_CHECK_NANOS) {
             checkedAt = System.nanoTime();
             try {
@@ -70,7 +88,18 @@ final class Pool {
                     .log(System.Logger.Level.WARNING, "keeping the previous certificates: " + e);
             }
         }
-        return channels.get(at);
+        for (var channel : channels.get(at)) {
+            if (closed || channel.hasRoom()) return channel.newCall(method, options);
+        }
+        var added = open(profile.endpoints().get(at), credentials);
+        channels.get(at).add(added);
+        return added.newCall(method, options);
+    }
+
+    private CountedChannel open(String address, ChannelCredentials tls) {
+        var counted = new CountedChannel(address, tls);
+        opened.add(counted.channel);
+        return counted;
     }
 
     private void renew() throws IOException {
@@ -80,16 +109,14 @@ final class Pool {
         if (read.equals(files)) return;
         var tls = TlsChannelCredentials.newBuilder().trustManager(read.get(0).newInput());
         if (profile.cert() != null) tls.keyManager(read.get(1).newInput(), read.get(2).newInput());
-        var credentials = tls.build();
-        var previous = channels;
-        channels = profile.endpoints().stream().map(address -> Grpc.newChannelBuilder("dns:///" + address, credentials)
-            .defaultLoadBalancingPolicy("round_robin").directExecutor().disableRetry()
-            .maxInboundMessageSize(MAX_MESSAGE_BYTES)
-            .keepAliveTime(10, TimeUnit.SECONDS).keepAliveTimeout(5, TimeUnit.SECONDS).build()).toList();
+        var renewed = tls.build();
+        var previous = List.copyOf(opened);
+        channels = profile.endpoints().stream()
+            .<List<CountedChannel>>map(address -> new ArrayList<>(List.of(open(address, renewed)))).toList();
+        credentials = renewed;
         files = read;
         previous.forEach(ManagedChannel::shutdown); // lets their calls finish
         opened.removeIf(ManagedChannel::isTerminated);
-        opened.addAll(channels);
     }
 
     boolean isClosed() {
