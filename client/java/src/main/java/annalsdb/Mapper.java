@@ -5,14 +5,19 @@ import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.RecordComponent;
 import java.lang.reflect.Type;
 import java.math.BigInteger;
+import java.time.Instant;
+import java.time.LocalDate;
+import java.time.ZoneOffset;
+import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.Collection;
+import java.util.Date;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
-import java.util.Objects;
+import java.util.Optional;
 import java.util.Set;
 import java.util.function.Function;
 import java.util.function.IntFunction;
@@ -22,6 +27,7 @@ import java.util.stream.Stream;
 /** Converts results to the caller's types, and records to maps. */
 final class Mapper {
     private static final Set<Class<?>> VALUES = Set.of(Keyword.class, Symbol.class, Edn.class, Tagged.class);
+    private static final Set<Object> UNSET_IDS = Set.of(0L, 0, "");
     private static final ClassValue<Shape> SHAPES = new ClassValue<>() {
         @Override
         protected Shape computeValue(Class<?> type) {
@@ -97,7 +103,7 @@ final class Mapper {
         return (T) convert(value, type);
     }
 
-    /** Returns the annotated components that are not null. */
+    /** Returns the annotated components that are set. An id of 0 or "" is unset. */
     static Map<String, Object> toMap(Record record) {
         var fields =
             SHAPES.get(record.getClass()).fields().stream().filter(field -> field.attribute() != null).toList();
@@ -108,12 +114,16 @@ final class Mapper {
         } catch (ReflectiveOperationException e) {
             throw unchecked(e);
         }
-        map.values().removeIf(Objects::isNull);
+        map.values().removeIf(value -> value == null || value.equals(Optional.empty()));
+        map.computeIfPresent("db/id", (key, id) -> UNSET_IDS.contains(id) ? null : id);
         return map;
     }
 
     private static Object convert(Object value, Type type) {
         if (type instanceof ParameterizedType generic) {
+            if (generic.getRawType() == Optional.class) {
+                return Optional.ofNullable(convert(value, generic.getActualTypeArguments()[0]));
+            }
             if (value instanceof Collection<?> items
                 && (generic.getRawType() == List.class || generic.getRawType() == Set.class)) {
                 var list = items.stream().map(item -> convert(item, generic.getActualTypeArguments()[0])).toList();
@@ -132,6 +142,10 @@ final class Mapper {
         }
         if (value instanceof Long n && target == BigInteger.class) return BigInteger.valueOf(n);
         if (value instanceof Float f && (target == double.class || target == Double.class)) return f.doubleValue();
+        if (value instanceof Instant i && target == Date.class) return Date.from(i);
+        if (value instanceof Instant i && target == LocalDate.class) return day(i);
+        if (value instanceof String name && target.isEnum()) return constant(name, target);
+        if (value instanceof Keyword keyword && target.isEnum()) return constant(keyword.name(), target);
         if (value instanceof Map<?, ?> map && target.isRecord()) {
             var shape = SHAPES.get(target);
             return shape.create(shape.match(map.keySet().stream().map(String::valueOf).toList()),
@@ -139,6 +153,18 @@ final class Mapper {
         }
         throw Failure.invalid("cannot convert " + (value == null ? "a missing value" : value.getClass().getName())
             + " to " + target.getName());
+    }
+
+    private static LocalDate day(Instant instant) {
+        if (instant.equals(instant.truncatedTo(ChronoUnit.DAYS))) return LocalDate.ofInstant(instant, ZoneOffset.UTC);
+        throw Failure.invalid("cannot convert " + instant + " to a LocalDate, because it is not midnight UTC");
+    }
+
+    private static Object constant(String name, Class<?> type) {
+        for (Object constant : type.getEnumConstants()) {
+            if (((Enum<?>) constant).name().equals(name)) return constant;
+        }
+        throw Failure.invalid(type.getName() + " has no constant " + name);
     }
 
     /** Removes the namespace, case and punctuation. */
