@@ -66,21 +66,29 @@ public final class Annals {
 
     /** Returns a form that asserts a value. The entity is an id, a keyword, a lookup ref or a tempid string. */
     public static List<Object> add(Object entity, String attribute, Object value) {
-        return Arrays.asList(kw("db/add"), entity, kw(attribute), value);
+        return Arrays.asList(kw("db/add"), Encoder.id(entity), kw(attribute), value);
+    }
+
+    /**
+     * Returns a form that updates an existing entity, or fails the transaction with {@code ENTITY_NOT_FOUND}. Null or
+     * {@code Optional.empty()} retracts an attribute, and a collection replaces the values of a cardinality-many one.
+     */
+    public static List<Object> patch(Object entity, Map<?, ?> changes) {
+        return Arrays.asList(kw("db/patch"), Encoder.id(entity), changes);
     }
 
     /** Returns a form that retracts a value. */
     public static List<Object> retract(Object entity, String attribute, Object value) {
-        return Arrays.asList(kw("db/retract"), entity, kw(attribute), value);
+        return Arrays.asList(kw("db/retract"), Encoder.id(entity), kw(attribute), value);
     }
 
     /** Returns a form that retracts an entity, its components and all references to them. */
     public static List<Object> retractEntity(Object entity) {
-        return Arrays.asList(kw("db/retractEntity"), entity);
+        return Arrays.asList(kw("db/retractEntity"), Encoder.id(entity));
     }
 
     /** Returns a form that replaces a value, or fails the transaction if the current value is not {@code old}. */
     public static List<Object> compareAndSwap(Object entity, String attribute, Object old, Object value) {
-        return Arrays.asList(kw("db/cas"), entity, kw(attribute), old, value);
+        return Arrays.asList(kw("db/cas"), Encoder.id(entity), kw(attribute), old, value);
     }
 }

@@ -28,6 +28,10 @@ public abstract sealed class AnnalsException extends RuntimeException
         return failure.code() + ": " + failure.message();
     }
 
+    String field() {
+        return failure.field();
+    }
+
     /** Returns the kind, such as {@code not-found}. */
     public String kind() {
         return failure.kind();

@@ -18,6 +18,7 @@ import com.google.protobuf.Message;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
@@ -28,20 +29,36 @@ import java.util.concurrent.ConcurrentHashMap;
 public final class Client implements AutoCloseable {
     final Pool pool;
     private final Duration timeout;
-    private final Map<String, Basis> seen = new ConcurrentHashMap<>();
-    private volatile String lastChanged;
+    private final ReadLevel level;
+    private final Session session;
 
-    /** A t of one incarnation of a database. */
-    record Basis(ByteString incarnation, long t) {}
+    /** What a client shares with its copies at other read levels. */
+    private static final class Session {
+        final Map<String, Basis> seen = new ConcurrentHashMap<>();
+        /** By database, the {@code nanoTime} at which the last successful sync started. */
+        final Map<String, Long> syncedAt = new ConcurrentHashMap<>();
+        volatile String lastChanged;
+    }
 
     Client(Pool pool, Duration timeout) {
+        this(pool, timeout, ReadLevel.SESSION, new Session());
+    }
+
+    private Client(Pool pool, Duration timeout, ReadLevel level, Session session) {
         this.pool = pool;
         this.timeout = timeout;
+        this.level = level;
+        this.session = session;
+    }
+
+    /** Returns a client whose databases read at a level. It shares the connections, so closing either closes both. */
+    public Client withReadLevel(ReadLevel level) {
+        return new Client(pool, timeout, Objects.requireNonNull(level), session);
     }
 
     /** Returns the current state of the named database, without contacting a server. */
     public Database database(String name) {
-        return new Database(this, DatabaseValue.newBuilder().setName(name).build(), timeout);
+        return new Database(this, DatabaseValue.newBuilder().setName(name).build(), timeout, level, null, null);
     }
 
     /** Creates a database and returns it. */
@@ -61,7 +78,7 @@ public final class Client implements AutoCloseable {
             if (!call.maybeApplied) throw e;
             created = call.unary(request.setIfNotExists(true).build()).getDatabase();
         }
-        lastChanged = name;
+        session.lastChanged = name;
         observe(name, created.getIncarnation(), created.getT());
         return database(name);
     }
@@ -74,7 +91,7 @@ public final class Client implements AutoCloseable {
         } catch (NotFoundException e) {
             if (!call.maybeApplied) throw e;
         }
-        lastChanged = name;
+        session.lastChanged = name;
         // No database has this incarnation, so a peer server that still knows the name catches up before it reads.
         observe(name, ByteString.copyFrom(new byte[16]), 0);
     }
@@ -82,11 +99,11 @@ public final class Client implements AutoCloseable {
     /** Returns the names of all databases in order. */
     public List<String> listDatabases() {
         var call = call("ListDatabases", ListDatabasesResponse.getDefaultInstance());
-        if (lastChanged != null) {
+        if (session.lastChanged != null) {
             // The request has no read level, so first make the server catch up with this client's change.
             var catchUp = call("Sync", SyncResponse.getDefaultInstance());
             try {
-                catchUp.unary(SyncRequest.newBuilder().setDatabase(lastChanged).build());
+                catchUp.unary(SyncRequest.newBuilder().setDatabase(session.lastChanged).build());
             } catch (NotFoundException deleted) {
                 // The server has caught up in this case too.
             }
@@ -110,12 +127,20 @@ public final class Client implements AutoCloseable {
 
     void observe(String name, ByteString incarnation, long t) {
         if (incarnation.isEmpty()) return;
-        seen.merge(name, new Basis(incarnation, t), (old, now) -> old.incarnation().equals(incarnation) && old.t() > t
-            ? old : now);
+        session.seen.merge(name, new Basis(incarnation, t), Basis::max);
     }
 
     Basis observed(String name) {
-        return seen.get(name);
+        return session.seen.get(name);
+    }
+
+    void synced(String name, long startedAt) {
+        session.syncedAt.put(name, startedAt);
+    }
+
+    boolean syncedWithin(String name, Duration limit) {
+        Long at = session.syncedAt.get(name);
+        return at != null && Duration.ofNanos(System.nanoTime() - at).compareTo(limit) <= 0;
     }
 
     private <R extends Message> Call<R> call(String method, R prototype) {

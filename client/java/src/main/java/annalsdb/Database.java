@@ -10,13 +10,13 @@ import annalsdb.internal.ExplainResponse;
 import annalsdb.internal.FollowRequest;
 import annalsdb.internal.FollowResponse;
 import annalsdb.internal.IndexKind;
+import annalsdb.internal.LinearizableRead;
 import annalsdb.internal.LiveResponse;
 import annalsdb.internal.LogRequest;
 import annalsdb.internal.PullRequest;
 import annalsdb.internal.PullResponse;
 import annalsdb.internal.QueryInput;
 import annalsdb.internal.QueryRequest;
-import annalsdb.internal.ReadLevel;
 import annalsdb.internal.ReadRequest;
 import annalsdb.internal.ReadResponse;
 import annalsdb.internal.SpeculateRequest;
@@ -28,6 +28,8 @@ import annalsdb.internal.TimePoint;
 import annalsdb.internal.TransactRequest;
 import annalsdb.internal.TransactResponse;
 import annalsdb.internal.TransactStreamResponse;
+import annalsdb.internal.TransactionData;
+import annalsdb.internal.TransactionReport;
 import annalsdb.internal.View;
 import com.google.protobuf.ByteString;
 import com.google.protobuf.Message;
@@ -37,6 +39,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.function.Consumer;
@@ -45,7 +48,7 @@ import java.util.function.Consumer;
  * An immutable, thread-safe view of one database. Every read includes at least what its {@link Client} has already
  * written or read. An entity is given as an id, a {@link Keyword} or a {@link Lookup}.
  */
-public final class Database {
+public final class Database implements DatabaseReader {
     /** The time limit is the longest that a server runs one stream. A longer result continues on another. */
     private static final StreamOptions OPTIONS = StreamOptions.newBuilder()
         .setTimeoutMs(3_600_000).setRowFormat(Decoder.ROW_FORMAT).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
@@ -53,11 +56,19 @@ public final class Database {
     private final Client client;
     private final DatabaseValue view;
     private final Duration timeout;
+    private final ReadLevel level;
+    /** The basis of a read token, or null. It is untrusted, so it never enters the client's session. */
+    private final Basis floor;
+    /** Null unless this handle belongs to a {@link Tx}, which calls it under the attempt's lock. */
+    private final TxAttempt attempt;
 
-    Database(Client client, DatabaseValue view, Duration timeout) {
+    Database(Client client, DatabaseValue view, Duration timeout, ReadLevel level, Basis floor, TxAttempt attempt) {
         this.client = client;
         this.view = view;
         this.timeout = timeout;
+        this.level = level;
+        this.floor = floor;
+        this.attempt = attempt;
     }
 
     /** Returns the name of the database. */
@@ -66,40 +77,69 @@ public final class Database {
     }
 
     /** Returns the database as it was at a t or transaction id. */
+    @Override
     public Database asOf(long t) {
         return viewed(view.getView().toBuilder().setAsOf(point(t)));
     }
 
     /** Returns the database as it was at an instant. */
+    @Override
     public Database asOf(Instant instant) {
         return viewed(view.getView().toBuilder().setAsOf(point(instant)));
     }
 
     /** Returns a view of the facts added after a t or transaction id. */
+    @Override
     public Database since(long t) {
         return viewed(view.getView().toBuilder().setSince(point(t)));
     }
 
     /** Returns a view of the facts added after an instant. */
+    @Override
     public Database since(Instant instant) {
         return viewed(view.getView().toBuilder().setSince(point(instant)));
     }
 
     /** Returns a view of all assertions and retractions. */
+    @Override
     public Database history() {
         return viewed(view.getView().toBuilder().setHistory(true));
     }
 
     /** Returns the same view with another limit on each wait for a response or for rows. */
     public Database withTimeout(Duration timeout) {
-        return new Database(client, view, timeout);
+        return new Database(client, view, timeout, level, floor, attempt);
+    }
+
+    /** Returns the same view with another read level. It is cheap enough to use for a single call. */
+    public Database withReadLevel(ReadLevel level) {
+        return new Database(client, view, timeout, Objects.requireNonNull(level), floor, attempt);
+    }
+
+    /**
+     * Returns the same view, whose reads also include the basis of a read token from any client. Null or "" is no
+     * constraint, and a malformed token is {@code INVALID_ARGUMENT}.
+     */
+    public Database atLeast(String readToken) {
+        if (readToken == null || readToken.isEmpty()) return this;
+        var basis = Basis.parse(readToken);
+        var required = Basis.comparable(floor, basis) ? level : ReadLevel.LINEARIZABLE;
+        return new Database(client, view, timeout, required, Basis.max(floor, basis), attempt);
+    }
+
+    /** Returns a token for {@link #atLeast} that covers what the client has written or read, or "" before either. */
+    public String readToken() {
+        var seen = client.observed(name());
+        return seen == null ? "" : seen.token();
     }
 
     /** Makes later reads include every transaction that any client has committed so far, and returns the latest t. */
     public long sync() {
+        long started = System.nanoTime();
         var request = SyncRequest.newBuilder().setDatabase(name()).build();
         var response = call("DatabaseService/Sync", SyncResponse.getDefaultInstance(), Map.of()).unary(request);
         client.observe(name(), response.getIncarnation(), response.getT());
+        client.synced(name(), started);
         return response.getT();
     }
 
@@ -115,8 +155,30 @@ public final class Database {
     /** Commits under a chosen id. Repeating a committed transaction changes nothing and returns the original report. */
     public Report transact(UUID id, List<?> forms) {
         checkWritable();
+        return commit(id, Encoder.transaction(forms));
+    }
+
+    /** As {@link #runTransaction(TxFunction, Duration)}, with the timeout of this handle. */
+    public <T, E extends Exception> T runTransaction(TxFunction<T, E> function) throws E {
+        return runTransaction(function, timeout);
+    }
+
+    /**
+     * Runs a function as a serializable transaction, and returns its result. Its writes are committed together, and
+     * only if nothing that it has read has changed. Otherwise it runs again, so it should have no other effects. If it
+     * throws, nothing is committed.
+     *
+     * <p>No retry starts after the timeout; the error is then the last {@code TX_CONFLICT}. Each read and the commit
+     * have the full timeout of this handle.
+     */
+    public <T, E extends Exception> T runTransaction(TxFunction<T, E> function, Duration timeout) throws E {
+        checkWritable();
+        return TxAttempt.run(this, function, timeout);
+    }
+
+    Report commit(UUID id, TransactionData data) {
         var request = TransactRequest.newBuilder().setDatabase(name()).setTxId(Encoder.bytes(id))
-            .setData(Encoder.transaction(forms)).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
+            .setData(data).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
         var sources = Map.of("tx_data", request.getData().getEdn());
         var call = call("TransactService/Transact", TransactResponse.getDefaultInstance(), sources);
         try {
@@ -153,11 +215,12 @@ public final class Database {
             .unary(SpeculateRequest.newBuilder().setDatabase(value).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build());
         observe(response.getIncarnation(), response.getBasisT());
         value.clearSeenIncarnation().setIncarnation(response.getIncarnation())
-            .setReadLevel(ReadLevel.newBuilder().setExactlyT(response.getBasisT()));
-        return new Speculation(new Database(client, value.build(), timeout), Decoder.report(response.getReports(last)));
+            .getReadLevelBuilder().setExactlyT(response.getBasisT());
+        return new Speculation(withView(value), Decoder.report(response.getReports(last)));
     }
 
     /** Runs a query. The arguments are the inputs other than {@code $}: values, {@link Edn} for rules, or databases. */
+    @Override
     public Rows query(String query, Object... args) {
         var request = queryRequest(query, args);
         // The header describes the first database of the query, which may be one of the inputs.
@@ -177,50 +240,60 @@ public final class Database {
      * Returns the attributes of an entity that a pattern selects. The map is empty if the pattern finds nothing. Its
      * keys are strings, unless the pattern renames one with {@code :as} to another type.
      */
+    @Override
     public Map<Object, Object> pull(String pattern, Object entity) {
         var request = PullRequest.newBuilder().setDatabase(value()).setPattern(Encoder.text(pattern))
             .addEntityRefs(Encoder.entity(entity)).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
         var response =
             call("QueryService/Pull", PullResponse.getDefaultInstance(), Map.of("pattern", pattern)).unary(request);
-        observe(response.getIncarnation(), response.getBasisT());
+        finishRead(response.getIncarnation(), response.getBasisT(), response.getTransactionToken());
         return Decoder.entity(response.getValues(0));
     }
 
     /** Pulls into a record. See {@link Attribute} for how its components are matched. */
+    @Override
     public <T extends Record> Optional<T> pull(String pattern, Object entity, Class<T> type) {
         return Optional.of(pull(pattern, entity)).filter(map -> !map.isEmpty()).map(map -> Mapper.as(map, type));
     }
 
     /** Returns all attributes of an entity. The map is empty if there is no such entity. */
+    @Override
     public Map<Object, Object> entity(Object entity) {
         var request = EntityRequest.newBuilder().setDatabase(value()).addEntityRefs(Encoder.entity(entity))
             .setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
         var response = call("QueryService/Entity", EntityResponse.getDefaultInstance(), Map.of()).unary(request);
-        observe(response.getIncarnation(), response.getBasisT());
-        return Decoder.entity(response.getValues(0));
+        finishRead(response.getIncarnation(), response.getBasisT(), response.getTransactionToken());
+        var found = Decoder.entity(response.getValues(0));
+        if (found.size() == 1) found.remove("db/id"); // the server returns this for any id
+        return found;
     }
 
     /** Returns the datoms of an index that start with the components. The rows fit {@link Datom}. */
+    @Override
     public Rows datoms(Index index, Object... components) {
         return scan(index, DatomsMode.DATOMS_MODE_DATOMS, components);
     }
 
     /** Returns the datoms of an indexed attribute from start up to but excluding end. A null bound is open. */
+    @Override
     public Rows indexRange(String attribute, Object start, Object end) {
         return scan(Index.AVET, DatomsMode.DATOMS_MODE_RANGE, new Keyword(attribute), start, end);
     }
 
     /** Returns the datoms of the transactions from a t on. The rows fit {@link LogEntry}. */
+    @Override
     public Rows log(long start) {
         return log(LogRequest.newBuilder().setStart(point(start)));
     }
 
     /** Returns the datoms of the transactions from start up to but excluding end. */
+    @Override
     public Rows log(long start, long end) {
         return log(LogRequest.newBuilder().setStart(point(start)).setEnd(point(end)));
     }
 
     /** Returns the datoms of the transactions from start up to but excluding end. */
+    @Override
     public Rows log(Instant start, Instant end) {
         return log(LogRequest.newBuilder().setStart(point(start)).setEnd(point(end)));
     }
@@ -264,12 +337,29 @@ public final class Database {
 
     private Transactions follow(FollowRequest.Builder request) {
         var call = call("LiveService/Follow", FollowResponse.getDefaultInstance(), Map.of());
-        return new Transactions(this, call, request.setDatabase(value()).setRowFormat(Decoder.ROW_FORMAT));
+        return new Transactions(this, call, request.setDatabase(sessionValue()).setRowFormat(Decoder.ROW_FORMAT));
     }
 
     Report committed(TransactResponse response) {
         observe(response.getReport().getIncarnation(), response.getReport().getT());
-        return Decoder.report(response.getReport());
+        return Decoder.committed(response.getReport());
+    }
+
+    Database within(TxAttempt attempt) {
+        return new Database(client, view, timeout, level, floor, attempt);
+    }
+
+    Report preview() {
+        var response = call("QueryService/Speculate", SpeculateResponse.getDefaultInstance(), Map.of())
+            .unary(SpeculateRequest.newBuilder().setDatabase(value()).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build());
+        attempt.advance(response.getTransactionToken());
+        return Decoder.report(response.getReportsCount() > 0 ? response.getReports(0)
+            : TransactionReport.newBuilder().setT(response.getBasisT()).build());
+    }
+
+    private void finishRead(ByteString incarnation, long t, ByteString transactionToken) {
+        if (attempt == null) observe(incarnation, t);
+        else attempt.advance(transactionToken);
     }
 
     private Rows log(LogRequest.Builder request) {
@@ -284,8 +374,9 @@ public final class Database {
     }
 
     private Rows read(ReadRequest.Builder request, Map<String, String> sources, boolean observe) {
-        var rows = new Rows(call("QueryService/Read", ReadResponse.getDefaultInstance(), sources), request);
-        if (observe) observe(rows.header.getIncarnation(), rows.t());
+        var call = call("QueryService/Read", ReadResponse.getDefaultInstance(), sources);
+        var rows = new Rows(call, request, attempt != null);
+        if (observe || attempt != null) finishRead(rows.header.getIncarnation(), rows.t(), rows.transactionToken);
         return rows;
     }
 
@@ -294,16 +385,25 @@ public final class Database {
             .addAllInputs(inputs(args)).build();
     }
 
-    static List<QueryInput> inputs(Object[] args) {
+    List<QueryInput> inputs(Object[] args) {
         var inputs = new ArrayList<QueryInput>();
         for (Object arg : args) {
             var input = QueryInput.newBuilder();
-            if (arg instanceof Database other) input.setDatabase(other.value());
+            if (arg instanceof DatabaseReader other) input.setDatabase(input(other));
             else if (arg instanceof Edn edn) input.setEdn(Encoder.text(edn.text()));
             else input.setValue(Encoder.value(arg, 0));
             inputs.add(input.build());
         }
         return inputs;
+    }
+
+    private DatabaseValue input(DatabaseReader reader) {
+        var other = reader instanceof Tx tx ? tx.database : (Database) reader;
+        if (other.attempt != attempt) {
+            throw new Failure("incorrect", "INVALID_ARGUMENT", "a query cannot read inside and outside a transaction",
+                "call tx.query, and pass only views of that Tx, such as tx.history()").exception();
+        }
+        return other.value();
     }
 
     private static Map<String, String> sources(QueryRequest request) {
@@ -316,20 +416,48 @@ public final class Database {
         return sources;
     }
 
+    /** Selects the view for a read. It may call a server. */
+    private DatabaseValue value() {
+        if (attempt != null) return view.toBuilder().setTransaction(attempt.state()).build();
+        if (view.getSpeculatedCount() > 0) return view;
+        // A request has only one level, and `max_staleness_ms` could miss the client's own writes.
+        if (level.maxStaleness != null && !client.syncedWithin(name(), level.maxStaleness)) sync();
+        return select(level == ReadLevel.LINEARIZABLE);
+    }
+
+    /** Selects the view at which a live session starts, without calling a server. */
+    DatabaseValue liveValue() {
+        return select(level != ReadLevel.SESSION);
+    }
+
     /** Selects the view at a basis that includes what the client has written or read. */
-    DatabaseValue value() {
+    DatabaseValue sessionValue() {
+        return including(client.observed(name()));
+    }
+
+    private DatabaseValue select(boolean linearizable) {
+        if (view.getSpeculatedCount() > 0) return view;
         var seen = client.observed(name());
-        if (seen == null || view.getSpeculatedCount() > 0) return view;
-        var level = ReadLevel.newBuilder().setAtLeastT(seen.t());
-        return view.toBuilder().setSeenIncarnation(seen.incarnation()).setReadLevel(level).build();
+        if (!linearizable && Basis.comparable(floor, seen)) return including(Basis.max(floor, seen));
+        var value = view.toBuilder();
+        value.getReadLevelBuilder().setLinearizable(LinearizableRead.getDefaultInstance());
+        return value.build();
+    }
+
+    private DatabaseValue including(Basis basis) {
+        if (basis == null || view.getSpeculatedCount() > 0) return view;
+        var value = view.toBuilder().setSeenIncarnation(basis.incarnation());
+        value.getReadLevelBuilder().setAtLeastT(basis.t());
+        return value.build();
     }
 
     /** Selects the view in one incarnation, at a basis that includes a t and what the client has written or read. */
     DatabaseValue resumed(ByteString incarnation, long t) {
-        var latest = value();
+        var latest = sessionValue();
         long seen = latest.getSeenIncarnation().equals(incarnation) ? latest.getReadLevel().getAtLeastT() : 0;
-        return view.toBuilder().setIncarnation(incarnation)
-            .setReadLevel(ReadLevel.newBuilder().setAtLeastT(Math.max(t, seen))).build();
+        var value = view.toBuilder().setIncarnation(incarnation);
+        value.getReadLevelBuilder().setAtLeastT(Math.max(t, seen));
+        return value.build();
     }
 
     /** Records the basis of a read, unless nobody has committed it. */
@@ -351,7 +479,11 @@ public final class Database {
     }
 
     private Database viewed(View.Builder changed) {
-        return new Database(client, view.toBuilder().setView(changed).build(), timeout);
+        return withView(view.toBuilder().setView(changed));
+    }
+
+    private Database withView(DatabaseValue.Builder changed) {
+        return new Database(client, changed.build(), timeout, level, floor, attempt);
     }
 
     private static TimePoint point(long t) {

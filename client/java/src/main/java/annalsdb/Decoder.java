@@ -33,6 +33,11 @@ final class Decoder {
     /** The latest row format that this class can read. */
     static final int ROW_FORMAT = 3;
 
+    /** A map whose string keys are not keywords, and stay strings when it is sent back. */
+    static final class LiteralMap extends LinkedHashMap<Object, Object> {
+        private static final long serialVersionUID = 1;
+    }
+
     private Decoder() {}
 
     static Object[][] chunk(Chunk chunk) {
@@ -55,6 +60,13 @@ final class Decoder {
                 .toList();
         return new Report(report.getT(), report.getTx(), Instant.ofEpochMilli(report.getInstantMs()),
             Map.copyOf(tempIds), datoms);
+    }
+
+    /** As {@link #report}, with a read token. */
+    static Report committed(TransactionReport wire) {
+        var report = report(wire);
+        var datoms = new Report.CommittedDatoms(report.datoms(), new Basis(wire.getIncarnation(), wire.getT()));
+        return new Report(report.t(), report.tx(), report.instant(), report.tempIds(), datoms);
     }
 
     /** Returns a pulled map, which is empty if nothing was found. */
@@ -172,7 +184,7 @@ final class Decoder {
 
     private static Map<Object, Object> map(ValueMap wire) {
         boolean named = wire.getKeysList().stream().allMatch(Value::hasKeywordValue);
-        var map = new LinkedHashMap<Object, Object>();
+        Map<Object, Object> map = named ? new LinkedHashMap<>() : new LiteralMap();
         for (int i = 0; i < wire.getKeysCount(); i++) {
             map.put(named ? wire.getKeys(i).getKeywordValue() : value(wire.getKeys(i)), value(wire.getValues(i)));
         }

@@ -11,13 +11,18 @@ import java.math.BigInteger;
 import java.net.URI;
 import java.nio.ByteBuffer;
 import java.time.Instant;
+import java.time.LocalDate;
+import java.time.LocalDateTime;
 import java.time.OffsetDateTime;
+import java.time.ZoneOffset;
 import java.time.ZonedDateTime;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.Comparator;
+import java.util.Date;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
 import java.util.stream.Stream;
@@ -49,6 +54,12 @@ final class Encoder {
         else if (value instanceof Instant v) out.setInstantValue(v.toEpochMilli());
         else if (value instanceof OffsetDateTime v) return value(v.toInstant(), depth);
         else if (value instanceof ZonedDateTime v) return value(v.toInstant(), depth);
+        else if (value instanceof LocalDate v) return value(v.atStartOfDay(ZoneOffset.UTC), depth);
+        else if (value instanceof Date v) return value(temporal(v), depth);
+        else if (value instanceof Enum<?> v) out.setStringValue(v.name());
+        else if (value instanceof Optional<?> v) return value(v.orElse(null), depth);
+        else if (value instanceof Row v) return value(v.toList(), depth);
+        else if (value instanceof Datom v) return value(Arrays.asList(v.e(), v.a(), v.v(), v.tx(), v.added()), depth);
         else if (value instanceof UUID v) out.setUuidValue(bytes(v));
         else if (value instanceof URI v) out.setUriValue(v.toString());
         else if (value instanceof byte[] v) out.setBytesValue(ByteString.copyFrom(v));
@@ -62,7 +73,7 @@ final class Encoder {
         else if (value instanceof Collection<?> v) out.getVectorValueBuilder().addAllValues(values(v, depth).toList());
         else if (value instanceof Map<?, ?> v) out.setMapValue(map(v, depth));
         else if (value instanceof Record v) out.setMapValue(map(Mapper.toMap(v), depth));
-        else throw Failure.invalid("cannot send a value of type " + value.getClass().getName());
+        else throw unsupported(value);
         return out.build();
     }
 
@@ -72,8 +83,14 @@ final class Encoder {
         return data.setForms(ValueList.newBuilder().addAllValues(values(forms, -1).toList())).build();
     }
 
+    /** Returns the id of a pulled entity or reference, and any other value unchanged. */
+    static Object id(Object entity) {
+        if (!(entity instanceof Map<?, ?> map)) return entity;
+        return map.get("db/id") instanceof Long id ? id : entity;
+    }
+
     static EntityRef entity(Object entity) {
-        var value = value(entity, 0);
+        var value = value(id(entity), 0);
         var pair = value.getVectorValue().getValuesList();
         var ref = EntityRef.newBuilder();
         if (value.hasLongValue() && value.getLongValue() >= 0) ref.setId(value.getLongValue());
@@ -101,14 +118,29 @@ final class Encoder {
         return text;
     }
 
+    /** A java.sql.Date is a day in the default time zone. It is matched by name, so that its module is optional. */
+    private static Object temporal(Date date) {
+        return date.getClass().getName().equals("java.sql.Date") ? LocalDate.parse(date.toString())
+            : Instant.ofEpochMilli(date.getTime());
+    }
+
+    private static AnnalsException unsupported(Object value) {
+        String hint = value instanceof LocalDateTime ? "specify its time zone with atZone or atOffset"
+            : value.getClass().isArray() ? "pass a List" : "pass a Map, or a record with @Attribute";
+        String message = "cannot send a value of type " + value.getClass().getTypeName();
+        return new Failure("incorrect", "INVALID_ARGUMENT", message, hint).exception();
+    }
+
     private static Stream<Value> values(Collection<?> items, int depth) {
         return items.stream().map(item -> value(item, depth + 1));
     }
 
     private static ValueMap.Builder map(Map<?, ?> map, int depth) {
         var out = ValueMap.newBuilder();
+        boolean named = !(map instanceof Decoder.LiteralMap);
         map.entrySet().stream()
-            .map(e -> Map.entry(value(e.getKey() instanceof String name ? new Keyword(name) : e.getKey(), depth + 1),
+            .map(e -> Map.entry(
+                value(named && e.getKey() instanceof String name ? new Keyword(name) : e.getKey(), depth + 1),
                 value(e.getValue(), depth + 1)))
             .sorted(Map.Entry.comparingByKey(ORDER))
             .forEachOrdered(e -> out.addKeys(e.getKey()).addValues(e.getValue()));

@@ -16,12 +16,12 @@ import java.util.UUID;
 import java.util.concurrent.TimeUnit;
 import javax.net.ssl.SSLException;
 
-/** The content of an error. */
-record Failure(String kind, String code, String message, String hint, Map<String, String> details, String where)
-    implements Serializable {
+/** The content of an error. The field is the part of the request at fault, or "". */
+record Failure(String kind, String code, String message, String hint, Map<String, String> details, String where,
+    String field) implements Serializable {
 
     Failure(String kind, String code, String message, String hint) {
-        this(kind, code, message, hint, Map.of(), "");
+        this(kind, code, message, hint, Map.of(), "", "");
     }
 
     static AnnalsException invalid(String message) {
@@ -47,7 +47,7 @@ record Failure(String kind, String code, String message, String hint, Map<String
         cause.requestId().ifPresent(request -> details.put("request_id", request));
         return new Failure("unavailable", "UNKNOWN_OUTCOME",
             "transaction " + id + " may have been committed: " + cause.code(),
-            "send it again under the same id", Map.copyOf(details), "");
+            "send it again under the same id", Map.copyOf(details), "", "");
     }
 
     /** Converts an encoded google.rpc.Status. */
@@ -63,18 +63,19 @@ record Failure(String kind, String code, String message, String hint, Map<String
     /** Converts a status. The sources map the fields of the request to the text that they hold. */
     static Failure of(Status status, Metadata trailers, Map<String, String> sources) {
         ErrorInfo info = null;
-        String where = "";
+        var place = SourcePlace.getDefaultInstance();
         try {
             var received = StatusProto.fromStatusAndTrailers(status, trailers);
             for (var detail : received.getDetailsList()) {
                 if (detail.is(ErrorInfo.class)) info = detail.unpack(ErrorInfo.class);
-                if (detail.is(ErrorDetail.class)) where = mark(detail.unpack(ErrorDetail.class).getPlace(), sources);
+                if (detail.is(ErrorDetail.class)) place = detail.unpack(ErrorDetail.class).getPlace();
             }
             if (info == null || !info.getDomain().equals("annals")) return foreign(status);
             var facts = new HashMap<>(info.getMetadataMap());
             String kind = Objects.requireNonNullElse(facts.remove("anomaly"), "fault"), hint = facts.remove("hint");
             facts.remove("span");
-            return new Failure(kind, info.getReason(), received.getMessage(), hint, Map.copyOf(facts), where);
+            return new Failure(kind, info.getReason(), received.getMessage(), hint, Map.copyOf(facts),
+                mark(place, sources), place.getField());
         } catch (InvalidProtocolBufferException | IllegalArgumentException malformed) {
             return foreign(status);
         }

@@ -59,7 +59,7 @@ final class LiveCore {
     /** Null between two streams. */
     private Connection connection;
 
-    /** One stream: how to send, what it was opened with, and the responses of its incomplete update. */
+    /** One stream: how to send, the session basis when it opened, and the responses of its incomplete update. */
     private record Connection(Consumer<LiveRequest> out, DatabaseValue opened, List<LiveResponse> parts) {}
 
     /** A transaction without an outcome. */
@@ -157,8 +157,8 @@ final class LiveCore {
     void connect(Consumer<LiveRequest> out) {
         update(() -> {
             if (state == State.CLOSED) return;
-            var opened = basis == null ? database.value() : database.resumed(basis.getIncarnation(), t());
-            connection = new Connection(out, opened, new ArrayList<>());
+            connection = new Connection(out, database.sessionValue(), new ArrayList<>());
+            var opened = basis == null ? database.liveValue() : database.resumed(basis.getIncarnation(), t());
             var request = LiveRequest.newBuilder().setOpen(settings.toBuilder().setDatabase(opened));
             subscriptions.values().forEach(subscription -> request.addSubscribe(subscription.request()));
             writes.values().forEach(write -> request.addTransactions(write.send()));
@@ -285,7 +285,7 @@ final class LiveCore {
         var write = writes.get(outcome.getTxId());
         if (write == null) return;
         if (outcome.hasCommitted()) {
-            var report = Decoder.report(outcome.getCommitted());
+            var report = Decoder.committed(outcome.getCommitted());
             afterUpdate(() -> write.outcome.complete(report));
         } else {
             var rejected = Failure.of(outcome.getRejected(), Map.of("tx_data", write.data.getEdn()));
@@ -298,7 +298,7 @@ final class LiveCore {
     /** Returns the t that the client has written or read, unless it may belong to another incarnation. */
     private long requiredT() {
         if (basis != null) return database.resumed(basis.getIncarnation(), 0).getReadLevel().getAtLeastT();
-        var latest = database.value();
+        var latest = database.sessionValue();
         return latest.equals(connection.opened()) ? 0 : latest.getReadLevel().getAtLeastT();
     }
 

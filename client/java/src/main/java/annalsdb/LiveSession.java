@@ -45,7 +45,7 @@ public final class LiveSession implements AutoCloseable {
 
     /** Subscribes to a query, with the arguments of {@link Database#query}. It does not wait for the server. */
     public Subscription<Snapshot<Row>> subscribe(String query, Object... args) {
-        var inputs = Database.inputs(args);
+        var inputs = database.inputs(args);
         var subject = annalsdb.internal.Subscription.newBuilder();
         subject.getQueryBuilder().setQuery(Encoder.text(query)).addAllInputs(inputs);
         return core.subscribe(subject, Database.sources(query, inputs), new LiveRows<>(row -> row));
@@ -66,7 +66,7 @@ public final class LiveSession implements AutoCloseable {
 
     /** Subscribes to a scope that also includes the entities that a pull pattern reaches through references. */
     public Subscription<ScopeSnapshot> subscribeScope(String query, List<?> args, String pattern) {
-        var inputs = Database.inputs(args.toArray());
+        var inputs = database.inputs(args.toArray());
         var subject = annalsdb.internal.Subscription.newBuilder();
         subject.getScopeBuilder().setQuery(Encoder.text(query)).addAllInputs(inputs).setPattern(Encoder.text(pattern));
         var sources = new HashMap<>(Database.sources(query, inputs));

@@ -56,7 +56,8 @@ final class Pipeline {
     /** Turns the error of a transaction that may have been committed into UNKNOWN_OUTCOME. */
     static AnnalsException outcome(AnnalsException e, Call<?> call, UUID id) {
         if (!call.maybeApplied || e instanceof IncorrectException || e instanceof ConflictException) return e;
-        if (e.code().equals("POLICY_DENIED")) return e; // the writer evaluated it, so its id was not committed
+        // The writer evaluated it, so its id was not committed.
+        if (e.code().equals("POLICY_DENIED") || e.code().equals("ENTITY_NOT_FOUND")) return e;
         return Failure.unknownOutcome(id, e).exception();
     }
 

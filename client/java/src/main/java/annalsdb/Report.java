@@ -1,8 +1,10 @@
 package annalsdb;
 
 import java.time.Instant;
+import java.util.AbstractList;
 import java.util.List;
 import java.util.Map;
+import java.util.RandomAccess;
 
 /**
  * Describes a transaction.
@@ -13,4 +15,30 @@ import java.util.Map;
  * @param tempIds the entity id of each tempid
  * @param datoms what it changed; empty if the response would exceed 64 MiB
  */
-public record Report(long t, long tx, Instant instant, Map<String, Long> tempIds, List<Datom> datoms) {}
+public record Report(long t, long tx, Instant instant, Map<String, Long> tempIds, List<Datom> datoms) {
+    /** Returns a token for {@link Database#atLeast}, or "" if this report does not come from a commit. */
+    public String readToken() {
+        return datoms instanceof CommittedDatoms committed ? committed.basis.token() : "";
+    }
+
+    /** Carries the basis, because another component would break the record patterns of existing applications. */
+    static final class CommittedDatoms extends AbstractList<Datom> implements RandomAccess {
+        private final List<Datom> datoms;
+        private final Basis basis;
+
+        CommittedDatoms(List<Datom> datoms, Basis basis) {
+            this.datoms = datoms;
+            this.basis = basis;
+        }
+
+        @Override
+        public Datom get(int index) {
+            return datoms.get(index);
+        }
+
+        @Override
+        public int size() {
+            return datoms.size();
+        }
+    }
+}

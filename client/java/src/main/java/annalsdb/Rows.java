@@ -1,13 +1,17 @@
 package annalsdb;
 
+import annalsdb.internal.Chunk;
 import annalsdb.internal.ReadRequest;
 import annalsdb.internal.ReadResponse;
 import annalsdb.internal.ResultHeader;
 import annalsdb.internal.StreamOptions;
+import com.google.protobuf.ByteString;
 import io.grpc.MethodDescriptor;
+import java.util.ArrayDeque;
 import java.util.Iterator;
 import java.util.List;
 import java.util.NoSuchElementException;
+import java.util.Queue;
 import java.util.Spliterator;
 import java.util.Spliterators;
 import java.util.stream.Stream;
@@ -16,10 +20,13 @@ import java.util.stream.StreamSupport;
 /** A result that is read once, a few chunks in memory at a time. Close it unless it is read to its end. */
 public final class Rows implements Iterable<Row>, AutoCloseable {
     ResultHeader header = ResultHeader.getDefaultInstance();
+    ByteString transactionToken = ByteString.EMPTY;
 
     private final Call<ReadResponse> call;
     private final ReadRequest.Builder request;
     private final List<String> names;
+    /** The unread chunks of a result that was received as a whole. */
+    private final Queue<Chunk> buffered = new ArrayDeque<>();
     private Object[][] columns;
     private int next;
     private int size;
@@ -27,10 +34,11 @@ public final class Rows implements Iterable<Row>, AutoCloseable {
     private boolean iterated;
 
     /** Waits for the first rows, so that the basis is fixed and errors are thrown by the call that made the query. */
-    Rows(Call<ReadResponse> call, ReadRequest.Builder request) {
+    Rows(Call<ReadResponse> call, ReadRequest.Builder request, boolean inTransaction) {
         this.call = call;
         this.request = request;
-        fetch();
+        if (inTransaction) fetchAll();
+        else fetch();
         names = Decoder.names(header);
     }
 
@@ -53,6 +61,7 @@ public final class Rows implements Iterable<Row>, AutoCloseable {
         return new Iterator<>() {
             @Override
             public boolean hasNext() {
+                if (next == size && !buffered.isEmpty()) load(buffered.remove());
                 if (next == size && !complete) fetch();
                 return next < size;
             }
@@ -97,14 +106,37 @@ public final class Rows implements Iterable<Row>, AutoCloseable {
             });
             complete = response.hasTrailer();
             if (complete) return;
-            columns = Decoder.chunk(response.getChunk());
-            next = 0;
-            size = response.getChunk().getRowCount();
+            load(response.getChunk());
             options().setResumeToken(response.getChunk().getResumeToken());
+            call.markIdle();
         } catch (RuntimeException e) {
             call.close();
             throw e;
         }
+    }
+
+    /** Receives the whole result. A broken stream starts over, because the server's record of its reads is lost. */
+    private void fetchAll() {
+        Runnable start = () -> {
+            buffered.clear();
+            call.send(request.build(), true);
+        };
+        try {
+            transactionToken = call.receive(MethodDescriptor.MethodType.SERVER_STREAMING, start, part -> {
+                if (part.hasHeader()) header = part.getHeader();
+                if (part.getChunk().getRowCount() > 0) buffered.add(part.getChunk());
+                return part.hasTrailer();
+            }).getTrailer().getTransactionToken();
+            complete = true;
+        } finally {
+            if (!complete) call.close();
+        }
+    }
+
+    private void load(Chunk chunk) {
+        columns = Decoder.chunk(chunk);
+        next = 0;
+        size = chunk.getRowCount();
     }
 
     private StreamOptions.Builder options() {

@@ -12,7 +12,11 @@ import java.io.IOException;
 import java.math.BigDecimal;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.LocalDate;
 import java.util.ArrayList;
+import java.util.Date;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -33,6 +37,11 @@ final class ClientTest {
 
     private record Code(String code) {}
 
+    private enum Size { SMALL, LARGE }
+
+    private record Order(@Attribute("db/id") long id, @Attribute("order/day") LocalDate day,
+        @Attribute("order/size") Optional<Size> size) {}
+
     public static void main(String[] args) throws IOException {
         try (var server = TestServer.start(); var client = Annals.connect(server.profile())) {
             var shop = client.createDatabase("shop");
@@ -42,6 +51,9 @@ final class ClientTest {
             equal(shop.transact(id, List.of(FIRST)), shop.transact(id, List.of(FIRST)));
             rowsFitRecords(shop);
             invalidValuesAreRejected(shop);
+            recordsWithAnUnsetIdAreNewEntities(shop);
+            datesAndResultsWorkAsInputs(shop);
+            anotherClientReadsAtEveryLevel(shop, server.profile());
             callsCanBeCancelled(shop);
             pemTextWorksAndNoKeyIsShown(server.profile());
             try (var other = TestServer.start()) {
@@ -76,6 +88,49 @@ final class ClientTest {
             fails("INVALID_ARGUMENT", () -> shop.transact(List.of(Map.of("item/code", value))));
         }
         fails("INVALID_VIEW", () -> shop.history().transact(List.of()));
+    }
+
+    private static void recordsWithAnUnsetIdAreNewEntities(Database shop) {
+        shop.transact(List.of(Annals.attribute("order/day", "instant"), Annals.attribute("order/size", "string")));
+        var day = LocalDate.of(2026, 1, 2);
+        shop.transact(List.of(new Order(0, day, Optional.of(Size.LARGE)), new Order(0, day, Optional.empty())));
+        var orders = shop.datoms(Index.AEVT, Annals.kw("order/day")).stream()
+            .map(row -> shop.pull("[*]", row.get(0), Order.class).orElseThrow()).toList();
+        equal(orders.stream().map(Order::day).toList(), List.of(day, day));
+        equal(orders.stream().flatMap(order -> order.size().stream()).toList(), List.of(Size.LARGE));
+        equal(shop.transact(orders).datoms().size(), 1); // only its instant
+    }
+
+    private static void datesAndResultsWorkAsInputs(Database shop) {
+        String echo = "[:find ?v . :in $ ?v]";
+        var midnight = Instant.parse("2026-01-02T00:00:00Z");
+        for (var date : List.of(LocalDate.of(2026, 1, 2), Date.from(midnight), java.sql.Date.valueOf("2026-01-02"))) {
+            equal(shop.query(echo, date).as(Instant.class).toList(), List.of(midnight));
+        }
+        fails("INVALID_ARGUMENT", () -> shop.query(echo, midnight.plusMillis(1)).as(LocalDate.class).toList());
+        var rows = shop.query(PRICES).stream().toList();
+        equal(shop.query("[:find ?p ?c :in $ [[?p ?c]]]", rows).stream().toList(), rows);
+        var item = shop.pull("[*]", Annals.lookup("item/code", FIRST.code()));
+        equal(shop.entity(item), item);
+        equal(shop.entity(999_999), Map.of());
+        Object map = shop.query(echo, new Edn("{\"a\" 1, :a 2}")).iterator().next().get(0);
+        equal(shop.query(echo, map).iterator().next().get(0), map);
+    }
+
+    private static void anotherClientReadsAtEveryLevel(Database shop, Profile profile) {
+        try (var client = Annals.connect(profile); var live = shop.live()) {
+            var report = live.transact(List.of());
+            var db = client.database("shop");
+            for (var handle : List.of(db.atLeast(report.readToken()), db.atLeast("0".repeat(32) + ".999"),
+                db.withReadLevel(ReadLevel.LINEARIZABLE),
+                db.withReadLevel(ReadLevel.maxStaleness(Duration.ofSeconds(5))))) {
+                try (var rows = handle.query(PRICES); var subscription = handle.subscribe(PRICES)) {
+                    equal(List.of(rows.t(), subscription.next().t()), List.of(report.t(), report.t()));
+                }
+            }
+            equal(db.readToken(), report.readToken());
+            equal(db.speculate(List.of()).report().readToken(), "");
+        }
     }
 
     private static void callsCanBeCancelled(Database shop) {

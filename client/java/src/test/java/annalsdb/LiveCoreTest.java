@@ -130,7 +130,7 @@ final class LiveCoreTest {
         subscribe().close();
         equal(sent.get(3).getUnsubscribeList(), List.of(2L));
         advance(insert(7).setResumeToken(ByteString.copyFromUtf8("applied")), insert(8).setId(2));
-        equal(client.observed("db"), new Client.Basis(INCARNATION, 1));
+        equal(client.observed("db"), new Basis(INCARNATION, 1));
         var first = submit();
         core.receive(LiveResponse.newBuilder().addChanges(insert(9).setResumeToken(INCARNATION)).build());
         core.disconnect(Failure.unreachable("test"));

@@ -1,0 +1,116 @@
+package annalsdb;
+
+import annalsdb.internal.TransactionData;
+import annalsdb.internal.TransactionState;
+import com.google.protobuf.ByteString;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
+
+/** The client's side of docs/design/serializable.md: the state of one attempt, and the loop that retries. */
+final class TxAttempt {
+    private static final long MAX_BACKOFF_MILLIS = 50;
+
+    /** Held for a whole read. It is fair, so a write does not overtake a read that is waiting. */
+    private final ReentrantLock lock = new ReentrantLock(true);
+    private final TransactionState.Builder state = TransactionState.newBuilder();
+    /** The error of this attempt's own read or commit, or null. */
+    private AnnalsException failure;
+    private boolean ended;
+    private volatile Report report;
+
+    static <T, E extends Exception> T run(Database database, TxFunction<T, E> function, Duration timeout) throws E {
+        long started = System.nanoTime(), limit = Math.max(0, TimeUnit.NANOSECONDS.convert(timeout));
+        for (long backoff = 2; ; backoff = Math.min(2 * backoff, MAX_BACKOFF_MILLIS)) {
+            var attempt = new TxAttempt();
+            try {
+                return attempt.runOnce(database, function);
+            } catch (Exception e) {
+                if (attempt.failure == null || !attempt.failure.code().equals("TX_CONFLICT")) throw e;
+            }
+            long pause = ThreadLocalRandom.current().nextLong(TimeUnit.MILLISECONDS.toNanos(backoff) + 1);
+            if (System.nanoTime() - started + pause >= limit) throw attempt.failure;
+            try {
+                TimeUnit.NANOSECONDS.sleep(pause);
+            } catch (InterruptedException e) {
+                throw Call.interrupted();
+            }
+        }
+    }
+
+    /** Runs a read, which calls {@link #state} and then {@link #advance}. */
+    <T> T read(Supplier<T> read) {
+        return whileActive(() -> {
+            try {
+                return read.get();
+            } catch (RuntimeException | Error e) {
+                failure = AnnalsException.of(e);
+                throw e;
+            }
+        });
+    }
+
+    void write(TransactionData data) {
+        whileActive(() -> state.addWrites(data));
+    }
+
+    TransactionState state() {
+        return state.build();
+    }
+
+    void advance(ByteString token) {
+        if (token.isEmpty()) throw unsupported();
+        state.setToken(token);
+    }
+
+    Optional<Report> report() {
+        return Optional.ofNullable(report);
+    }
+
+    private <T, E extends Exception> T runOnce(Database database, TxFunction<T, E> function) throws E {
+        T result;
+        try {
+            result = function.apply(new Tx(database.within(this), this));
+        } finally {
+            lock.lock(); // waits for a read that another thread has started
+            ended = true;
+            lock.unlock();
+        }
+        if (failure != null) throw failure;
+        if (state.getWritesCount() > 0) commit(database);
+        return result;
+    }
+
+    private void commit(Database database) {
+        try {
+            report = database.commit(Pipeline.newId(), TransactionData.newBuilder().setTransaction(state).build());
+        } catch (AnnalsException e) {
+            // An earlier server drops the state, and then fails to parse the empty `tx_data`.
+            boolean dropped = e.code().equals("EDN_UNEXPECTED_EOF") && e.field().equals("tx_data");
+            failure = dropped ? (AnnalsException) unsupported().initCause(e) : e;
+            throw failure;
+        }
+    }
+
+    private <T> T whileActive(Supplier<T> action) {
+        lock.lock();
+        try {
+            if (ended) {
+                throw new Failure("incorrect", "INVALID_ARGUMENT", "the transaction has ended",
+                    "use a Tx only inside its function; finish a Stream that reads from it with toList()").exception();
+            }
+            if (failure != null) throw failure;
+            return action.get();
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    private static AnnalsException unsupported() {
+        return new Failure("unsupported", "UNSUPPORTED", "the server does not support runTransaction",
+            "upgrade the servers").exception();
+    }
+}

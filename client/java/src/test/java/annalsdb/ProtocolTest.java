@@ -1,0 +1,195 @@
+package annalsdb;
+
+import static annalsdb.Checks.equal;
+import static annalsdb.Checks.fails;
+import static annalsdb.ScriptedPool.error;
+
+import annalsdb.internal.DatabaseValue;
+import annalsdb.internal.ReadRequest;
+import annalsdb.internal.ReadResponse;
+import annalsdb.internal.SyncRequest;
+import annalsdb.internal.SyncResponse;
+import annalsdb.internal.TransactRequest;
+import annalsdb.internal.TransactResponse;
+import annalsdb.internal.TransactionReport;
+import com.google.protobuf.ByteString;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.function.Consumer;
+
+/** Tests the requests of serializable transactions and read levels against scripted responses. */
+final class ProtocolTest {
+    private static final String HEX = "ab".repeat(16);
+    private static final ByteString INCARNATION = ByteString.fromHex(HEX);
+    private static final List<?> WRITE = List.of(Annals.patch(1, Map.of("a/b", Optional.empty())));
+    private static final Object CONFLICT = error("conflict", "TX_CONFLICT", "attribute", ":a/b");
+    private static final Object BROKEN = error("unavailable", "UNREACHABLE");
+    private static final Object COMMITTED = TransactResponse.newBuilder()
+        .setReport(TransactionReport.newBuilder().setIncarnation(INCARNATION).setT(7)).build();
+
+    private final ScriptedPool server;
+    private final Client client;
+    private final Database db;
+
+    private ProtocolTest(Profile profile) {
+        server = new ScriptedPool(profile);
+        client = new Client(server, Duration.ofSeconds(30));
+        db = client.database("db");
+    }
+
+    public static void main(String[] args) throws IOException {
+        try (var certificates = TestServer.start()) {
+            for (var test : List.<Consumer<ProtocolTest>>of(ProtocolTest::aRetryHasANewStateAndId,
+                ProtocolTest::aBrokenResultStartsOver, ProtocolTest::aFailedReadAbortsEvenIfCaught,
+                ProtocolTest::onlyOwnConflictsAreRetried, ProtocolTest::anEarlierServerIsUnsupported,
+                ProtocolTest::concurrentReadsChainTheirTokens, ProtocolTest::aTxCannotEscape,
+                ProtocolTest::aReadTokenStaysInItsHandle, ProtocolTest::readLevelsIncludeOwnWrites)) {
+                var fixture = new ProtocolTest(certificates.profile());
+                try (fixture.client) {
+                    test.accept(fixture);
+                }
+            }
+        }
+    }
+
+    private void aRetryHasANewStateAndId() {
+        server.respond(trailer("a")).respond(CONFLICT).respond(trailer("b")).respond(BROKEN).respond(COMMITTED);
+        var report = db.runTransaction(ProtocolTest::readAndWrite).report().orElseThrow();
+        var firstRead = sentRead();
+        equal(firstRead.hasTransaction(), true);
+        var first = server.sent(TransactRequest.class);
+        equal(sentRead(), firstRead);
+        var second = server.sent(TransactRequest.class);
+        equal(server.sent(TransactRequest.class), second);
+        equal(first.getTxId().equals(second.getTxId()), false);
+        var state = second.getData().getTransaction();
+        equal(List.of(state.getToken().toStringUtf8(), state.getWritesCount()), List.of("b", 1));
+        var patch = state.getWrites(0).getForms().getValues(0).getVectorValue();
+        equal(patch.getValues(2).getMapValue().getValues(0).hasNilValue(), true);
+        equal(List.of(report.readToken(), db.readToken()), List.of(HEX + ".7", HEX + ".7"));
+    }
+
+    private void aBrokenResultStartsOver() {
+        var header = ReadResponse.newBuilder();
+        header.getHeaderBuilder().setIncarnation(INCARNATION).setBasisT(9);
+        server.respond(header.build(), row(1), BROKEN).respond(header.build(), row(1), row(2), trailer("a"));
+        equal(db.runTransaction(tx -> tx.query("q")).stream().map(row -> row.get(0)).toList(), List.of(1L, 2L));
+        equal(server.sent(ReadRequest.class), server.sent(ReadRequest.class));
+        equal(db.readToken(), "");
+    }
+
+    private void aFailedReadAbortsEvenIfCaught() {
+        server.respond(CONFLICT).respond(error("incorrect", "NOT_AN_ENTITY"));
+        fails("NOT_AN_ENTITY", () -> db.runTransaction(tx -> {
+            tx.transact(WRITE);
+            try {
+                return tx.query("q");
+            } catch (ConflictException e) {
+                throw new IllegalStateException("wrapped", e);
+            } catch (IncorrectException e) {
+                return fails("NOT_AN_ENTITY", () -> tx.entity(1));
+            }
+        }));
+    }
+
+    private void onlyOwnConflictsAreRetried() {
+        server.respond(trailer("a")).respond(CONFLICT);
+        var nested = fails("TX_CONFLICT",
+            () -> db.runTransaction(outer -> db.runTransaction(ProtocolTest::readAndWrite, Duration.ZERO)));
+        equal(nested.details(), Map.of("attribute", ":a/b"));
+        server.respond(trailer("a")).respond(error("conflict", "UNIQUE_CONFLICT"));
+        fails("UNIQUE_CONFLICT", () -> db.runTransaction(ProtocolTest::readAndWrite));
+    }
+
+    private void anEarlierServerIsUnsupported() {
+        server.respond(row(1), trailer(""));
+        fails("UNSUPPORTED", () -> db.runTransaction(ProtocolTest::readAndWrite));
+        server.respond(trailer("a")).respond(error("incorrect", "EDN_UNEXPECTED_EOF", "field", "tx_data"));
+        fails("UNSUPPORTED", () -> db.runTransaction(ProtocolTest::readAndWrite));
+    }
+
+    private void concurrentReadsChainTheirTokens() {
+        db.runTransaction(tx -> {
+            var second = new Thread(() -> tx.history().query("q"));
+            Runnable overlap = () -> {
+                second.start();
+                while (second.isAlive() && second.getState() != Thread.State.WAITING) Thread.yield();
+            };
+            server.respond(overlap, trailer("a")).respond(trailer("b")).respond(COMMITTED);
+            return readAndWrite(tx);
+        });
+        sentRead();
+        var waited = sentRead().getTransaction();
+        equal(List.of(waited.getToken().toStringUtf8(), waited.getWritesCount()), List.of("a", 0));
+        equal(server.sent(TransactRequest.class).getData().getTransaction().getToken().toStringUtf8(), "b");
+    }
+
+    private void aTxCannotEscape() {
+        Tx ended = db.runTransaction(tx -> tx);
+        equal(ended.report(), Optional.empty());
+        fails("INVALID_ARGUMENT", () -> ended.history().query("q"));
+        fails("INVALID_ARGUMENT", () -> ended.transact(WRITE));
+        fails("INVALID_ARGUMENT", () -> db.runTransaction(tx -> db.query("q", tx)));
+        fails("INVALID_ARGUMENT", () -> db.runTransaction(tx -> tx.query("q", db)));
+        fails("INVALID_VIEW", () -> db.asOf(1).runTransaction(tx -> tx));
+    }
+
+    private void aReadTokenStaysInItsHandle() {
+        equal(read(db.atLeast(HEX + ".9")).getSeenIncarnation(), INCARNATION);
+        client.observe("db", INCARNATION, 7);
+        equal(read(db.atLeast(HEX + ".9").history()).getReadLevel().getAtLeastT(), 9L);
+        equal(read(db.atLeast(HEX + ".3")).getReadLevel().getAtLeastT(), 7L);
+        equal(read(db.atLeast("cd".repeat(16) + ".3")).getReadLevel().hasLinearizable(), true);
+        equal(read(db.atLeast(null).atLeast("")).getReadLevel().getAtLeastT(), 7L);
+        for (String token : List.of("7", HEX, HEX + ".-1", HEX + ".1\n", HEX + "." + "9".repeat(19))) {
+            fails("INVALID_ARGUMENT", () -> db.atLeast(token));
+        }
+    }
+
+    private void readLevelsIncludeOwnWrites() {
+        equal(read(client.withReadLevel(ReadLevel.LINEARIZABLE).database("db")).getReadLevel().hasLinearizable(), true);
+        var recent = db.withReadLevel(ReadLevel.maxStaleness(Duration.ofHours(1)));
+        for (var expired : List.of(recent, db.withReadLevel(ReadLevel.maxStaleness(Duration.ofNanos(1))))) {
+            server.respond(SyncResponse.newBuilder().setIncarnation(INCARNATION).setT(5).build()).respond(trailer(""));
+            expired.query("q");
+            server.sent(SyncRequest.class);
+            equal(sentRead().getReadLevel().getAtLeastT(), 5L);
+        }
+        server.respond(COMMITTED);
+        db.transact(WRITE);
+        server.sent(TransactRequest.class);
+        equal(read(recent).getReadLevel().getAtLeastT(), 7L);
+    }
+
+    private DatabaseValue read(Database handle) {
+        server.respond(trailer(""));
+        handle.query("q");
+        return sentRead();
+    }
+
+    private DatabaseValue sentRead() {
+        return server.sent(ReadRequest.class).getQuery().getDatabase();
+    }
+
+    private static Tx readAndWrite(Tx tx) {
+        tx.query("q");
+        tx.transact(WRITE);
+        return tx;
+    }
+
+    private static ReadResponse row(long value) {
+        var response = ReadResponse.newBuilder();
+        response.getChunkBuilder().setRowCount(1).setResumeToken(ByteString.copyFromUtf8("resume"))
+            .addColumnsBuilder().getLongsBuilder().addValues(value);
+        return response.build();
+    }
+
+    private static ReadResponse trailer(String token) {
+        var response = ReadResponse.newBuilder();
+        response.getTrailerBuilder().setTransactionToken(ByteString.copyFromUtf8(token));
+        return response.build();
+    }
+}
