@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/common.proto.
  */
 export const file_annals_v1_common: GenFile = /*@__PURE__*/
-  fileDesc("ChZhbm5hbHMvdjEvY29tbW9uLnByb3RvEglhbm5hbHMudjEilgIKDURhdGFiYXNlVmFsdWUSDAoEbmFtZRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDBIdCgR2aWV3GAMgASgLMg8uYW5uYWxzLnYxLlZpZXcSKAoKcmVhZF9sZXZlbBgEIAEoCzIULmFubmFscy52MS5SZWFkTGV2ZWwSDAoEd2l0aBgFIAMoCRIcCg93aXRoX2luc3RhbnRfbXMYBiABKBJIAIgBARIPCgdmaWx0ZXJzGAcgAygJEi4KCnNwZWN1bGF0ZWQYCCADKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhEhgKEHNlZW5faW5jYXJuYXRpb24YCSABKAxCEgoQX3dpdGhfaW5zdGFudF9tcyJPCg9UcmFuc2FjdGlvbkRhdGESDQoDZWRuGAEgASgJSAASJQoFZm9ybXMYAiABKAsyFC5hbm5hbHMudjEuVmFsdWVMaXN0SABCBgoEZGF0YSJoCglFbnRpdHlSZWYSDAoCaWQYASABKAZIABIPCgVpZGVudBgCIAEoCUgAEiYKBmxvb2t1cBgDIAEoCzIULmFubmFscy52MS5Mb29rdXBSZWZIABINCgNlZG4YBCABKAlIAEIFCgNyZWYiPwoJTG9va3VwUmVmEhEKCWF0dHJpYnV0ZRgBIAEoCRIfCgV2YWx1ZRgCIAEoCzIQLmFubmFscy52MS5WYWx1ZSJhCgRWaWV3EiMKBWFzX29mGAEgASgLMhQuYW5uYWxzLnYxLlRpbWVQb2ludBIjCgVzaW5jZRgCIAEoCzIULmFubmFscy52MS5UaW1lUG9pbnQSDwoHaGlzdG9yeRgDIAEoCCI9CglUaW1lUG9pbnQSEQoHdF9vcl90eBgBIAEoEkgAEhQKCmluc3RhbnRfbXMYAiABKBJIAEIHCgVwb2ludCKQAQoJUmVhZExldmVsEhQKCmF0X2xlYXN0X3QYASABKARIABITCglleGFjdGx5X3QYAiABKARIABIzCgxsaW5lYXJpemFibGUYAyABKAsyGy5hbm5hbHMudjEuTGluZWFyaXphYmxlUmVhZEgAEhoKEG1heF9zdGFsZW5lc3NfbXMYBCABKA1IAEIHCgVsZXZlbCISChBMaW5lYXJpemFibGVSZWFkIkMKClJldHVybktleXMSJgoEa2luZBgBIAEoDjIYLmFubmFscy52MS5SZXR1cm5LZXlLaW5kEg0KBW5hbWVzGAIgAygJIigKCkNvbHVtbkluZm8SDAoEbmFtZRgBIAEoCRIMCgR0eXBlGAIgASgJItUBCgxSZXN1bHRIZWFkZXISJQoFc2hhcGUYASABKA4yFi5hbm5hbHMudjEuUmVzdWx0U2hhcGUSJgoHY29sdW1ucxgCIAMoCzIVLmFubmFscy52MS5Db2x1bW5JbmZvEioKC3JldHVybl9rZXlzGAMgASgLMhUuYW5uYWxzLnYxLlJldHVybktleXMSEwoLaW5jYXJuYXRpb24YBCABKAwSDwoHYmFzaXNfdBgFIAEoBBIRCglzZXJ2ZWRfYnkYBiABKAkSEQoJY3Vyc29yX2lkGAcgASgMIlYKDVJlc3VsdFRyYWlsZXISEQoJcm93X2NvdW50GAEgASgEEhIKCmVsYXBzZWRfdXMYAiABKAQSDwoHYmFzaXNfdBgDIAEoBBINCgVzdGF0cxgEIAEoCSLOAQoNU3RyZWFtT3B0aW9ucxISCgp0aW1lb3V0X21zGAEgASgNEhMKC2NodW5rX2J5dGVzGAIgASgNEg4KBm9mZnNldBgDIAEoAxISCgVsaW1pdBgEIAEoA0gAiAEBEhIKCndhbnRfc3RhdHMYBSABKAgSFAoMcmVzdW1lX3Rva2VuGAYgASgMEhIKCnJvd19mb3JtYXQYByABKA0SFAoMYW5zd2VyX2J5dGVzGAggASgNEhIKCmNodW5rX3Jvd3MYCSABKA1CCAoGX2xpbWl0IiYKBlRlbXBpZBIMCgRuYW1lGAEgASgJEg4KBmVudGl0eRgCIAEoBiLVAQoRVHJhbnNhY3Rpb25SZXBvcnQSEwoLaW5jYXJuYXRpb24YASABKAwSCQoBdBgCIAEoBBIKCgJ0eBgDIAEoBhISCgppbnN0YW50X21zGAQgASgSEiIKB3RlbXBpZHMYBSADKAsyES5hbm5hbHMudjEuVGVtcGlkEiAKBmRhdG9tcxgGIAEoCzIQLmFubmFscy52MS5DaHVuaxIPCgdsaW5lYWdlGAcgASgMEhMKC2RhdG9tX2NvdW50GAggASgEEhQKDHRlbXBpZF9jb3VudBgJIAEoBCrUAQoLUmVzdWx0U2hhcGUSHAoYUkVTVUxUX1NIQVBFX1VOU1BFQ0lGSUVEEAASFAoQUkVTVUxUX1NIQVBFX1NFVBABEhQKEFJFU1VMVF9TSEFQRV9CQUcQAhIbChdSRVNVTFRfU0hBUEVfQ09MTEVDVElPThADEhYKElJFU1VMVF9TSEFQRV9UVVBMRRAEEhcKE1JFU1VMVF9TSEFQRV9TQ0FMQVIQBRIXChNSRVNVTFRfU0hBUEVfREFUT01TEAYSFAoQUkVTVUxUX1NIQVBFX0xPRxAHKoUBCg1SZXR1cm5LZXlLaW5kEh8KG1JFVFVSTl9LRVlfS0lORF9VTlNQRUNJRklFRBAAEhsKF1JFVFVSTl9LRVlfS0lORF9LRVlXT1JEEAESGgoWUkVUVVJOX0tFWV9LSU5EX1NUUklORxACEhoKFlJFVFVSTl9LRVlfS0lORF9TWU1CT0wQA0IhCglhbm5hbHMudjFQAVoSYW5uYWxzL3YxO2FubmFsc3YxYgZwcm90bzM", [file_annals_v1_value]);
+  fileDesc("ChZhbm5hbHMvdjEvY29tbW9uLnByb3RvEglhbm5hbHMudjEiyAIKDURhdGFiYXNlVmFsdWUSDAoEbmFtZRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDBIdCgR2aWV3GAMgASgLMg8uYW5uYWxzLnYxLlZpZXcSKAoKcmVhZF9sZXZlbBgEIAEoCzIULmFubmFscy52MS5SZWFkTGV2ZWwSDAoEd2l0aBgFIAMoCRIcCg93aXRoX2luc3RhbnRfbXMYBiABKBJIAIgBARIPCgdmaWx0ZXJzGAcgAygJEi4KCnNwZWN1bGF0ZWQYCCADKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhEhgKEHNlZW5faW5jYXJuYXRpb24YCSABKAwSMAoLdHJhbnNhY3Rpb24YCiABKAsyGy5hbm5hbHMudjEuVHJhbnNhY3Rpb25TdGF0ZUISChBfd2l0aF9pbnN0YW50X21zIk0KEFRyYW5zYWN0aW9uU3RhdGUSDQoFdG9rZW4YASABKAwSKgoGd3JpdGVzGAIgAygLMhouYW5uYWxzLnYxLlRyYW5zYWN0aW9uRGF0YSKDAQoPVHJhbnNhY3Rpb25EYXRhEg0KA2VkbhgBIAEoCUgAEiUKBWZvcm1zGAIgASgLMhQuYW5uYWxzLnYxLlZhbHVlTGlzdEgAEjIKC3RyYW5zYWN0aW9uGAMgASgLMhsuYW5uYWxzLnYxLlRyYW5zYWN0aW9uU3RhdGVIAEIGCgRkYXRhImgKCUVudGl0eVJlZhIMCgJpZBgBIAEoBkgAEg8KBWlkZW50GAIgASgJSAASJgoGbG9va3VwGAMgASgLMhQuYW5uYWxzLnYxLkxvb2t1cFJlZkgAEg0KA2VkbhgEIAEoCUgAQgUKA3JlZiI/CglMb29rdXBSZWYSEQoJYXR0cmlidXRlGAEgASgJEh8KBXZhbHVlGAIgASgLMhAuYW5uYWxzLnYxLlZhbHVlImEKBFZpZXcSIwoFYXNfb2YYASABKAsyFC5hbm5hbHMudjEuVGltZVBvaW50EiMKBXNpbmNlGAIgASgLMhQuYW5uYWxzLnYxLlRpbWVQb2ludBIPCgdoaXN0b3J5GAMgASgIIj0KCVRpbWVQb2ludBIRCgd0X29yX3R4GAEgASgSSAASFAoKaW5zdGFudF9tcxgCIAEoEkgAQgcKBXBvaW50IpABCglSZWFkTGV2ZWwSFAoKYXRfbGVhc3RfdBgBIAEoBEgAEhMKCWV4YWN0bHlfdBgCIAEoBEgAEjMKDGxpbmVhcml6YWJsZRgDIAEoCzIbLmFubmFscy52MS5MaW5lYXJpemFibGVSZWFkSAASGgoQbWF4X3N0YWxlbmVzc19tcxgEIAEoDUgAQgcKBWxldmVsIhIKEExpbmVhcml6YWJsZVJlYWQiQwoKUmV0dXJuS2V5cxImCgRraW5kGAEgASgOMhguYW5uYWxzLnYxLlJldHVybktleUtpbmQSDQoFbmFtZXMYAiADKAkiKAoKQ29sdW1uSW5mbxIMCgRuYW1lGAEgASgJEgwKBHR5cGUYAiABKAki1QEKDFJlc3VsdEhlYWRlchIlCgVzaGFwZRgBIAEoDjIWLmFubmFscy52MS5SZXN1bHRTaGFwZRImCgdjb2x1bW5zGAIgAygLMhUuYW5uYWxzLnYxLkNvbHVtbkluZm8SKgoLcmV0dXJuX2tleXMYAyABKAsyFS5hbm5hbHMudjEuUmV0dXJuS2V5cxITCgtpbmNhcm5hdGlvbhgEIAEoDBIPCgdiYXNpc190GAUgASgEEhEKCXNlcnZlZF9ieRgGIAEoCRIRCgljdXJzb3JfaWQYByABKAwicQoNUmVzdWx0VHJhaWxlchIRCglyb3dfY291bnQYASABKAQSEgoKZWxhcHNlZF91cxgCIAEoBBIPCgdiYXNpc190GAMgASgEEg0KBXN0YXRzGAQgASgJEhkKEXRyYW5zYWN0aW9uX3Rva2VuGAUgASgMIs4BCg1TdHJlYW1PcHRpb25zEhIKCnRpbWVvdXRfbXMYASABKA0SEwoLY2h1bmtfYnl0ZXMYAiABKA0SDgoGb2Zmc2V0GAMgASgDEhIKBWxpbWl0GAQgASgDSACIAQESEgoKd2FudF9zdGF0cxgFIAEoCBIUCgxyZXN1bWVfdG9rZW4YBiABKAwSEgoKcm93X2Zvcm1hdBgHIAEoDRIUCgxhbnN3ZXJfYnl0ZXMYCCABKA0SEgoKY2h1bmtfcm93cxgJIAEoDUIICgZfbGltaXQiJgoGVGVtcGlkEgwKBG5hbWUYASABKAkSDgoGZW50aXR5GAIgASgGItUBChFUcmFuc2FjdGlvblJlcG9ydBITCgtpbmNhcm5hdGlvbhgBIAEoDBIJCgF0GAIgASgEEgoKAnR4GAMgASgGEhIKCmluc3RhbnRfbXMYBCABKBISIgoHdGVtcGlkcxgFIAMoCzIRLmFubmFscy52MS5UZW1waWQSIAoGZGF0b21zGAYgASgLMhAuYW5uYWxzLnYxLkNodW5rEg8KB2xpbmVhZ2UYByABKAwSEwoLZGF0b21fY291bnQYCCABKAQSFAoMdGVtcGlkX2NvdW50GAkgASgEKtQBCgtSZXN1bHRTaGFwZRIcChhSRVNVTFRfU0hBUEVfVU5TUEVDSUZJRUQQABIUChBSRVNVTFRfU0hBUEVfU0VUEAESFAoQUkVTVUxUX1NIQVBFX0JBRxACEhsKF1JFU1VMVF9TSEFQRV9DT0xMRUNUSU9OEAMSFgoSUkVTVUxUX1NIQVBFX1RVUExFEAQSFwoTUkVTVUxUX1NIQVBFX1NDQUxBUhAFEhcKE1JFU1VMVF9TSEFQRV9EQVRPTVMQBhIUChBSRVNVTFRfU0hBUEVfTE9HEAcqhQEKDVJldHVybktleUtpbmQSHwobUkVUVVJOX0tFWV9LSU5EX1VOU1BFQ0lGSUVEEAASGwoXUkVUVVJOX0tFWV9LSU5EX0tFWVdPUkQQARIaChZSRVRVUk5fS0VZX0tJTkRfU1RSSU5HEAISGgoWUkVUVVJOX0tFWV9LSU5EX1NZTUJPTBADQiEKCWFubmFscy52MVABWhJhbm5hbHMvdjE7YW5uYWxzdjFiBnByb3RvMw", [file_annals_v1_value]);
 
 /**
  * Selects a database value: a database, the required freshness, optional speculative transactions, a view and filters.
@@ -88,6 +88,15 @@ export type DatabaseValue = Message<"annals.v1.DatabaseValue"> & {
    * @generated from field: bytes seen_incarnation = 9;
    */
   seenIncarnation: Uint8Array;
+
+  /**
+   * Reads within a serializable transaction: from its snapshot, with its writes applied. It cannot be combined with
+   * `exactly_t` or speculative transactions, and other read levels are ignored. All database values of a request must
+   * have the same name and state. Subscriptions, Explain and DbStats do not support it.
+   *
+   * @generated from field: annals.v1.TransactionState transaction = 10;
+   */
+  transaction?: TransactionState | undefined;
 };
 
 /**
@@ -96,6 +105,35 @@ export type DatabaseValue = Message<"annals.v1.DatabaseValue"> & {
  */
 export const DatabaseValueSchema: GenMessage<DatabaseValue> = /*@__PURE__*/
   messageDesc(file_annals_v1_common, 0);
+
+/**
+ * A serializable transaction in progress. See docs/design/serializable.md.
+ *
+ * @generated from message annals.v1.TransactionState
+ */
+export type TransactionState = Message<"annals.v1.TransactionState"> & {
+  /**
+   * The `transaction_token` of the previous read, or empty before the first. A response without a token comes from a
+   * server that does not support transactions, and must not be used.
+   *
+   * @generated from field: bytes token = 1;
+   */
+  token: Uint8Array;
+
+  /**
+   * The writes so far, at most 1,000. Each sees the effects of the earlier ones.
+   *
+   * @generated from field: repeated annals.v1.TransactionData writes = 2;
+   */
+  writes: TransactionData[];
+};
+
+/**
+ * Describes the message annals.v1.TransactionState.
+ * Use `create(TransactionStateSchema)` to create a new message.
+ */
+export const TransactionStateSchema: GenMessage<TransactionState> = /*@__PURE__*/
+  messageDesc(file_annals_v1_common, 1);
 
 /**
  * The data of one transaction.
@@ -123,6 +161,15 @@ export type TransactionData = Message<"annals.v1.TransactionData"> & {
      */
     value: ValueList;
     case: "forms";
+  } | {
+    /**
+     * Commits the writes of a serializable transaction together, or fails with TX_CONFLICT if anything that it has read
+     * has changed. Not valid as a write or as a speculative transaction.
+     *
+     * @generated from field: annals.v1.TransactionState transaction = 3;
+     */
+    value: TransactionState;
+    case: "transaction";
   } | { case: undefined; value?: undefined };
 };
 
@@ -131,7 +178,7 @@ export type TransactionData = Message<"annals.v1.TransactionData"> & {
  * Use `create(TransactionDataSchema)` to create a new message.
  */
 export const TransactionDataSchema: GenMessage<TransactionData> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 1);
+  messageDesc(file_annals_v1_common, 2);
 
 /**
  * Identifies an entity.
@@ -180,7 +227,7 @@ export type EntityRef = Message<"annals.v1.EntityRef"> & {
  * Use `create(EntityRefSchema)` to create a new message.
  */
 export const EntityRefSchema: GenMessage<EntityRef> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 2);
+  messageDesc(file_annals_v1_common, 3);
 
 /**
  * Identifies an entity by the value of a unique attribute.
@@ -206,7 +253,7 @@ export type LookupRef = Message<"annals.v1.LookupRef"> & {
  * Use `create(LookupRefSchema)` to create a new message.
  */
 export const LookupRefSchema: GenMessage<LookupRef> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 3);
+  messageDesc(file_annals_v1_common, 4);
 
 /**
  * A time view of a database. The fields that are set apply in the order `as_of`, `since`, `history`.
@@ -235,7 +282,7 @@ export type View = Message<"annals.v1.View"> & {
  * Use `create(ViewSchema)` to create a new message.
  */
 export const ViewSchema: GenMessage<View> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 4);
+  messageDesc(file_annals_v1_common, 5);
 
 /**
  * A point in the history of a database.
@@ -270,7 +317,7 @@ export type TimePoint = Message<"annals.v1.TimePoint"> & {
  * Use `create(TimePointSchema)` to create a new message.
  */
 export const TimePointSchema: GenMessage<TimePoint> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 5);
+  messageDesc(file_annals_v1_common, 6);
 
 /**
  * The required freshness of a read. If no level is set, the peer uses the latest basis that it has.
@@ -322,7 +369,7 @@ export type ReadLevel = Message<"annals.v1.ReadLevel"> & {
  * Use `create(ReadLevelSchema)` to create a new message.
  */
 export const ReadLevelSchema: GenMessage<ReadLevel> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 6);
+  messageDesc(file_annals_v1_common, 7);
 
 /**
  * @generated from message annals.v1.LinearizableRead
@@ -335,7 +382,7 @@ export type LinearizableRead = Message<"annals.v1.LinearizableRead"> & {
  * Use `create(LinearizableReadSchema)` to create a new message.
  */
 export const LinearizableReadSchema: GenMessage<LinearizableRead> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 7);
+  messageDesc(file_annals_v1_common, 8);
 
 /**
  * The keys from `:keys`, `:strs` or `:syms`. Each row represents a map with one key per column.
@@ -359,7 +406,7 @@ export type ReturnKeys = Message<"annals.v1.ReturnKeys"> & {
  * Use `create(ReturnKeysSchema)` to create a new message.
  */
 export const ReturnKeysSchema: GenMessage<ReturnKeys> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 8);
+  messageDesc(file_annals_v1_common, 9);
 
 /**
  * Describes one column of a result.
@@ -388,7 +435,7 @@ export type ColumnInfo = Message<"annals.v1.ColumnInfo"> & {
  * Use `create(ColumnInfoSchema)` to create a new message.
  */
 export const ColumnInfoSchema: GenMessage<ColumnInfo> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 9);
+  messageDesc(file_annals_v1_common, 10);
 
 /**
  * The first message of every result.
@@ -445,7 +492,7 @@ export type ResultHeader = Message<"annals.v1.ResultHeader"> & {
  * Use `create(ResultHeaderSchema)` to create a new message.
  */
 export const ResultHeaderSchema: GenMessage<ResultHeader> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 10);
+  messageDesc(file_annals_v1_common, 11);
 
 /**
  * The last message of every result.
@@ -477,6 +524,13 @@ export type ResultTrailer = Message<"annals.v1.ResultTrailer"> & {
    * @generated from field: string stats = 4;
    */
   stats: string;
+
+  /**
+   * The next `TransactionState.token`, if the read was part of a transaction.
+   *
+   * @generated from field: bytes transaction_token = 5;
+   */
+  transactionToken: Uint8Array;
 };
 
 /**
@@ -484,7 +538,7 @@ export type ResultTrailer = Message<"annals.v1.ResultTrailer"> & {
  * Use `create(ResultTrailerSchema)` to create a new message.
  */
 export const ResultTrailerSchema: GenMessage<ResultTrailer> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 11);
+  messageDesc(file_annals_v1_common, 12);
 
 /**
  * Options common to all streamed results.
@@ -567,7 +621,7 @@ export type StreamOptions = Message<"annals.v1.StreamOptions"> & {
  * Use `create(StreamOptionsSchema)` to create a new message.
  */
 export const StreamOptionsSchema: GenMessage<StreamOptions> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 12);
+  messageDesc(file_annals_v1_common, 13);
 
 /**
  * A tempid from the request, and the entity id that it resolved to.
@@ -591,7 +645,7 @@ export type Tempid = Message<"annals.v1.Tempid"> & {
  * Use `create(TempidSchema)` to create a new message.
  */
 export const TempidSchema: GenMessage<Tempid> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 13);
+  messageDesc(file_annals_v1_common, 14);
 
 /**
  * The result of a transaction.
@@ -669,7 +723,7 @@ export type TransactionReport = Message<"annals.v1.TransactionReport"> & {
  * Use `create(TransactionReportSchema)` to create a new message.
  */
 export const TransactionReportSchema: GenMessage<TransactionReport> = /*@__PURE__*/
-  messageDesc(file_annals_v1_common, 14);
+  messageDesc(file_annals_v1_common, 15);
 
 /**
  * The shape of a result.
