@@ -5,6 +5,7 @@ import { setTimeout } from "node:timers/promises";
 import { checkServerIdentity, createSecureContext, type SecureContext } from "node:tls";
 import { create, toBinary, type DescMethod } from "@bufbuild/protobuf";
 import { Client, Metadata, credentials, status, type ClientDuplexStream, type ServiceError } from "@grpc/grpc-js";
+import { Channels } from "./channels.js";
 import * as decode from "./decode.js";
 import { AnnalsError, unreachable } from "./errors.js";
 import type { Settings } from "./profile.js";
@@ -29,6 +30,8 @@ export interface Call {
   /** The endpoint of the latest attempt. If set in advance, it is tried first. */
   at?: number;
   done?: boolean;
+  /** Whether a retry starts from the beginning, so that responses do not extend the timeout. */
+  restarts?: boolean;
   /** Whether a failed attempt may have taken effect. */
   inDoubt?: boolean;
 }
@@ -49,9 +52,9 @@ const CHANNEL_OPTIONS = {
   "grpc.use_local_subchannel_pool": 1,
 };
 
-/** One channel per endpoint, opened on first use and replaced when the certificate files change. */
+/** The channels to each endpoint, opened on first use and replaced when the certificate files change. */
 export class Pool {
-  #channels: (Client | undefined)[] = [];
+  #channels: (Channels | undefined)[] = [];
   #restingUntil: number[] = [];
   #turn = Math.floor(Math.random() * 1000);
   #tls?: { files: Buffer; context: SecureContext };
@@ -91,7 +94,8 @@ export class Pool {
   /** Starts a bidirectional call without a deadline. `signal` only interrupts the wait for the credential. */
   async duplex(at: number, method: DescMethod, signal: AbortSignal): Promise<ClientDuplexStream<Buffer, Buffer>> {
     const metadata = await this.#metadata(Date.now() + this.timeoutMs, signal);
-    return this.#channel(at).makeBidiStreamRequest(`/${method.parent.typeName}/${method.name}`, same, same, metadata);
+    const path = `/${method.parent.typeName}/${method.name}`;
+    return this.#channelsTo(at).stream((channel) => channel.makeBidiStreamRequest(path, same, same, metadata));
   }
 
   /** Yields responses until the consumer stops or marks the call as done. */
@@ -110,7 +114,8 @@ export class Pool {
           yield decode.message(method.output, response) as Response;
           if (call.done) return;
           // A stream starts with a header, which repeating the call would only repeat.
-          if (progressed || method.methodKind !== "server_streaming") [deadline, failover.failures] = [fromNow(), 0];
+          const advanced = progressed || method.methodKind !== "server_streaming";
+          if (advanced && !call.restarts) [deadline, failover.failures] = [fromNow(), 0];
           progressed = true;
         }
         if (method.methodKind === "unary") continue;
@@ -143,14 +148,14 @@ export class Pool {
     const requests = call.requests().map((request) => Buffer.from(toBinary(input, create(input, request as never))));
     const metadata = await this.#metadata(deadline, signal);
     signal?.throwIfAborted();
-    const [channel, path] = [this.#channel(at), `/${parent.typeName}/${name}`];
+    const [channels, path] = [this.#channelsTo(at), `/${parent.typeName}/${name}`];
     let cancel = () => {};
     const abort = () => cancel();
     signal?.addEventListener("abort", abort);
     try {
       if (methodKind === "unary") {
         yield await new Promise<Buffer>((resolve, reject) => {
-          const sent = channel.makeUnaryRequest(path, same, same, requests[0], metadata, { deadline }, (error, body) =>
+          const sent = channels.first.makeUnaryRequest(path, same, same, requests[0], metadata, { deadline }, (error, body) =>
             body ? resolve(body) : reject(error),
           );
           cancel = () => sent.cancel();
@@ -158,7 +163,7 @@ export class Pool {
         cancel = () => {};
         return;
       }
-      const stream = channel.makeBidiStreamRequest(path, same, same, metadata, { deadline });
+      const stream = channels.stream((channel) => channel.makeBidiStreamRequest(path, same, same, metadata, { deadline }));
       cancel = () => stream.cancel();
       requests.forEach((request) => stream.write(request));
       yield* responses(stream.end());
@@ -184,10 +189,10 @@ export class Pool {
     return Math.floor(Math.random() * count);
   }
 
-  #channel(at: number): Client {
+  #channelsTo(at: number): Channels {
     if (this.#closed) throw new Error("the client is closed");
     const context = this.#context();
-    return (this.#channels[at] ??= open(this.profile.endpoints[at], context));
+    return (this.#channels[at] ??= new Channels(() => open(this.profile.endpoints[at], context)));
   }
 
   /** A half-written renewal is ignored until the next check. */
