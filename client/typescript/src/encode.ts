@@ -1,6 +1,6 @@
 /** JavaScript values to messages. Values are never printed into text, so a string cannot become code. */
 import type { MessageInitShape as Init } from "@bufbuild/protobuf";
-import { entityForm } from "./forms.js";
+import { entityForm, isIdText } from "./forms.js";
 import type { EntityRefSchema, TimePointSchema, TransactionDataSchema } from "./generated/annals/v1/common_pb.js";
 import type { QueryInputSchema } from "./generated/annals/v1/query_pb.js";
 import type { Value as Message, ValueList } from "./generated/annals/v1/value_pb.js";
@@ -33,25 +33,31 @@ function object(x: Value & object, depth: number): Message["kind"] {
   if (depth > NESTING_MAX) throw new RangeError(`a value is nested over ${NESTING_MAX} levels deep or contains itself`);
   if (x instanceof Keyword) return { case: "keywordValue", value: x.text };
   if (Array.isArray(x)) return { case: "vectorValue", value: list(x, depth) };
-  if (x instanceof Date) return { case: "instantValue", value: BigInt(x.getTime()) };
+  if (isBuiltIn(x, Date)) return { case: "instantValue", value: BigInt(x.getTime()) };
   if (x instanceof Decimal) return { case: "bigdecValue", value: x.text };
   if (x instanceof BigInteger) return { case: "bigintValue", value: x.text };
   if (x instanceof Uuid) return { case: "uuidValue", value: uuidBytes(x) };
   if (x instanceof Sym) return { case: "symbolValue", value: x.text };
   if (x instanceof Uri) return { case: "uriValue", value: x.text };
   if (x instanceof Edn) return { case: "ednValue", value: x.text };
-  if (x instanceof Uint8Array) return { case: "bytesValue", value: x };
+  // The message may be sent after the caller has reused its buffer.
+  if (isBuiltIn(x, Uint8Array)) return { case: "bytesValue", value: new Uint8Array(x) };
   if (x instanceof Tagged) {
     return { case: "taggedValue", value: { $typeName: "annals.v1.TaggedValue", tag: x.tag, value: value(x.value, depth) } };
   }
-  if (x instanceof Set) return { case: "setValue", value: list(x, depth) };
-  if (x instanceof Map) return map(x.keys(), x.values(), depth);
+  if (isBuiltIn(x, Set<Value>)) return { case: "setValue", value: list(x, depth) };
+  if (isBuiltIn(x, Map<Value, Value>)) return map(x.keys(), x.values(), depth);
   if (Object.getPrototypeOf(Object.getPrototypeOf(x) ?? Object.prototype) !== null) {
     throw new TypeError(`Annals has no type for instances of ${x.constructor.name}`);
   }
-  const entries = Object.entries(x).filter(([, item]) => item !== undefined);
+  const entries = Object.entries(x).filter(([key, item]) => item !== undefined && !(item === null && key === "db/id"));
   const values = entries.map(([key, item]) => (key === "db/id" ? entityForm(item) : item));
   return map(entries.map(([key]) => kw(key)), values, depth);
+}
+
+/** Like `instanceof`, but also for an object of another realm. Under Jest, the APIs of Node.js return those. */
+function isBuiltIn<T>(x: unknown, type: { new (): T; name: string }): x is T {
+  return x instanceof Object ? x instanceof type : Object.prototype.toString.call(x) === `[object ${type.name}]`;
 }
 
 function list(values: Iterable<Value>, depth: number): ValueList {
@@ -85,11 +91,13 @@ export function transaction(data: TxData): Init<typeof TransactionDataSchema> {
 
 export function entityRef(entity: Entity): Init<typeof EntityRefSchema> {
   if (typeof entity === "number" || typeof entity === "bigint") return { ref: { case: "id", value: BigInt(entity) } };
+  if (typeof entity === "string" && isIdText(entity)) return entityRef(BigInt(entity));
+  if (entity && typeof entity === "object" && "db/id" in entity) return entityRef(entity["db/id"]);
   if (entity instanceof Edn) return { ref: { case: "edn", value: entity.text } };
   if (!Array.isArray(entity)) return { ref: { case: "ident", value: `${entity}` } };
   return { ref: { case: "lookup", value: { attribute: `${entity[0]}`, value: value(entity[1]) } } };
 }
 
 export function timePoint(point: number | bigint | Date): Init<typeof TimePointSchema> {
-  return { point: { case: point instanceof Date ? "instantMs" : "tOrTx", value: BigInt(point.valueOf()) } };
+  return { point: { case: isBuiltIn(point, Date) ? "instantMs" : "tOrTx", value: BigInt(point.valueOf()) } };
 }

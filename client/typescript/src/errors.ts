@@ -53,6 +53,19 @@ export class AnnalsError extends Error {
   }
 }
 
+/** Hints of the server that use protobuf or EDN, in the terms of this library. */
+const HINTS = new Map([
+  ["use string_value for arbitrary text", "for arbitrary text, use a string instead of a keyword or a Sym"],
+  [
+    "to remove a value, use [:db/retract e a] or [:db/retract e a v]",
+    "to remove a value, use retract(entity, attribute) or null in patch(...); to omit it, use undefined",
+  ],
+  [
+    "specify an attribute by its ident, such as :person/name",
+    'specify an attribute by its ident, as in kw("person/name") or lookup("person/name", value)',
+  ],
+]);
+
 /** @internal Returns the error in an encoded google.rpc.Status, unless it does not come from Annals. */
 export function parseStatus(encoded: Uint8Array | undefined, request: unknown): AnnalsError | undefined {
   const rpcStatus = fields(encoded);
@@ -63,7 +76,7 @@ export function parseStatus(encoded: Uint8Array | undefined, request: unknown): 
   const { anomaly = "fault", hint, ...rest } = facts;
   const detail = details.get("type.googleapis.com/annals.v1.ErrorDetail");
   const place = detail && fromBinary(ErrorDetailSchema, detail).place;
-  const more = { hint, details: rest, position: place && position(place, request) };
+  const more = { hint: HINTS.get(hint) ?? hint, details: rest, position: place && position(place, request) };
   const message = text(rpcStatus[2]?.[0]) + (rest.request_id ? ` (request ${rest.request_id})` : "");
   return new AnnalsError(anomaly as ErrorKind, text(info[1]?.[0]), message, more);
 }

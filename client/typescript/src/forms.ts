@@ -1,5 +1,5 @@
 /** Builders of transaction data. */
-import { kw, type Entity, type EntityMap, type Keyword, type Value } from "./values.js";
+import { kw, type Entity, type EntityMap, type Input, type InputObject, type Keyword, type Value } from "./values.js";
 
 /** The types of attributes. */
 export type ValueType =
@@ -30,12 +30,12 @@ export function attribute(name: string, type: ValueType | ValueType[], options: 
 }
 
 /** Asserts a value. */
-export function add(entity: Entity, attribute: string, value: Value): Value[] {
+export function add(entity: Entity, attribute: string | Keyword, value: Input): Value[] {
   return [kw("db/add"), entityForm(entity), kw(attribute), value];
 }
 
 /** Retracts a value, or every value of the attribute if none is given. */
-export function retract(entity: Entity, attribute: string, ...value: [] | [Value]): Value[] {
+export function retract(entity: Entity, attribute: string | Keyword, ...value: [] | [Input]): Value[] {
   return [kw("db/retract"), entityForm(entity), kw(attribute), ...value];
 }
 
@@ -45,17 +45,30 @@ export function retractEntity(entity: Entity): Value[] {
 }
 
 /** Asserts `next` if the current value is `old` (`null`: no value). Otherwise the transaction fails with a conflict. */
-export function cas(entity: Entity, attribute: string, old: Value, next: Value): Value[] {
+export function cas(entity: Entity, attribute: string | Keyword, old: Input, next: Input): Value[] {
   return [kw("db/cas"), entityForm(entity), kw(attribute), old, next];
 }
 
+/**
+ * Updates an entity, or fails with `ENTITY_NOT_FOUND`. `null` retracts an attribute, `undefined` leaves it unchanged, and an
+ * array or a `Set` replaces the values of a cardinality-many attribute.
+ */
+export function patch(entity: Entity, attributes: EntityMap | InputObject): Value[] {
+  return [kw("db/patch"), entityForm(entity), attributes];
+}
+
 /** Returns a lookup ref for use as a value or a query argument, where a plain pair would be a tuple. */
-export function lookup(attribute: string, value: Value): [Keyword, Value] {
+export function lookup(attribute: string | Keyword, value: Value): [Keyword, Value] {
   return [kw(attribute), value];
 }
 
-/** Turns a pair into a lookup ref, for a position that can only hold an entity. */
+/** Turns a pair into a lookup ref and a result into its id, for a position that can only hold an entity. */
 export function entityForm(entity: Value): Value {
   const isPair = Array.isArray(entity) && entity.length === 2 && typeof entity[0] === "string";
-  return isPair ? lookup(entity[0], entity[1]) : entity;
+  return isPair ? lookup(entity[0], entity[1]) : ((entity as EntityMap | null)?.["db/id"] ?? entity);
+}
+
+/** Whether a string is an entity id, as from a URL, and must therefore not be sent as an ident. */
+export function isIdText(text: string): boolean {
+  return /^\d{1,19}$/.test(text);
 }

@@ -10,7 +10,7 @@ import type { ScopeSnapshot } from "./live/results/scope.js";
 import type { LiveSession } from "./live/session.js";
 import type { ConnectionState } from "./live/stream.js";
 import type { Subscription } from "./live/subscription.js";
-import type { Entity, EntityMap, Value } from "./values.js";
+import type { Entity, EntityMap, Input, Value } from "./values.js";
 
 /**
  * The state of a live result. It is `loading` until the first result for the current arguments, and stays `ready` while
@@ -50,7 +50,7 @@ export function useConnectionState(): ConnectionState {
 }
 
 /** Returns the rows of a query. Inputs are compared by value, and a row that has not changed keeps its identity. */
-export function useQuery<T = Value[]>(query: string, ...inputs: Value[]): Live<readonly T[]> {
+export function useQuery<T = Value[]>(query: string, ...inputs: Input[]): Live<readonly T[]> {
   return useLive(["query", query, inputs], (session) => session.subscribe<T>(query, ...inputs), ({ rows }) => rows);
 }
 
@@ -60,7 +60,7 @@ export function usePull<T = EntityMap>(pattern: string, entity: Entity): Live<T 
 }
 
 /** Returns the datoms of each entity of a scope. The array of an entity that has not changed keeps its identity. */
-export function useScope(query: string, inputs: readonly Value[] = [], pattern?: string): Live<ScopeSnapshot["entities"]> {
+export function useScope(query: string, inputs: readonly Input[] = [], pattern?: string): Live<ScopeSnapshot["entities"]> {
   const subscribe = (session: LiveSession) => session.subscribeScope(query, inputs, pattern);
   return useLive(["scope", query, inputs, pattern], subscribe, ({ entities }) => entities);
 }

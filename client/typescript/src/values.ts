@@ -59,7 +59,7 @@ export class Tagged {
 }
 
 /** Returns a keyword to use as a value. Object keys and attribute parameters need only a string. */
-export const kw = (name: string): Keyword => new Keyword(name);
+export const kw = (name: string | Keyword): Keyword => (name instanceof Keyword ? name : new Keyword(name));
 
 /** Any value. Longs and entity ids are numbers where that is exact, and bigints otherwise. */
 export type Value =
@@ -72,8 +72,24 @@ export interface EntityMap {
   readonly [attribute: string]: Value | undefined;
 }
 
-/** An entity id, an ident, or a lookup ref `[attribute, value]`. In transaction data a string is a tempid. */
-export type Entity = number | bigint | string | Keyword | Edn | readonly [attribute: string | Keyword, value: Value];
+/** An {@link EntityMap} whose type may be an `interface`. Its values are checked when it is encoded. */
+export interface InputObject {
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- no other index signature accepts an interface
+  readonly [attribute: string]: any;
+  /** Excludes a promise that was not awaited. */
+  readonly then?: never;
+}
+
+/** A value that is passed to the library. */
+export type Input = Value | InputObject;
+
+/**
+ * An entity id, an ident, a lookup ref `[attribute, value]`, or a result with a `db/id`. In transaction data a string is a
+ * tempid.
+ */
+export type Entity =
+  | number | bigint | string | Keyword | Edn
+  | readonly [attribute: string | Keyword, value: Value] | { readonly "db/id": number | bigint };
 
 /** A transaction: entity maps and operations such as `add(...)`. */
-export type TxData = readonly (EntityMap | readonly Value[] | Edn)[] | Edn;
+export type TxData = readonly (EntityMap | InputObject | readonly Value[] | Edn)[] | Edn;

@@ -3,7 +3,7 @@
 import { dispose } from "../dispose.js";
 import * as encode from "../encode.js";
 import { newTxId, type Report } from "../transactions.js";
-import type { Entity, EntityMap, TxData, Uuid, Value } from "../values.js";
+import type { Entity, EntityMap, Input, TxData, Uuid, Value } from "../values.js";
 import type { Model } from "./results/model.js";
 import { Result } from "./results/result.js";
 import { RowsModel, type RowsSnapshot } from "./results/rows.js";
@@ -53,7 +53,7 @@ export class LiveSession implements Disposable {
   }
 
   /** Subscribes to the rows of a query. `inputs` are its `:in` inputs, except `$`. The type `T` is not checked. */
-  subscribe<T = Value[]>(query: string, ...inputs: Value[]): Subscription<RowsSnapshot<T>> {
+  subscribe<T = Value[]>(query: string, ...inputs: Input[]): Subscription<RowsSnapshot<T>> {
     return this.#add({ case: "query", value: { query, inputs: inputs.map(encode.input) } }, new RowsModel<T>());
   }
 
@@ -67,7 +67,7 @@ export class LiveSession implements Disposable {
    * Subscribes to all datoms of the entities that a query finds. Entities that the pull `pattern` reaches through a nested
    * pattern or a recursion belong to the scope too.
    */
-  subscribeScope(query: string, inputs: readonly Value[] = [], pattern?: string): Subscription<ScopeSnapshot> {
+  subscribeScope(query: string, inputs: readonly Input[] = [], pattern?: string): Subscription<ScopeSnapshot> {
     return this.#add({ case: "scope", value: { query, inputs: inputs.map(encode.input), pattern } }, new ScopeModel());
   }
 
