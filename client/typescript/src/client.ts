@@ -1,8 +1,9 @@
 /** Connecting, and the catalog of databases. */
 /// <reference lib="esnext.disposable" preserve="true" />
 import { identity, type Identity } from "./access.js";
-import { Database, type Seen } from "./database.js";
+import { Database } from "./database.js";
 import { AnnalsError } from "./errors.js";
+import { LATEST, SessionBases, checkReadLevel, type ReadLevel } from "./freshness.js";
 import { AccessService, type WhoAmIResponse } from "./generated/annals/v1/access_pb.js";
 import * as pb from "./generated/annals/v1/database_pb.js";
 import { Pool, run, type Call, type CallOptions } from "./pool.js";
@@ -14,6 +15,8 @@ export interface ConnectOptions extends Partial<Profile> {
   profile?: string;
   /** The default timeout of calls; 60 seconds if absent. */
   timeoutMs?: number;
+  /** The default read level; `session` if absent. */
+  readLevel?: ReadLevel;
 }
 
 /** How to create a database. */
@@ -28,13 +31,14 @@ const CATALOG = pb.DatabaseService.method;
 
 /** Returns a client. It connects on first use. If OpenTelemetry is installed, calls carry the current trace context. */
 export async function connect(options: ConnectOptions = {}): Promise<Client> {
+  checkReadLevel(options.readLevel);
   const telemetry = await import("@opentelemetry/api").catch(() => undefined);
   const headers = () => {
     const carrier = {};
     telemetry?.propagation.inject(telemetry.context.active(), carrier);
     return carrier;
   };
-  return new Client(new Pool(findProfile(options), options.timeoutMs ?? 60_000, headers));
+  return new Client(new Pool(findProfile(options), options.timeoutMs ?? 60_000, headers), options.readLevel);
 }
 
 /**
@@ -43,18 +47,19 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
  */
 export class Client implements AsyncDisposable {
   readonly #pool: Pool;
-  readonly #seen: Seen = new Map();
+  readonly #bases = new SessionBases();
+  readonly #readLevel?: ReadLevel;
   /** The database that was last created or deleted. */
   #changed?: string;
 
   /** @internal */
-  constructor(pool: Pool) {
-    this.#pool = pool;
+  constructor(pool: Pool, readLevel?: ReadLevel) {
+    [this.#pool, this.#readLevel] = [pool, readLevel];
   }
 
   /** Returns a handle to a database, without checking that it exists. */
   database(name: string): Database {
-    return new Database(this.#pool, this.#seen, { name });
+    return new Database(this.#pool, { bases: this.#bases }, { name }, { readLevel: this.#readLevel });
   }
 
   /** Creates a database. */
@@ -79,8 +84,7 @@ export class Client implements AsyncDisposable {
     await run(this.#pool, call, options).catch((error: unknown) => {
       if (!(call.inDoubt && error instanceof AnnalsError && error.code === "DB_NOT_FOUND")) throw error;
     });
-    // No database has this incarnation, so a peer server that still knows the name catches up before it reads.
-    this.database(name).note(new Uint8Array(16), 0n);
+    this.#bases.advance(name, LATEST); // A peer server may still know the name.
     this.#changed = name;
   }
 

@@ -1,6 +1,7 @@
 /** The ids and reports of transactions. */
 import * as decode from "./decode.js";
 import { AnnalsError } from "./errors.js";
+import { formatToken } from "./freshness.js";
 import type { TransactionReport } from "./generated/annals/v1/common_pb.js";
 import type { Keyword, Value } from "./values.js";
 
@@ -17,6 +18,8 @@ export interface Report {
   tempids: Record<string, number | bigint>;
   /** Empty in a pipeline or a live session, and for reports over 64 MiB; the log has them. */
   datoms: Datom[];
+  /** Makes `atLeast` of any client read this transaction. Empty in the report of `speculate` or `preview`. */
+  readToken: string;
 }
 
 export function report(message?: TransactionReport): Report {
@@ -27,7 +30,13 @@ export function report(message?: TransactionReport): Report {
     instant: decode.instant(message.instantMs),
     tempids: Object.fromEntries(message.tempids.map(({ name, entity }) => [name, decode.integer(entity)])),
     datoms: message.datoms ? (decode.rows(message.datoms) as Datom[]) : [],
+    readToken: formatToken(message),
   };
+}
+
+/** Returns a report without a read token, because the database may never reach its `t`. */
+export function uncommittedReport(message?: TransactionReport): Report {
+  return { ...report(message), readToken: "" };
 }
 
 /** Random bytes for 256 ids, because each call of the generator is slow. */

@@ -11,6 +11,8 @@ export interface Basis {
 /** The newest basis that a client has seen in any of its calls, which makes it read its own writes. */
 export interface ClientBasis {
   get(): Basis | undefined;
+  /** What the first connection must reach, which also depends on the read level and the read token. */
+  initial?(): Basis | undefined;
   advance(basis: Basis): void;
 }
 

@@ -31,7 +31,8 @@ export async function* follow(
   let received: Transaction[] = [];
   const requests = () => {
     received = []; // A new attempt repeats an incomplete transaction from its start.
-    const database = databaseValue(name, reached, clientBasis.get());
+    const initial = reached ? undefined : clientBasis.initial?.();
+    const database = databaseValue(name, reached, initial ?? clientBasis.get());
     return [{ database, afterT: reached?.t ?? (afterT === undefined ? afterT : BigInt(afterT)), rowFormat: 3 }];
   };
   const call: Call = { method: LiveService.method.follow, requests };

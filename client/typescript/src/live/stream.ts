@@ -180,7 +180,8 @@ export class LiveStream {
   #open(): void {
     const { database: name, minIntervalMs = 0, clientBasis } = this.settings;
     this.#openedWith = clientBasis?.get();
-    const database = databaseValue(name, this.basis, this.#openedWith);
+    const initial = this.basis ? undefined : clientBasis?.initial?.();
+    const database = databaseValue(name, this.basis, initial ?? this.#openedWith);
     this.#unsent.unsubscribe = [];
     this.#unsent.subscribe = new Set(Array.from(this.#entries.values(), ({ message }) => message));
     const open = { database, minIntervalMs: Math.ceil(minIntervalMs), rowFormat: ROW_FORMAT };

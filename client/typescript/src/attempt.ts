@@ -1,0 +1,116 @@
+/** The client's side of the protocol in docs/design/serializable.md. */
+import { setTimeout } from "node:timers/promises";
+import type { MessageInitShape as Init } from "@bufbuild/protobuf";
+import { AnnalsError } from "./errors.js";
+import type { TransactionDataSchema, TransactionStateSchema } from "./generated/annals/v1/common_pb.js";
+import type { Report } from "./transactions.js";
+
+export type TransactionState = Init<typeof TransactionStateSchema>;
+type Write = Init<typeof TransactionDataSchema>;
+type Commit = (state: TransactionState) => Promise<Report>;
+
+const BACKOFF_MAX_MS = 50;
+
+/** One run of a transaction's function: its token, its writes, and the queue of its reads. */
+export class Attempt {
+  report?: Report;
+  /** The error of the read or the commit that aborted this attempt. */
+  #failure?: { error: unknown };
+  #token: Uint8Array = new Uint8Array();
+  readonly #writes: Write[] = [];
+  #reads: Promise<unknown> = Promise.resolve();
+  #ended = false;
+
+  get writeCount(): number {
+    return this.#writes.length;
+  }
+
+  /** The conflict of this attempt, as opposed to one that its function has thrown for another reason. */
+  get conflict(): AnnalsError | undefined {
+    const error = this.#failure?.error;
+    return error instanceof AnnalsError && error.code === "TX_CONFLICT" ? error : undefined;
+  }
+
+  write(data: Write): void {
+    this.#checkOpen();
+    this.#checkNotAborted();
+    this.#writes.push(data);
+  }
+
+  /** Runs a read after all earlier ones, because it needs their token. It sees the first `writeCount` writes. */
+  read<R extends { transactionToken: Uint8Array }>(
+    send: (state: TransactionState) => Promise<R>,
+    writeCount = this.writeCount,
+  ): Promise<R> {
+    this.#checkOpen();
+    const result = this.#reads.then(async () => {
+      this.#checkNotAborted();
+      const response = await send({ token: this.#token, writes: this.#writes.slice(0, writeCount) });
+      if (!response.transactionToken.length) throw unsupportedByServer();
+      this.#token = response.transactionToken;
+      return response;
+    });
+    this.#reads = result.catch((error: unknown) => (this.#failure ??= { error }));
+    return result;
+  }
+
+  /** Runs the function, waits for the reads that it has left in flight, and commits its writes. */
+  async run<T>(body: (attempt: Attempt) => T | PromiseLike<T>, commit: Commit): Promise<T> {
+    let result: T;
+    try {
+      result = await body(this);
+    } finally {
+      this.#ended = true;
+      await this.#reads;
+    }
+    this.#checkNotAborted();
+    try {
+      if (this.writeCount) this.report = await commit({ token: this.#token, writes: this.#writes });
+    } catch (error) {
+      this.#failure = { error };
+      throw error;
+    }
+    return result;
+  }
+
+  #checkOpen(): void {
+    if (!this.#ended) return;
+    const hint = "use tx and read its results inside the function, as in: return await tx.query(...).all()";
+    throw new AnnalsError("incorrect", "INVALID_ARGUMENT", "the transaction has ended", { hint });
+  }
+
+  #checkNotAborted(): void {
+    if (this.#failure) throw this.#failure.error;
+  }
+}
+
+/** Runs attempts until one does not conflict. The timeout only limits when the next one may start. */
+export async function retryConflicts<T>(
+  body: (attempt: Attempt) => T | PromiseLike<T>,
+  commit: Commit,
+  timeoutMs: number,
+  signal?: AbortSignal,
+): Promise<T> {
+  const deadline = performance.now() + timeoutMs;
+  for (let retry = 1; ; retry++) {
+    signal?.throwIfAborted();
+    const attempt = new Attempt();
+    try {
+      return await attempt.run(body, commit);
+    } catch (error) {
+      if (!attempt.conflict) throw error;
+    }
+    await setTimeout(Math.random() * Math.min(2 ** retry, BACKOFF_MAX_MS));
+    if (!(performance.now() < deadline)) throw attempt.conflict;
+  }
+}
+
+export function unsupportedByServer(): AnnalsError {
+  const message = "the server does not support serializable transactions";
+  return new AnnalsError("unsupported", "UNSUPPORTED", message, { hint: "upgrade the servers" });
+}
+
+/** An earlier server drops the state of a commit, and then fails to parse the empty `tx_data`. */
+export function isDroppedState(error: unknown): boolean {
+  return error instanceof AnnalsError && error.code.startsWith("EDN_") && error.position?.field === "tx_data";
+}

@@ -1,0 +1,270 @@
+/** Read-only views of a database. */
+import { create, type DescMethod, type MessageInitShape as Init } from "@bufbuild/protobuf";
+import type { Attempt, TransactionState } from "./attempt.js";
+import * as decode from "./decode.js";
+import * as encode from "./encode.js";
+import { AnnalsError } from "./errors.js";
+import { entityForm, isIdText } from "./forms.js";
+import { LATEST, checkReadLevel, type ReadLevel, type SessionBases } from "./freshness.js";
+import { ViewSchema, type DatabaseValueSchema, type ResultHeader } from "./generated/annals/v1/common_pb.js";
+import * as q from "./generated/annals/v1/query_pb.js";
+import type { Basis } from "./live/basis.js";
+import { MESSAGE_BYTES, run, type Call, type CallOptions, type Pool } from "./pool.js";
+import { Rows, type Batch } from "./rows.js";
+import { uncommittedReport, type Datom, type Report } from "./transactions.js";
+import { Edn, kw, type Entity, type EntityMap, type Input, type Keyword, type TxData, type Value } from "./values.js";
+
+/** A `t`, a transaction id or an instant. */
+export type Point = number | bigint | Date;
+/** The order of an index. */
+export type Index = "eavt" | "aevt" | "avet" | "vaet";
+/** A datom with the `t` of its transaction. */
+export type LogEntry = [t: number, ...datom: Datom];
+
+/** The options of a handle to a database. */
+export interface ReadOptions extends CallOptions {
+  /** Defaults to the level of the client. */
+  readLevel?: ReadLevel;
+}
+
+/** @internal What a handle passes on to those that are derived from it. */
+export interface Context {
+  bases: SessionBases;
+  /** The basis of a read token. It is untrusted, so it never enters `bases`. */
+  token?: Basis;
+  attempt?: Attempt;
+}
+
+type ReadBasis = Pick<ResultHeader, "incarnation" | "basisT">;
+/** Returns the fields of a request other than its database. */
+type Fields = (transaction?: TransactionState) => object;
+type DatabaseValue = Omit<Init<typeof DatabaseValueSchema>, "$typeName">;
+
+const READS = q.QueryService.method;
+const STREAM_OPTIONS = { rowFormat: 3, chunkBytes: 256 << 10, answerBytes: MESSAGE_BYTES };
+
+/** A read-only view of a database. It can also be an argument of a query, for a source such as `$old`. */
+export class View {
+  /** The name of the database. */
+  readonly name: string;
+  /** @internal */
+  protected readonly pool: Pool;
+  /** @internal */
+  protected readonly options: ReadOptions;
+  /** @internal */
+  protected readonly context: Context;
+  readonly #value: DatabaseValue;
+
+  /** @internal */
+  constructor(pool: Pool, context: Context, value: DatabaseValue, options: ReadOptions) {
+    [this.name, this.pool, this.context, this.#value, this.options] = [value.name ?? "", pool, context, value, options];
+  }
+
+  /** Returns this handle with a timeout, an abort signal or a read level for all its calls. */
+  withOptions(options: ReadOptions): this {
+    const { readLevel = this.options.readLevel } = options;
+    checkReadLevel(readLevel);
+    const Self = this.constructor as typeof View;
+    return new Self(this.pool, this.context, this.#value, { ...this.options, ...options, readLevel }) as this;
+  }
+
+  /** Returns the database as of a point in time, inclusive. */
+  asOf(point: Point): View {
+    return this.#narrowed({ asOf: encode.timePoint(point) });
+  }
+
+  /** Returns only what was asserted after a point in time. */
+  since(point: Point): View {
+    return this.#narrowed({ since: encode.timePoint(point) });
+  }
+
+  /** Returns every assertion and retraction. */
+  history(): View {
+    return this.#narrowed({ history: true });
+  }
+
+  /** Returns the database as a transaction would leave it, and the report. Nothing is written. */
+  async speculate(data: TxData): Promise<{ view: View; report: Report }> {
+    this.#rejectInTransaction("speculate", "use tx.transact(...) and tx.preview()");
+    const { speculated = [], withInstantMs = BigInt(Date.now()), ...rest } = this.#current();
+    const database = { ...rest, withInstantMs, speculated: [...speculated, encode.transaction(data)] };
+    const request = { database, answerBytes: MESSAGE_BYTES };
+    const { incarnation, basisT, reports } = await this.unary<q.SpeculateResponse>(READS.speculate, request);
+    this.note(incarnation, basisT);
+    // With a fixed basis and clock, every read of the view sees the same entity ids.
+    const readLevel = { level: { case: "exactlyT", value: basisT } } as const;
+    const pinned = { ...database, incarnation, readLevel, seenIncarnation: undefined };
+    return { view: new View(this.pool, this.context, pinned, this.options), report: uncommittedReport(reports.at(-1)) };
+  }
+
+  /**
+   * Returns the rows of a query. `args` are its `:in` inputs, except `$`. A row is an array, an object if the query has
+   * `:keys`, or a plain value for `[?x ...]` and `?x .`. The type `T` is not checked.
+   */
+  query<T = Value[]>(query: string, ...args: (Input | View)[]): Rows<T> {
+    // The header describes the first database of the query, which may be one of the inputs.
+    const own = !args.some((x) => x instanceof View || (x instanceof Edn && x.text.includes("#annals/db")));
+    const inputs = this.#inputs(args);
+    return this.#rows("query", (transaction) => ({ query, inputs: inputs(transaction) }), own);
+  }
+
+  /** Returns the plan of a query. */
+  async explain(query: string, ...args: (Input | View)[]): Promise<string> {
+    this.#rejectInTransaction("explain", "call it on the database");
+    const request = { database: this.#current(), query, inputs: this.#inputs(args)() };
+    const call = { method: READS.explain, requests: () => [{ query: request }], source: () => request };
+    return (await run<q.ExplainResponse>(this.pool, call, this.options)).text;
+  }
+
+  /** Returns the attributes of an entity that `pattern` selects, or `null` if it has none of them. */
+  async pull<T = EntityMap>(pattern: string, entity: Entity): Promise<T | null> {
+    return (await this.pullMany<T>(pattern, [entity]))[0];
+  }
+
+  /** Pulls several entities in one call. */
+  pullMany<T = EntityMap>(pattern: string, entities: readonly Entity[]): Promise<(T | null)[]> {
+    return this.#entities(READS.pull, { pattern }, entities);
+  }
+
+  /** Returns every attribute of an entity, or `null` if it does not exist. */
+  async entity<T = EntityMap>(entity: Entity): Promise<T | null> {
+    const [found] = await this.#entities<T>(READS.entity, {}, [entity]);
+    // The server resolves any number, whether or not it has facts.
+    return found && Object.keys(found).some((key) => key !== "db/id") ? found : null;
+  }
+
+  /** Returns the datoms of an index that start with `components`, in index order. */
+  datoms(index: Index, ...components: Input[]): Rows<Datom> {
+    const identifiers = index === "vaet" ? ["v", "a", "e"] : ["a", "e"];
+    const identifier = (x: Value) => (typeof x === "string" && !isIdText(x) ? kw(x) : entityForm(x));
+    const componentValues = components.map((x, at) => encode.value(identifiers.includes(index[at]) ? identifier(x) : x));
+    return this.#rows("datoms", () => ({ index: q.IndexKind[index.toUpperCase() as Uppercase<Index>], componentValues }));
+  }
+
+  /** Returns the datoms of an indexed attribute with `start <= value < end`, in order. `null` is unbounded. */
+  indexRange(attribute: string | Keyword, start: Value = null, end: Value = null): Rows<Datom> {
+    const componentValues = [kw(attribute), start, end].map((x) => encode.value(x));
+    return this.#rows("datoms", () => ({ index: q.IndexKind.AVET, mode: q.DatomsMode.RANGE, componentValues }));
+  }
+
+  /** Returns the datoms of the transactions from `start` up to but excluding `end`, oldest first. */
+  log(start?: Point, end?: Point): Rows<LogEntry> {
+    const [first, last] = [start, end].map((point) => (point === undefined ? point : encode.timePoint(point)));
+    return this.#rows("log", () => ({ start: first, end: last }));
+  }
+
+  /** @internal Advances the session basis. */
+  note(incarnation: Uint8Array, t: bigint): void {
+    if (incarnation.length && !this.#value.speculated) this.context.bases.advance(this.name, { incarnation, t });
+  }
+
+  /** @internal */
+  protected requiredBasis(): Basis | undefined {
+    return this.context.bases.required(this.name, this.options.readLevel, this.context.token);
+  }
+
+  /** @internal */
+  protected unary<Response>(method: DescMethod, request: object): Promise<Response> {
+    return run(this.pool, { method, requests: () => [request] }, this.options);
+  }
+
+  /** @internal */
+  protected async unaryRead<R extends q.PullResponse | q.SpeculateResponse>(method: DescMethod, fields: object): Promise<R> {
+    const send = (database: DatabaseValue) => this.unary<R>(method, { ...fields, database, answerBytes: MESSAGE_BYTES });
+    if (this.context.attempt) return this.context.attempt.read((transaction) => send(this.#current(transaction)));
+    const [database, startedAt] = [this.#current(), performance.now()];
+    const response = await send(database);
+    this.#noteRead(response, database, startedAt);
+    return response;
+  }
+
+  #noteRead({ incarnation, basisT }: ReadBasis, { readLevel }: DatabaseValue, startedAt: number): void {
+    this.note(incarnation, basisT);
+    if (incarnation.length && readLevel?.level?.case === "linearizable") this.context.bases.confirm(this.name, startedAt);
+  }
+
+  #rejectInTransaction(method: string, hint: string): void {
+    if (!this.context.attempt) return;
+    throw new AnnalsError("unsupported", "UNSUPPORTED", `${method} is not supported in a transaction`, { hint });
+  }
+
+  /** Values are encoded at once, and views when the read starts. */
+  #inputs(args: (Input | View)[]): (transaction?: TransactionState) => Init<typeof q.QueryInputSchema>[] {
+    if (args.some((x) => x instanceof View && x.context.attempt !== this.context.attempt)) {
+      const message = "a query cannot combine a transaction with a database outside it";
+      const hint = "derive every source from tx, as in tx.query(query, tx.asOf(t))";
+      throw new AnnalsError("incorrect", "INVALID_ARGUMENT", message, { hint });
+    }
+    const inputs = args.map((x) => (x instanceof View ? x : encode.input(x)));
+    return (state) => inputs.map((x) => (x instanceof View ? { input: { case: "database", value: x.#current(state) } } : x));
+  }
+
+  #narrowed(change: Omit<Init<typeof ViewSchema>, "$typeName">): View {
+    const { asOf, since, history } = create(ViewSchema, this.#value.view);
+    return new View(this.pool, this.context, { ...this.#value, view: { asOf, since, history, ...change } }, this.options);
+  }
+
+  #current(transaction?: TransactionState): DatabaseValue {
+    if (transaction) return { ...this.#value, transaction };
+    const basis = this.requiredBasis();
+    if (!basis || this.#value.speculated) return this.#value;
+    if (basis === LATEST) return { ...this.#value, readLevel: { level: { case: "linearizable", value: {} } } };
+    const readLevel = { level: { case: "atLeastT", value: basis.t } } as const;
+    return { ...this.#value, readLevel, seenIncarnation: basis.incarnation };
+  }
+
+  async #entities<T>(method: DescMethod, fields: object, entities: readonly Entity[]): Promise<(T | null)[]> {
+    const { values } = await this.unaryRead<q.PullResponse>(method, { ...fields, entityRefs: entities.map(encode.entityRef) });
+    return values.map(decode.value) as (T | null)[];
+  }
+
+  #rows<T>(kind: "query" | "datoms" | "log", fields: Fields, own = true): Rows<T> {
+    const { attempt } = this.context;
+    if (!attempt) return new Rows(() => this.#read(kind, fields(), own));
+    const { writeCount } = attempt;
+    const send = (transaction: TransactionState) => this.#readToEnd(kind, fields(transaction), transaction);
+    return new Rows(async function* () {
+      yield* (await attempt.read(send, writeCount)).batches;
+    });
+  }
+
+  /** The token of a transaction covers a read only from its trailer on, so no row is given out before that. */
+  async #readToEnd(kind: string, fields: object, transaction: TransactionState) {
+    const value = { ...fields, database: this.#current(transaction), options: STREAM_OPTIONS };
+    const requests = () => [{ request: { case: kind, value } }];
+    const call: Call = { method: READS.read, requests, source: () => value, restarts: true };
+    let header: ResultHeader | undefined;
+    let batches: Batch[] = [];
+    for await (const { message } of this.pool.drive<q.ReadResponse>(call, this.options)) {
+      if (message.case === "header") [header, batches] = [message.value, []];
+      if (message.case === "chunk" && header) batches.push({ header, rows: decode.rows(message.value) });
+      if (message.case === "trailer") return { batches, transactionToken: message.value.transactionToken };
+    }
+    throw new Error("a result ended without a trailer");
+  }
+
+  /**
+   * Chunks are fetched by unary calls, which are the fastest way to get a small result; the server keeps the query
+   * running between them. A second header means that it had to start the query again, because of a failover or a load
+   * balancer that spreads calls. The rest is then read as a stream, which stays with one server.
+   */
+  async *#read(kind: string, fields: object, own: boolean): AsyncGenerator<Batch> {
+    const options = { ...STREAM_OPTIONS, resumeToken: new Uint8Array() as Uint8Array };
+    const value = { ...fields, database: this.#current(), options };
+    const startedAt = performance.now();
+    const requests = () => [{ request: { case: kind, value } }];
+    const call: Call = { method: READS.readChunk, requests, source: () => value };
+    let header: ResultHeader | undefined;
+    for await (const response of this.pool.drive<q.ReadChunkResponse | q.ReadResponse>(call, this.options)) {
+      const parts: Partial<q.ReadChunkResponse> =
+        "message" in response ? { [`${response.message.case}`]: response.message.value } : response;
+      if (parts.header && header) call.method = READS.read;
+      else if (parts.header && own) this.#noteRead(parts.header, value.database, startedAt);
+      header ??= parts.header;
+      call.done = parts.trailer !== undefined;
+      if (!parts.chunk || !header) continue;
+      options.resumeToken = parts.chunk.resumeToken;
+      yield { header, rows: decode.rows(parts.chunk) };
+    }
+  }
+}

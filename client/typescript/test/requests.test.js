@@ -1,0 +1,132 @@
+// The requests of transactions and read levels, against a scripted pool.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { AnnalsError, Client, patch } from "../dist/index.js";
+
+const incarnation = new Uint8Array(16).fill(0xab);
+const token = (t) => `${"ab".repeat(16)}.${t}`;
+const conflict = () => new AnnalsError("conflict", "TX_CONFLICT", "changed");
+const pulled = (...bytes) => [{ incarnation, basisT: 9n, values: [], transactionToken: Uint8Array.from(bytes) }];
+const COMMITTED = [{ report: { incarnation, t: 5n, tx: 5n, instantMs: 0n, tempids: [] } }];
+const part = (kind, value) => ({ message: { case: kind, value } });
+const ROW = [
+  part("header", { incarnation, basisT: 9n }),
+  part("chunk", { rowCount: 1, columns: [{ kind: { case: "longs", value: { values: [1n] } } }] }),
+];
+const trailer = (...bytes) => part("trailer", { transactionToken: Uint8Array.from(bytes) });
+const write = (tx) => tx.transact([]);
+
+/** Each step is the responses to one call, its error, or a function of the call that returns either. */
+function scripted(steps, readLevel) {
+  const sent = [];
+  async function* drive(call) {
+    const [[request], step] = [call.requests(), steps[sent.length]];
+    sent.push(request.request?.value ?? request);
+    const outcome = typeof step === "function" ? step(call) : step;
+    if (outcome instanceof Error) throw outcome;
+    yield* outcome;
+  }
+  return { db: new Client({ drive, timeoutMs: 60_000 }, readLevel).database("a"), sent };
+}
+
+test("reads chain their tokens, see the writes before their call, and precede the commit", async () => {
+  const { db, sent } = scripted([pulled(1), [...ROW, trailer(2)], pulled(3), COMMITTED]);
+  const { report } = await db.runTransaction((tx) => {
+    const early = tx.query("q", tx.history());
+    write(tx);
+    void Promise.all([tx.entity(1), early.first(), tx.withOptions({}).asOf(1).entity(1)]);
+    write(tx);
+    return tx;
+  });
+  const states = sent.map(({ database, data }) => database.transaction ?? data.data.value);
+  assert.deepEqual(states.map(({ token, writes }) => [token[0], writes.length]), [[undefined, 1], [1, 0], [2, 1], [3, 2]]);
+  assert.deepEqual(sent[1].inputs[0].input.value.transaction, states[1]);
+  assert.deepEqual([report.readToken, db.readToken], [token(5), token(5)]);
+});
+
+test("a restarted result repeats no row, and a transaction without writes has no commit", async () => {
+  const { db, sent } = scripted([[...ROW, ...ROW, trailer(1)]]);
+  assert.deepEqual(await db.runTransaction((tx) => tx.query("q").all()), [[1]]);
+  assert.equal(sent.length, 1);
+});
+
+test("a write is encoded at once, with its nulls", async () => {
+  const [{ db, sent }, bytes] = [scripted([COMMITTED]), Buffer.of(1)];
+  await db.runTransaction((tx) => {
+    tx.transact([patch(1, { a: null, b: undefined, c: bytes })]);
+    bytes[0] = 2;
+  });
+  const [, , attributes] = sent[0].data.data.value.writes[0].data.value.values[0].kind.value.values;
+  const expected = [{ case: "nilValue", value: true }, { case: "bytesValue", value: Uint8Array.of(1) }];
+  assert.deepEqual(attributes.kind.value.values.map(({ kind }) => kind), expected);
+});
+
+test("a conflict is retried with a new state and id, even if it is caught or wrapped", async () => {
+  for (const handler of [() => {}, (cause) => Promise.reject(new Error("wrapped", { cause }))]) {
+    const { db, sent } = scripted([conflict(), pulled(1), conflict(), pulled(2), COMMITTED]);
+    await db.runTransaction((tx) => tx.entity(1).then(() => write(tx), handler));
+    assert.deepEqual(sent[3].database.transaction, { token: new Uint8Array(), writes: [] });
+    assert.notDeepEqual(sent[2].txId, sent[4].txId);
+  }
+});
+
+test("the timeout ends retries, and the conflict of a nested transaction is not retried", async () => {
+  const { db, sent } = scripted([conflict()]);
+  await assert.rejects(db.runTransaction(() => db.runTransaction(write, { timeoutMs: 0 })), { code: "TX_CONFLICT" });
+  assert.equal(sent.length, 1);
+});
+
+test("a response without a token gives out no row, and aborts the transaction", async () => {
+  const { db, sent } = scripted([[...ROW, trailer()]]);
+  let results;
+  const body = async (tx) => {
+    write(tx);
+    results = await Promise.allSettled([tx.query("q").first(), tx.entity(1)]);
+  };
+  await assert.rejects(db.runTransaction(body), { code: "UNSUPPORTED", hint: "upgrade the servers" });
+  assert.deepEqual([sent.length, ...results.map(({ status }) => status)], [1, "rejected", "rejected"]);
+});
+
+test("a commit that an earlier server rejects is unsupported, unless a response was lost", async () => {
+  const dropped = new AnnalsError("incorrect", "EDN_UNEXPECTED_EOF", "", { position: { field: "tx_data" } });
+  const { db } = scripted([dropped, (call) => (call.inDoubt = true) && dropped]);
+  await assert.rejects(db.runTransaction(write), { code: "UNSUPPORTED" });
+  await assert.rejects(db.runTransaction(write), { code: "UNKNOWN_OUTCOME" });
+});
+
+test("no read escapes its transaction", async () => {
+  const { db } = scripted([]);
+  const [tx, rows] = await db.runTransaction(async (tx) => {
+    assert.throws(() => tx.query("q", db), /cannot combine/);
+    assert.throws(() => db.query("q", tx), /cannot combine/);
+    await assert.rejects(tx.speculate([]), { code: "UNSUPPORTED" });
+    await assert.rejects(tx.explain("q"), { code: "UNSUPPORTED" });
+    return [tx, tx.query("q")];
+  });
+  assert.throws(() => write(tx), /has ended/);
+  await assert.rejects(rows.all(), /has ended/);
+  await assert.rejects(tx.history().entity(1), /has ended/);
+});
+
+const levels = (sent) => sent.map(({ database: { readLevel: { level } } }) => (level.case === "atLeastT" ? level.value : level.case));
+
+test("a maximum staleness is linearizable once per interval, and otherwise reads the session basis", async (t) => {
+  const { db, sent } = scripted(Array(5).fill(pulled()), { maxStalenessMs: 100 });
+  let now;
+  t.mock.method(performance, "now", () => now);
+  for (now of [0, 99, 100, 101]) await db.entity(1);
+  await db.withOptions({ readLevel: "linearizable" }).entity(1);
+  assert.deepEqual(levels(sent), ["linearizable", 9n, "linearizable", 9n, "linearizable"]);
+  assert.throws(() => db.withOptions({ readLevel: "strong" }), { code: "INVALID_ARGUMENT" });
+});
+
+test("a read token constrains only its handle, and never weakens the session", async () => {
+  const { db, sent } = scripted(Array(5).fill(pulled()));
+  for (const cookie of [token(99), undefined, "", token(1), `${"1".repeat(32)}.1`]) await db.atLeast(cookie).asOf(1).entity(1);
+  assert.deepEqual(levels(sent), [99n, 9n, 9n, 9n, "linearizable"]);
+  assert.deepEqual(sent[0].database.seenIncarnation, incarnation);
+  assert.deepEqual([db.atLeast(token(99)).readToken, db.readToken], [token(99), token(9)]);
+  for (const cookie of ["x", token(-1), token("1\n"), token(2n ** 64n), token(1).toUpperCase(), [token(1)]]) {
+    assert.throws(() => db.atLeast(cookie), { code: "INVALID_ARGUMENT" });
+  }
+});

@@ -1,0 +1,99 @@
+// Serializable transactions and patches against a server.
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { after, test } from "node:test";
+import { Edn, add, attribute, kw, patch } from "../dist/index.js";
+import { startServer } from "../dist/testing.js";
+
+const server = await startServer();
+after(() => server.close());
+const COUNTER = ["p/key", "counter"];
+const BOOKINGS = "[:find [?b ...] :in $ ?room :where [?b :p/room ?room]]";
+const count = async (view) => (await view.pull("[:p/n]", COUNTER))["p/n"];
+
+async function database() {
+  const db = await server.client.createDatabase(`test-${randomUUID()}`);
+  await db.transact([
+    attribute("p/key", "string", { unique: "identity" }),
+    attribute("p/n", "long"),
+    attribute("p/room", "string", { index: true }),
+    attribute("p/tags", "keyword", { many: true }),
+  ]);
+  await db.transact([{ "p/key": "counter", "p/n": 0 }]);
+  return db;
+}
+
+test("callers that all find a room free book it once", async () => {
+  const db = await database();
+  let [readers, release] = [0];
+  const allHaveRead = new Promise((resolve) => (release = resolve));
+  const book = async (tx) => {
+    const free = !(await tx.query(BOOKINGS, "a").all()).length;
+    if (++readers === 8) release();
+    await allHaveRead;
+    if (free) tx.transact([{ "p/room": "a" }]);
+    return free;
+  };
+  const booked = await Promise.all(Array.from({ length: 8 }, () => db.runTransaction(book)));
+  assert.equal(booked.filter(Boolean).length, 1);
+  assert.equal((await db.query(BOOKINGS, "a").all()).length, 1);
+});
+
+test("a transaction reads its own writes, and reports the final ids", async () => {
+  const db = await database();
+  const t = await db.sync();
+  const { report } = await db.runTransaction(async (tx) => {
+    tx.transact([{ "db/id": "new", "p/room": "a" }]);
+    const id = (await tx.preview()).tempids.new;
+    tx.transact([add(id, "p/n", 7), add(COUNTER, "p/n", 1)]);
+    assert.deepEqual(await Promise.all([tx.query(BOOKINGS, "a").all(), count(tx), count(db)]), [[id], 1, 0]);
+    assert.equal((await tx.entity(id))["p/n"], 7);
+    assert.equal((await tx.datoms("eavt", id).all()).length, 2);
+    const change = "[:find ?a ?b :in $ $old :where [$old ?e :p/n ?a] [?e :p/n ?b]]";
+    assert.deepEqual(await tx.query(change, tx.asOf(t)).all(), [[0, 1]]);
+    return tx;
+  });
+  assert.equal(db.readToken, report.readToken);
+  assert.deepEqual(await db.pull("[:p/room :p/n]", report.tempids.new), { "p/room": "a", "p/n": 7 });
+});
+
+test("a conflict runs the function again", async () => {
+  const [db, seen] = [await database(), []];
+  await db.runTransaction(async (tx) => {
+    if (seen.push(await count(tx)) === 1) await db.transact([add(COUNTER, "p/n", 10)]);
+    tx.transact([add(COUNTER, "p/n", seen.at(-1) + 1)]);
+  });
+  assert.deepEqual([seen, await count(db)], [[0, 10], 11]);
+});
+
+test("the error at the deadline names the conflict", async () => {
+  const db = await database();
+  const conflicting = async (tx) => {
+    await db.transact([add(COUNTER, "p/n", (await count(tx)) + 1)]);
+    tx.transact([{ "p/room": "a" }]);
+  };
+  const error = await db.runTransaction(conflicting, { timeoutMs: 50 }).catch((error) => error);
+  assert.deepEqual([error.kind, error.code], ["conflict", "TX_CONFLICT"]);
+  assert.match(error.details.attribute, /p\/n$/);
+  assert.deepEqual(await db.query(BOOKINGS, "a").all(), []);
+});
+
+test("an exception, a caught failed read and a malformed write commit nothing", async () => {
+  const db = await database();
+  const afterWrite = (step) => db.runTransaction(async (tx) => {
+    tx.transact([add(COUNTER, "p/n", (await count(tx)) + 1)]);
+    await step(tx);
+  });
+  await assert.rejects(afterWrite(() => Promise.reject(new RangeError())), RangeError);
+  await assert.rejects(afterWrite((tx) => tx.query("[:find ?e :where [?e :p/m]]").all().catch(() => {})), { kind: "incorrect" });
+  await assert.rejects(afterWrite((tx) => tx.transact(new Edn("[{"))), { code: /^EDN_/ });
+  assert.equal(await count(db), 0);
+});
+
+test("a patch replaces, retracts, and needs an existing entity", async () => {
+  const db = await database();
+  await db.transact([patch(COUNTER, { "p/tags": ["a", "b"], "p/room": "a" })]);
+  await db.transact([patch(COUNTER, { "p/tags": new Set(["b", "c"]), "p/n": null, "p/room": undefined })]);
+  assert.deepEqual(await db.pull("[:p/n :p/room :p/tags]", COUNTER), { "p/room": "a", "p/tags": [kw("b"), kw("c")] });
+  await assert.rejects(db.transact([patch(["p/key", "none"], { "p/n": 1 })]), { kind: "not-found", code: "ENTITY_NOT_FOUND" });
+});
