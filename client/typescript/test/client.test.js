@@ -4,12 +4,14 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createSecureServer } from "node:http2";
+import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { inspect } from "node:util";
+import { runInNewContext } from "node:vm";
 import { status } from "@grpc/grpc-js";
 import { connect as connectBrowser } from "../dist/browser.js";
-import { Uuid, add, attribute, connect, lookup } from "../dist/index.js";
+import { Uuid, add, attribute, connect, kw, lookup, retract, retractEntity } from "../dist/index.js";
 import { readProfile } from "../dist/profile.js";
 import { startServer } from "../dist/testing.js";
 
@@ -118,4 +120,63 @@ test("a key callback that hangs is limited by the timeout and the signal", async
   t.after(() => client.close());
   await assert.rejects(client.whoami({ timeoutMs: 20 }), { code: "UNAUTHENTICATED", message: /timeout/ });
   await assert.rejects(client.whoami({ signal: AbortSignal.timeout(20) }), { name: "TimeoutError" });
+});
+
+test("results work as inputs, and an entity without facts is null", async () => {
+  const db = await database();
+  await db.transact([{ "db/id": null, "p/n": 1, "p/next": { "db/id": null, "p/n": 2 } }]);
+  const first = await db.entity(["p/n", 1]);
+  assert.deepEqual(await db.entity(`${first["db/id"]}`), first);
+  assert.equal((await db.entity(first["p/next"]))["p/n"], 2);
+  const [e, a, v] = await db.datoms("eavt", first["p/next"]).one();
+  await db.transact([first]);
+  await db.transact([retract(e, a, v), retractEntity(first)]);
+  assert.deepEqual([await db.entity(e), await db.entity(first)], [null, null]);
+});
+
+test("hints use JavaScript instead of protobuf or EDN", async () => {
+  const db = await database();
+  for (const [value, hint] of [[kw("a b"), /a string/], [null, /patch\(/], [["p/n", 1], /lookup\(/]]) {
+    await assert.rejects(db.transact([{ "p/next": value }]), { hint });
+  }
+});
+
+test("the CommonJS build works, also with values of another realm", async (t) => {
+  const client = await createRequire(import.meta.url)("../dist/cjs/index.js").connect({ profile: server.profile });
+  t.after(() => client.close());
+  const db = client.database((await database()).name);
+  const dates = runInNewContext("new Set([new Date(5)])");
+  assert.deepEqual(await db.query("[:find ?x :in $ [?x ...]]", dates).all(), [[new Date(5)]]);
+});
+
+test("read tokens and levels apply to reads and subscriptions of another client", async (t) => {
+  const [db, client] = [await database(), await connect({ profile: server.profile })];
+  t.after(() => client.close());
+  const other = client.database(db.name);
+  const next = db.readToken.replace(/\d+$/, (basis) => Number(basis) + 1);
+  const firstRows = async (handle) => {
+    for await (const { rows } of handle.subscribe(NUMBERS)) return rows;
+  };
+  const waiting = Promise.all([other.atLeast(next).query(NUMBERS).all(), firstRows(other.atLeast(next))]);
+  assert.deepEqual(await firstRows(other), []);
+  assert.equal((await db.transact([{ "p/n": 1 }])).readToken, next);
+  assert.deepEqual(await waiting, [[1], [1]]);
+  const latest = other.withOptions({ readLevel: "linearizable" });
+  assert.deepEqual(await firstRows(latest), [1]);
+  // A maximum staleness relies on this: a read of the past also reports the current basis.
+  const { readToken, t: basis } = await db.transact([{ "p/n": 2 }]);
+  assert.deepEqual(await latest.asOf(basis - 1).query(NUMBERS).all(), [1]);
+  assert.equal(other.readToken, readToken);
+});
+
+test("1,000 subscriptions do not block other calls", { timeout: 60_000 }, async (t) => {
+  const client = await connect({ profile: server.profile });
+  t.after(() => client.close());
+  const db = client.database((await database()).name);
+  const subscriptions = Array.from({ length: 1000 }, () => db.subscribe(NUMBERS)[Symbol.asyncIterator]());
+  const sizes = async () => new Set(await Promise.all(subscriptions.map(async (each) => (await each.next()).value.size)));
+  assert.deepEqual(await sizes(), new Set([0]));
+  await db.pipeline([[{ "p/n": 1 }]]);
+  assert.deepEqual(await db.query(NUMBERS).all(), [1]);
+  assert.deepEqual(await sizes(), new Set([1]));
 });
