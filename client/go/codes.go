@@ -133,4 +133,6 @@ const (
 	AccessNotFound          Code = "ACCESS_NOT_FOUND"
 	AccessExists            Code = "ACCESS_EXISTS"
 	ClusterVersion          Code = "CLUSTER_VERSION"
+	TxConflict              Code = "TX_CONFLICT"
+	EntityNotFound          Code = "ENTITY_NOT_FOUND"
 )
