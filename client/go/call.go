@@ -35,6 +35,7 @@ type call struct {
 	maybeApplied bool        // an attempt was sent and its outcome is unknown
 
 	stream    grpc.ClientStream // nil between attempts
+	lane      *lane             // of the stream
 	cancel    context.CancelFunc
 	responded bool // the latest stream has delivered a message
 }
@@ -181,7 +182,10 @@ func (c *call) attempt(ctx context.Context, start func(grpc.ClientStream) error,
 	if c.stream == nil {
 		sends := c.method == "/annals.v1."+transactStream || c.method == "/annals.v1."+liveMethod
 		streams := &grpc.StreamDesc{ServerStreams: true, ClientStreams: sends}
-		if c.stream, err = c.pool.endpoints[c.at].NewStream(ctx, streams, c.method); err != nil {
+		if c.lane, err = c.pool.endpoints[c.at].acquire(); err != nil {
+			return err
+		}
+		if c.stream, err = c.lane.NewStream(ctx, streams, c.method); err != nil {
 			return err
 		}
 		// After io.EOF, RecvMsg returns the reason.
@@ -204,7 +208,10 @@ func (c *call) close() {
 	if c.cancel != nil {
 		c.cancel()
 	}
-	c.stream, c.cancel = nil, nil
+	if c.lane != nil {
+		c.lane.streams.Add(-1)
+	}
+	c.stream, c.lane, c.cancel = nil, nil, nil
 }
 
 func (c *call) startWait() {
