@@ -29,7 +29,7 @@ func assign(to reflect.Value, value any) error {
 	}
 	entity, isEntity := value.(Entity)
 	switch kind := to.Kind(); {
-	case value == nil && nilable(to):
+	case value == nil && (nilable(to) || isNullable(to.Type())):
 		to.SetZero()
 	case value == nil:
 		return fmt.Errorf("cannot store nil in %s; use a pointer", to.Type())
@@ -38,6 +38,9 @@ func assign(to reflect.Value, value any) error {
 	case kind == reflect.Pointer:
 		to.Set(reflect.New(to.Type().Elem()))
 		return assign(to.Elem(), value)
+	case isNullable(to.Type()):
+		to.Field(1).SetBool(true)
+		return assign(to.Field(0), value)
 	case isInteger && to.CanInt() && !to.OverflowInt(n):
 		to.SetInt(n)
 	case isInteger && to.CanUint() && n >= 0 && !to.OverflowUint(uint64(n)):

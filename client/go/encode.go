@@ -50,6 +50,8 @@ func encode(value any, depth int) (*pb.Value, error) {
 		out.Kind = &pb.Value_UuidValue{UuidValue: v[:]}
 	case Lookup:
 		return encode([]any{Keyword(v.Attribute), v.Value}, depth)
+	case Datom:
+		return encode([]any{v.E, v.A, v.V, v.Tx, v.Added}, depth)
 	case Map:
 		return encodeMap(v, depth)
 	case Set:
@@ -97,8 +99,11 @@ func encodeKind(v reflect.Value, depth int) (*pb.Value, error) {
 	case kind == reflect.Struct && slices.ContainsFunc(fieldsOf(v.Type()), func(f field) bool { return f.tag != "" }):
 		return encodeMap(structEntries(v), depth)
 	}
-	return nil, invalid("cannot send a value of type %s", v.Type()).
-		withHint("convert it to a supported type; a struct needs field tags such as `annals:\"item/code\"`")
+	adapted, err := adapt(v)
+	if err != nil {
+		return nil, err
+	}
+	return encode(adapted, depth+1)
 }
 
 func encodeList(v reflect.Value, depth int) (list *pb.ValueList, err error) {
@@ -151,7 +156,8 @@ func mapEntries(v reflect.Value) (entries Map) {
 func structEntries(v reflect.Value) (entries Map) {
 	for _, f := range fieldsOf(v.Type()) {
 		value := v.FieldByIndex(f.index)
-		if f.tag != "" && !(value.IsZero() && (f.omitEmpty || nilable(value))) {
+		unset := isNull(value) || value.IsZero() && (f.omitEmpty || nilable(value) || f.tag == "db/id")
+		if f.tag != "" && !unset {
 			entries = append(entries, [2]any{Keyword(f.tag), value.Interface()})
 		}
 	}
@@ -177,7 +183,7 @@ func encodeTransaction(forms []any) (*pb.TransactionData, error) {
 }
 
 func encodeEntity(entity any) (*pb.EntityRef, error) {
-	value, err := encode(entity, 0)
+	value, err := encode(idOf(entity), 0)
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ const (
 	KindIncorrect   Kind = "incorrect"   // the request is invalid
 	KindForbidden   Kind = "forbidden"   // the credential, role or policy does not permit the call
 	KindUnsupported Kind = "unsupported" // this version does not implement the request
-	KindNotFound    Kind = "not-found"   // a database or file does not exist
+	KindNotFound    Kind = "not-found"   // a database, entity or file does not exist
 	KindConflict    Kind = "conflict"    // the request conflicts with the stored data
 	KindFault       Kind = "fault"       // the server failed
 	KindBusy        Kind = "busy"        // a resource limit was reached

@@ -1,31 +1,54 @@
 package annals
 
-import "maps"
+import (
+	"maps"
+	"reflect"
+)
 
 // CurrentTx is the tempid of the transaction being committed.
 const CurrentTx = "annals.tx"
 
 // Add returns a form that asserts a value. The entity is an id, a [Keyword], a [Lookup] or a tempid string.
 func Add(entity any, attribute string, value any) []any {
-	return []any{Keyword("db/add"), entity, Keyword(attribute), value}
+	return []any{Keyword("db/add"), idOf(entity), Keyword(attribute), value}
 }
 
 // Retract returns a form that retracts a value.
 func Retract(entity any, attribute string, value any) []any {
-	return []any{Keyword("db/retract"), entity, Keyword(attribute), value}
+	return []any{Keyword("db/retract"), idOf(entity), Keyword(attribute), value}
 }
 
 // RetractAttribute returns a form that retracts all values of an attribute.
 func RetractAttribute(entity any, attribute string) []any {
-	return []any{Keyword("db/retract"), entity, Keyword(attribute)}
+	return []any{Keyword("db/retract"), idOf(entity), Keyword(attribute)}
 }
 
 // RetractEntity returns a form that retracts an entity, its components and all references to them.
-func RetractEntity(entity any) []any { return []any{Keyword("db/retractEntity"), entity} }
+func RetractEntity(entity any) []any { return []any{Keyword("db/retractEntity"), idOf(entity)} }
 
 // CompareAndSwap returns a form that replaces a value, or fails the transaction if the current value is not old.
 func CompareAndSwap(entity any, attribute string, old, value any) []any {
-	return []any{Keyword("db/cas"), entity, Keyword(attribute), old, value}
+	return []any{Keyword("db/cas"), idOf(entity), Keyword(attribute), old, value}
+}
+
+// Patch returns a form that updates an entity, or fails the transaction with [EntityNotFound] if it does not exist.
+// A nil value retracts the attribute, and a slice replaces all values of an attribute of cardinality many.
+func Patch(entity any, attributes Entity) []any {
+	attributes = maps.Clone(attributes)
+	for name, value := range attributes {
+		if v := reflect.ValueOf(value); nilable(v) && v.IsNil() {
+			attributes[name] = nil // a nil slice or map would be sent as an empty one
+		}
+	}
+	return []any{Keyword("db/patch"), idOf(entity), attributes}
+}
+
+// idOf lets a pulled entity or reference identify its entity.
+func idOf(entity any) any {
+	if pulled, _ := entity.(Entity); pulled["db/id"] != nil {
+		return pulled["db/id"]
+	}
+	return entity
 }
 
 // A ValueType is the type of an attribute.
