@@ -17,6 +17,7 @@ const defaultTimeout = time.Minute
 type Client struct {
 	pool    *pool
 	timeout time.Duration
+	level   ReadLevel
 
 	mutex sync.Mutex
 	seen  map[string]basis // by database name; reads ask for at least this
@@ -37,6 +38,7 @@ type settings struct {
 	profile   func() (Profile, error)
 	accessKey func(Profile) (keySource, error)
 	timeout   time.Duration
+	level     ReadLevel
 }
 
 // WithProfile connects to explicit endpoints with explicit files or PEM text.
@@ -83,7 +85,7 @@ func Connect(ctx context.Context, options ...Option) (*Client, error) {
 	if err != nil {
 		return nil, newError(KindIncorrect, Config, "invalid profile: %w", err)
 	}
-	return &Client{pool: pool, timeout: s.timeout, seen: map[string]basis{}}, nil
+	return &Client{pool: pool, timeout: s.timeout, level: s.level, seen: map[string]basis{}}, nil
 }
 
 // Close closes the connections and cancels the calls in flight.
@@ -91,7 +93,7 @@ func (c *Client) Close() error { return c.pool.close() }
 
 // Database returns the current state of the named database. It does not contact a server.
 func (c *Client) Database(name string) *Database {
-	return &Database{client: c, name: name, timeout: c.timeout}
+	return &Database{client: c, name: name, timeout: c.timeout, level: c.level}
 }
 
 // A CreateOption configures [Client.CreateDatabase].

@@ -158,3 +158,28 @@ func TestATestServerIgnoresTheAccessKeyVariable(t *testing.T) {
 	t.Setenv("ANNALS_ACCESS_KEY", "key:secret")
 	equal(t, must(annalstest.Connect(t).WhoAmI(ctx)).Grants[0].Role, "admin")
 }
+
+func TestOpenStreamsDoNotBlockOtherCalls(t *testing.T) {
+	const query = "[:find ?c :where [_ :item/code ?c]]"
+	db := shop(t)
+	limited, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for range 1000 {
+		must(db.Subscribe(limited, query).Next(limited))
+	}
+	must(db.Transact(limited, annals.Entity{"item/code": "B"}))
+	equal(t, len(must(annals.Collect[string](db.Query(limited, query)))), 2)
+}
+
+func TestReadTokensWorkAtEveryLevel(t *testing.T) {
+	db := shop(t)
+	session := db.Live(ctx)
+	defer session.Close()
+	report := must(session.Transact(ctx, annals.Entity{"item/code": "B"}))
+	equal(t, report.ReadToken(), db.ReadToken())
+	for _, level := range []annals.ReadLevel{annals.ReadSession, annals.ReadLinearizable, annals.ReadMaxStaleness(time.Minute)} {
+		view := must(db.WithReadLevel(level).AtLeast(report.ReadToken()))
+		pulled := must(annals.One[annals.Entity](view.Query(ctx, `[:find (pull ?i [:db/id]) :where [?i :item/code "B"]]`)))
+		equal(t, view.Entity(ctx, pulled, new(item)), nil)
+	}
+}

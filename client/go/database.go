@@ -1,6 +1,7 @@
 package annals
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -17,10 +18,13 @@ type Database struct {
 	client  *Client
 	name    string
 	timeout time.Duration
+	level   ReadLevel
+	tokens  []basis // from AtLeast; not verified
 
 	asOf, since *pb.TimePoint
 	history     bool
 	speculation *speculation
+	tx          *Tx
 }
 
 // A Point is a moment in the history of a database: a [T], or the result of [At].
@@ -91,18 +95,25 @@ func (db *Database) Sync(ctx context.Context) (int64, error) {
 // Query runs a Datalog query. The arguments are the inputs of :in other than $: values, [EDN] for rules, or another
 // *Database. Errors are reported when the rows are read.
 func (db *Database) Query(ctx context.Context, query string, args ...any) *Rows {
-	request, sources, err := db.queryRequest(query, args)
-	if err != nil {
-		return &Rows{err: err}
+	hasOthers := slices.ContainsFunc(args, isDatabase)
+	if hasOthers && db.level.bounded {
+		db = db.WithReadLevel(ReadLinearizable) // a maximum staleness needs the basis of the result
 	}
-	rows := db.read(ctx, &pb.ReadRequest{Request: &pb.ReadRequest_Query{Query: request}}, request.Options, sources)
-	// The header describes the first database of the query, which may be one of the inputs.
-	for _, input := range request.Inputs {
-		if input.GetDatabase() != nil || strings.Contains(input.GetEdn(), "#annals/db") {
-			return rows
+	return db.readRows(ctx, func(level *pb.ReadLevel) (rowsRequest, error) {
+		request, sources, err := db.queryRequest(query, args)
+		if err != nil {
+			return rowsRequest{}, err
 		}
-	}
-	return db.observeRows(rows)
+		request.Database.ReadLevel = cmp.Or(level, request.Database.ReadLevel)
+		read := &pb.ReadRequest{Request: &pb.ReadRequest_Query{Query: request}}
+		return rowsRequest{message: read, options: request.Options, sources: sources, hasOthers: hasOthers}, nil
+	})
+}
+
+func isDatabase(arg any) bool {
+	text, _ := arg.(EDN)
+	_, isView := arg.(*Database)
+	return isView || strings.Contains(string(text), "#annals/db")
 }
 
 // Explain returns the plan of a query as text.
@@ -116,6 +127,9 @@ func (db *Database) ExplainAnalyze(ctx context.Context, query string, args ...an
 }
 
 func (db *Database) explain(ctx context.Context, query string, args []any, analyze bool) (string, error) {
+	if err := db.checkOutsideTx("explain a query on"); err != nil {
+		return "", err
+	}
 	request, sources, err := db.queryRequest(query, args)
 	if err != nil {
 		return "", err
@@ -128,34 +142,43 @@ func (db *Database) explain(ctx context.Context, query string, args []any, analy
 // Pull stores the attributes that pattern selects in the struct or map that dest points to. The entity is an id,
 // a [Keyword] or a [Lookup]. Pull returns [ErrNoResult] if the pattern finds nothing.
 func (db *Database) Pull(ctx context.Context, pattern string, entity, dest any) error {
-	ref, err := encodeEntity(entity)
-	if err != nil {
-		return err
-	}
-	request := &pb.PullRequest{
-		Database: db.value(), Pattern: pattern, EntityRefs: []*pb.EntityRef{ref}, AnswerBytes: maxMessageBytes,
-	}
-	var response pb.PullResponse
-	if err := db.call(ctx, "QueryService/Pull", texts{"pattern": pattern}).unary(request, &response); err != nil {
-		return err
-	}
-	db.observe(response.Incarnation, response.BasisT)
-	return storeEntity(response.Values, dest)
+	return db.readEntity(entity, dest, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
+		request := &pb.PullRequest{Database: value, Pattern: pattern, EntityRefs: refs, AnswerBytes: maxMessageBytes}
+		response := &pb.PullResponse{}
+		return response, db.call(ctx, "QueryService/Pull", texts{"pattern": pattern}).unary(request, response)
+	})
 }
 
 // Entity is like [Database.Pull] for all attributes. References to entities that have an ident are keywords.
 func (db *Database) Entity(ctx context.Context, entity, dest any) error {
-	ref, err := encodeEntity(entity)
+	return db.readEntity(entity, dest, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
+		request := &pb.EntityRequest{Database: value, EntityRefs: refs, AnswerBytes: maxMessageBytes}
+		response := &pb.EntityResponse{}
+		return response, db.call(ctx, "QueryService/Entity", nil).unary(request, response)
+	})
+}
+
+type entityResponse interface {
+	GetIncarnation() []byte
+	GetBasisT() uint64
+	GetTransactionToken() []byte
+	GetValues() []*pb.Value
+}
+
+func (db *Database) readEntity(entity, dest any, send func(*pb.DatabaseValue, []*pb.EntityRef) (entityResponse, error)) error {
+	var response entityResponse
+	err := db.read(func(level *pb.ReadLevel) (receipt, error) {
+		ref, err := encodeEntity(entity)
+		if err != nil {
+			return receipt{}, err
+		}
+		response, err = send(db.valueAt(level), []*pb.EntityRef{ref})
+		return receipt{basis{response.GetIncarnation(), response.GetBasisT()}, response.GetTransactionToken()}, err
+	})
 	if err != nil {
 		return err
 	}
-	request := &pb.EntityRequest{Database: db.value(), EntityRefs: []*pb.EntityRef{ref}, AnswerBytes: maxMessageBytes}
-	var response pb.EntityResponse
-	if err := db.call(ctx, "QueryService/Entity", nil).unary(request, &response); err != nil {
-		return err
-	}
-	db.observe(response.Incarnation, response.BasisT)
-	return storeEntity(response.Values, dest)
+	return storeEntity(response.GetValues(), dest)
 }
 
 func storeEntity(values []*pb.Value, dest any) error {
@@ -200,31 +223,40 @@ func (db *Database) IndexRange(ctx context.Context, attribute string, start, end
 }
 
 func (db *Database) datoms(ctx context.Context, index Index, mode pb.DatomsMode, components []any) *Rows {
-	list, err := encodeList(reflect.ValueOf(components), 0)
-	if err != nil {
-		return &Rows{err: err}
-	}
-	request := &pb.DatomsRequest{
-		Database: db.value(), Index: pb.IndexKind(index), Mode: mode, ComponentValues: list.Values, Options: streamOptions(),
-	}
-	read := &pb.ReadRequest{Request: &pb.ReadRequest_Datoms{Datoms: request}}
-	return db.observeRows(db.read(ctx, read, request.Options, nil))
+	return db.readRows(ctx, func(level *pb.ReadLevel) (rowsRequest, error) {
+		list, err := encodeList(reflect.ValueOf(components), 0)
+		if err != nil {
+			return rowsRequest{}, err
+		}
+		request := &pb.DatomsRequest{
+			Database: db.valueAt(level), Index: pb.IndexKind(index), Mode: mode, ComponentValues: list.Values, Options: streamOptions(),
+		}
+		return rowsRequest{message: &pb.ReadRequest{Request: &pb.ReadRequest_Datoms{Datoms: request}}, options: request.Options}, nil
+	})
 }
 
 // Log returns the datoms of the transactions from start up to but excluding end. A nil bound is open.
 // The rows fit [LogEntry].
 func (db *Database) Log(ctx context.Context, start, end Point) *Rows {
-	request := &pb.LogRequest{Database: db.value(), Start: encodePoint(start), End: encodePoint(end), Options: streamOptions()}
-	read := &pb.ReadRequest{Request: &pb.ReadRequest_Log{Log: request}}
-	return db.observeRows(db.read(ctx, read, request.Options, nil))
+	return db.readRows(ctx, func(level *pb.ReadLevel) (rowsRequest, error) {
+		request := &pb.LogRequest{Database: db.valueAt(level), Start: encodePoint(start), End: encodePoint(end), Options: streamOptions()}
+		return rowsRequest{message: &pb.ReadRequest{Request: &pb.ReadRequest_Log{Log: request}}, options: request.Options}, nil
+	})
 }
 
 func (db *Database) queryRequest(query string, args []any) (*pb.QueryRequest, texts, error) {
 	request, sources := &pb.QueryRequest{Database: db.value(), Query: query, Options: streamOptions()}, texts{"query": query}
 	for i, arg := range args {
+		if tx, ok := arg.(*Tx); ok {
+			arg = tx.db
+		}
 		input := &pb.QueryInput{}
 		switch arg := arg.(type) {
 		case *Database:
+			if arg.tx != db.tx {
+				return nil, nil, newError(KindIncorrect, InvalidView, "a query cannot read both inside and outside a transaction").
+					withHint("call Tx.Query, and pass only views of that Tx")
+			}
 			input.Input = &pb.QueryInput_Database{Database: arg.value()}
 		case EDN:
 			input.Input, sources[fmt.Sprintf("inputs[%d]", i)] = &pb.QueryInput_Edn{Edn: string(arg)}, string(arg)
@@ -243,13 +275,21 @@ func (db *Database) queryRequest(query string, args []any) (*pb.QueryRequest, te
 // value describes the view in a request.
 func (db *Database) value() *pb.DatabaseValue {
 	value := &pb.DatabaseValue{Name: db.name, View: &pb.View{AsOf: db.asOf, Since: db.since, History: db.history}}
-	if s := db.speculation; s != nil {
+	if db.tx != nil {
+		value.Transaction = db.tx.state
+	} else if s := db.speculation; s != nil {
 		value.Speculated, value.WithInstantMs, value.Incarnation = s.transactions, &s.instantMillis, s.incarnation
 		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_ExactlyT{ExactlyT: s.t}}
-	} else if seen := db.client.observed(db.name); seen.incarnation != nil {
-		value.SeenIncarnation = seen.incarnation
-		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_AtLeastT{AtLeastT: seen.t}}
+	} else {
+		db.setFreshness(value)
 	}
+	return value
+}
+
+// valueAt describes the view with the level of a [readFunc].
+func (db *Database) valueAt(level *pb.ReadLevel) *pb.DatabaseValue {
+	value := db.value()
+	value.ReadLevel = cmp.Or(level, value.ReadLevel)
 	return value
 }
 
@@ -257,8 +297,8 @@ func (db *Database) value() *pb.DatabaseValue {
 func (db *Database) resumed(from basis) *pb.DatabaseValue {
 	value := db.value()
 	if len(from.incarnation) > 0 {
-		if slices.Equal(value.SeenIncarnation, from.incarnation) {
-			from.t = max(from.t, value.ReadLevel.GetAtLeastT())
+		if floor, _ := db.floor(); floor.includes(from) {
+			from = floor
 		}
 		value.Incarnation, value.SeenIncarnation = from.incarnation, nil
 		value.ReadLevel = &pb.ReadLevel{Level: &pb.ReadLevel_AtLeastT{AtLeastT: from.t}}
@@ -275,9 +315,4 @@ func (db *Database) observe(incarnation []byte, t uint64) {
 	if db.speculation == nil {
 		db.client.observe(db.name, incarnation, t)
 	}
-}
-
-func (db *Database) observeRows(rows *Rows) *Rows {
-	db.observe(rows.header.GetIncarnation(), rows.header.GetBasisT())
-	return rows
 }

@@ -4,6 +4,7 @@
 // calls over the peer servers, reads its own writes, resumes broken result streams, and retries a transaction under
 // its id so that it commits at most once. It sends the OpenTelemetry span of a call's context as W3C trace context.
 //
+// [Database.RunTransaction] reads and writes in a serializable transaction.
 // [Database.Subscribe] and [Database.Live] subscribe to results that follow the database.
 //
 // # Values
@@ -27,10 +28,13 @@
 //	set            Set
 //	map            Entity, else Map    any map; string keys become keywords
 //
+// A named type is sent as its underlying type, and a type such as sql.NullString as its value or nil. A date such as
+// civil.Date is midnight UTC. Any other struct without tags needs a Value (driver.Valuer) or MarshalText method.
+//
 // # Structs
 //
 // A result is stored in the field whose `annals:"item/code"` tag names it. A field without a tag matches the name
 // without its namespace, ignoring case and punctuation: ?unit-price and :item/unit-price both match UnitPrice.
 // A struct that is passed as a value is a map of its tagged fields. Nil fields are omitted, as are zero fields with
-// the option omitempty.
+// the option omitempty. A zero db/id is omitted too, so the struct is a new entity.
 package annals

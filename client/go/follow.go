@@ -28,6 +28,10 @@ func (t Transaction) NeedsResync() bool {
 // failure without a gap or a repetition. An error is the last element.
 func (db *Database) Follow(ctx context.Context, afterT int64) iter.Seq2[Transaction, error] {
 	return func(yield func(Transaction, error) bool) {
+		if err := db.checkOutsideTx("follow"); err != nil {
+			yield(Transaction{}, err)
+			return
+		}
 		f, call := follower{db: db}, db.call(ctx, "LiveService/Follow", nil)
 		defer call.close()
 		if afterT < Now {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -24,10 +25,12 @@ const (
 // cancel its context.
 type Rows struct {
 	call    *call // nil once the result is complete or closed
+	cleanup *streamCleanup
 	request *pb.ReadRequest
 	options *pb.StreamOptions // part of request; holds the resume token
 	header  *pb.ResultHeader
 	err     error
+	chunks  []*pb.Chunk // received but not decoded; only in a transaction
 
 	columns    []column
 	next, size int // the current row of columns is next-1
@@ -37,35 +40,93 @@ func streamOptions() *pb.StreamOptions {
 	return &pb.StreamOptions{TimeoutMs: uint32(streamLimit.Milliseconds()), RowFormat: rowFormat, AnswerBytes: maxMessageBytes}
 }
 
-// read starts a result and waits for its first rows, so that its basis is fixed when the call returns.
-func (db *Database) read(ctx context.Context, request *pb.ReadRequest, options *pb.StreamOptions, sources texts) *Rows {
-	r := &Rows{call: db.call(ctx, "QueryService/Read", sources), request: request, options: options}
-	r.fetch()
+type rowsRequest struct {
+	message   *pb.ReadRequest
+	options   *pb.StreamOptions // part of message
+	sources   texts
+	hasOthers bool // the header describes the first database of the query, which may be one of the inputs
+}
+
+// readRows starts a result and waits for its first rows, so that its basis is fixed when the call returns.
+func (db *Database) readRows(ctx context.Context, build func(*pb.ReadLevel) (rowsRequest, error)) *Rows {
+	r := &Rows{}
+	r.err = db.read(func(level *pb.ReadLevel) (receipt, error) {
+		r.Close() // a previous result was too old
+		request, err := build(level)
+		if err != nil {
+			return receipt{}, err
+		}
+		*r = Rows{call: db.call(ctx, "QueryService/Read", request.sources), request: request.message, options: request.options}
+		if db.tx != nil {
+			return r.fetchAll()
+		}
+		if r.fetch(); request.hasOthers {
+			return receipt{}, r.err
+		}
+		return receipt{basis: basis{r.header.GetIncarnation(), r.header.GetBasisT()}}, r.err
+	})
+	if r.err != nil {
+		r.Close()
+	} else if r.call != nil {
+		// An abandoned result must not keep its share of a connection.
+		r.cleanup = &streamCleanup{r.call}
+		runtime.SetFinalizer(r.cleanup, func(c *streamCleanup) { c.call.close() })
+	}
 	return r
+}
+
+// A streamCleanup carries the finalizer of a result, because callers may copy Rows or set a finalizer of their own.
+type streamCleanup struct{ call *call }
+
+// fetchAll receives the whole result. It restarts a broken stream, because a transaction cannot resume one.
+func (r *Rows) fetchAll() (receipt, error) {
+	var response pb.ReadResponse
+	start := func(stream grpc.ClientStream) error {
+		r.chunks = nil
+		return stream.SendMsg(r.request)
+	}
+	err := r.call.receive(start, &response, func() bool {
+		if chunk := response.GetChunk(); chunk.GetRowCount() > 0 {
+			r.chunks = append(r.chunks, chunk)
+		}
+		return r.accept(&response)
+	})
+	r.call.close()
+	r.call = nil
+	return receipt{token: response.GetTrailer().GetTransactionToken()}, err
 }
 
 // fetch receives the next chunk or the end of the result.
 func (r *Rows) fetch() {
 	var response pb.ReadResponse
 	start := func(stream grpc.ClientStream) error { return stream.SendMsg(r.request) }
-	r.err = r.call.receive(start, &response, func() bool {
-		if header := response.GetHeader(); header != nil {
-			r.header = header
-		}
-		if response.GetTrailer() != nil {
-			// Read the status too: cancelling would reset the stream, and servers limit the rate of resets.
-			_ = r.call.stream.RecvMsg(&pb.ReadResponse{})
-			return true
-		}
-		return response.GetChunk().GetRowCount() > 0
-	})
-	chunk := response.GetChunk()
-	if r.err == nil && chunk != nil {
-		var d decoder
-		r.columns, r.next, r.size = d.chunk(chunk, len(r.header.GetColumns())), 0, int(chunk.RowCount)
-		r.options.ResumeToken, r.err = chunk.ResumeToken, d.err
+	r.err = r.call.receive(start, &response, func() bool { return r.accept(&response) || response.GetChunk().GetRowCount() > 0 })
+	if chunk := response.GetChunk(); r.err == nil && chunk != nil {
+		r.options.ResumeToken = chunk.ResumeToken
+		r.load(chunk)
+	} else {
+		r.Close()
 	}
-	if r.err != nil || chunk == nil {
+}
+
+// accept handles a header or a trailer, and reports whether the result is complete.
+func (r *Rows) accept(response *pb.ReadResponse) bool {
+	if header := response.GetHeader(); header != nil {
+		r.header = header
+	}
+	if response.GetTrailer() == nil {
+		return false
+	}
+	// Read the status too: cancelling would reset the stream, and servers limit the rate of resets.
+	_ = r.call.stream.RecvMsg(&pb.ReadResponse{})
+	return true
+}
+
+// load makes a chunk the current one.
+func (r *Rows) load(chunk *pb.Chunk) {
+	var d decoder
+	r.columns, r.next, r.size = d.chunk(chunk, len(r.header.GetColumns())), 0, int(chunk.RowCount)
+	if r.err = d.err; r.err != nil {
 		r.Close()
 	}
 }
@@ -74,6 +135,10 @@ func (r *Rows) fetch() {
 func (r *Rows) Next() bool {
 	if r.next == r.size && r.call != nil {
 		r.fetch()
+	} else if r.next == r.size && len(r.chunks) > 0 {
+		chunk := r.chunks[0]
+		r.chunks = r.chunks[1:]
+		r.load(chunk)
 	}
 	if r.next == r.size {
 		return false
@@ -106,7 +171,10 @@ func (r *Rows) Close() {
 	if r.call != nil {
 		r.call.close()
 	}
-	r.call, r.columns, r.next, r.size = nil, nil, 0, 0
+	if r.cleanup != nil {
+		runtime.SetFinalizer(r.cleanup, nil)
+	}
+	r.call, r.cleanup, r.chunks, r.columns, r.next, r.size = nil, nil, nil, nil, 0, 0
 }
 
 // Columns returns the :keys of the query, or else the elements of :find without a leading question mark.
@@ -209,7 +277,9 @@ func (r *Rows) scanner(pointer any) (func() error, error) {
 }
 
 // isRecord distinguishes the caller's structs from values such as time.Time, which have no exported fields.
-func isRecord(t reflect.Type) bool { return t.Kind() == reflect.Struct && len(fieldsOf(t)) > 0 }
+func isRecord(t reflect.Type) bool {
+	return t.Kind() == reflect.Struct && len(fieldsOf(t)) > 0 && !isNullable(t)
+}
 
 func (r *Rows) structScanner(row reflect.Value, names []string) (func() error, error) {
 	fields, dest := fieldsOf(row.Type()), make([]any, len(names))

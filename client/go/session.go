@@ -86,7 +86,7 @@ func (db *Database) Live(ctx context.Context, options ...LiveOption) *Session {
 	}
 	if s.minInterval < 0 || s.minInterval > maxInterval {
 		s.finish(invalid("the minimum interval must be between 0 and %v", maxInterval))
-	} else {
+	} else if s.state != Closed {
 		go s.run()
 	}
 	return s
@@ -95,6 +95,9 @@ func (db *Database) Live(ctx context.Context, options ...LiveOption) *Session {
 func (db *Database) newSession(ctx context.Context) *Session {
 	s := &Session{db: db, state: Connecting, subscriptions: map[uint64]*Subscription{}, onState: func(State, error) {}}
 	s.ctx, s.cancel = context.WithCancel(ctx)
+	if err := db.checkOutsideTx("subscribe to"); err != nil {
+		s.finish(asError(err))
+	}
 	return s
 }
 
@@ -129,7 +132,7 @@ func (s *Session) Transact(ctx context.Context, forms ...any) (*Report, error) {
 	if outcome.err != nil {
 		return nil, outcome.err
 	}
-	return decodeReport(outcome.report)
+	return decodeCommitted(outcome.report)
 }
 
 func (s *Session) enqueue(forms []any) (w *write, err error) {

@@ -12,6 +12,8 @@ import (
 	"annals.example/annals/internal/pb"
 )
 
+const transactMethod = "TransactService/Transact"
+
 // A Report describes a transaction.
 type Report struct {
 	T       int64            // its number
@@ -19,6 +21,8 @@ type Report struct {
 	Instant time.Time        // its :db/txInstant
 	TempIDs map[string]int64 // the entity id of each tempid
 	Datoms  []Datom          // empty if the response would exceed 64 MiB; see [Database.Log]
+
+	committed basis // empty for a speculation or a preview
 }
 
 // A speculation is a list of uncommitted transactions on top of a fixed basis.
@@ -48,9 +52,12 @@ func (db *Database) TransactWithID(ctx context.Context, id uuid.UUID, forms ...a
 	if err != nil {
 		return nil, err
 	}
+	return db.commit(db.call(ctx, transactMethod, transactionTexts(data)), id, data)
+}
+
+func (db *Database) commit(call *call, id uuid.UUID, data *pb.TransactionData) (*Report, error) {
 	request := &pb.TransactRequest{Database: db.name, TxId: id[:], Data: data, AnswerBytes: maxMessageBytes}
 	var response pb.TransactResponse
-	call := db.call(ctx, "TransactService/Transact", transactionTexts(data))
 	if err := call.unary(request, &response); err != nil {
 		return nil, call.outcome(err, id)
 	}
@@ -60,6 +67,9 @@ func (db *Database) TransactWithID(ctx context.Context, id uuid.UUID, forms ...a
 // Speculate returns the database as it would be after a transaction, and the report. Nothing is written. The
 // returned view does not include later commits, and can be speculated on again.
 func (db *Database) Speculate(ctx context.Context, forms ...any) (*Database, *Report, error) {
+	if err := db.checkOutsideTx("speculate on"); err != nil {
+		return nil, nil, err
+	}
 	data, err := encodeTransaction(forms)
 	if err != nil {
 		return nil, nil, err
@@ -86,16 +96,34 @@ func (db *Database) Speculate(ctx context.Context, forms ...any) (*Database, *Re
 
 // writable encodes a transaction for this database, which must not be a view.
 func (db *Database) writable(forms []any) (*pb.TransactionData, error) {
-	if db.asOf != nil || db.since != nil || db.history || db.speculation != nil {
-		return nil, newError(KindIncorrect, InvalidView, "cannot commit to a past or speculative view").
-			withHint("use the value that Client.Database returns")
+	if err := db.checkWritable(); err != nil {
+		return nil, err
 	}
 	return encodeTransaction(forms)
 }
 
+func (db *Database) checkWritable() error {
+	if err := db.checkOutsideTx("commit to"); err != nil {
+		return err
+	}
+	if db.asOf != nil || db.since != nil || db.history || db.speculation != nil {
+		return newError(KindIncorrect, InvalidView, "cannot commit to a past or speculative view").
+			withHint("use the value that Client.Database returns")
+	}
+	return nil
+}
+
 func (db *Database) committed(report *pb.TransactionReport) (*Report, error) {
 	db.observe(report.GetIncarnation(), report.GetT())
-	return decodeReport(report)
+	return decodeCommitted(report)
+}
+
+func decodeCommitted(wire *pb.TransactionReport) (*Report, error) {
+	report, err := decodeReport(wire)
+	if err == nil {
+		report.committed = basis{wire.Incarnation, wire.T}
+	}
+	return report, err
 }
 
 // outcome turns the error of a transaction that may have been committed into UnknownOutcome.
@@ -104,7 +132,7 @@ func (c *call) outcome(err error, id uuid.UUID) error {
 	if !c.maybeApplied || !errors.As(err, &e) {
 		return err
 	}
-	if e.Kind == KindIncorrect || e.Kind == KindConflict || e.Code == TxTooLarge || e.Code == PolicyDenied {
+	if e.Kind == KindIncorrect || e.Kind == KindConflict || e.Code == TxTooLarge || e.Code == PolicyDenied || e.Code == EntityNotFound {
 		return err // the writer evaluated it, so its id was not committed
 	}
 	return unknownOutcome(e, id)

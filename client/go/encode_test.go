@@ -1,0 +1,49 @@
+package annals
+
+import (
+	"database/sql"
+	"database/sql/driver"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+)
+
+type (
+	userID    uuid.UUID
+	timestamp time.Time
+	price     Decimal
+	newYear   struct{ year int }
+	valuer    struct{}
+)
+
+func (d newYear) In(zone *time.Location) time.Time { return time.Date(d.year, 1, 1, 0, 0, 0, 0, zone) }
+func (*valuer) Value() (driver.Value, error)       { return "value", nil }
+
+func TestValuesOfOtherTypesAreConverted(t *testing.T) {
+	type user struct {
+		ID   int64          `annals:"db/id"`
+		Name sql.NullString `annals:"user/name"`
+	}
+	id := uuid.New()
+	for _, pair := range [][2]any{
+		{userID(id), id}, {timestamp(instant(7)), instant(7)}, {price{"1.0"}, Decimal{"1.0"}}, {newYear{1970}, instant(0)},
+		{valuer{}, "value"}, {netip.IPv6Loopback(), "::1"}, {sql.NullInt64{}, nil}, {uuid.NullUUID{UUID: id, Valid: true}, id},
+		{user{ID: 7}, Entity{"db/id": int64(7)}},
+		{user{Name: sql.NullString{Valid: true}}, Entity{"user/name": ""}},
+		{
+			Patch(Entity{"db/id": 7}, Entity{"a": nil, "b": []byte(nil), "c": []int{}}),
+			[]any{Keyword("db/patch"), int64(7), Entity{"a": nil, "b": nil, "c": []any{}}},
+		},
+	} {
+		wire, err := encode(pair[0], 0)
+		is(t, err, nil)
+		same(t, "value", new(decoder).value(wire), pair[1])
+	}
+	var nullable sql.Null[userID]
+	is(t, store(&nullable, id), nil)
+	same(t, "stored", nullable, sql.Null[userID]{V: userID(id), Valid: true})
+	is(t, store(&nullable, nil), nil)
+	same(t, "valid", nullable.Valid, false)
+}
