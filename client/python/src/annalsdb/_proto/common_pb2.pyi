@@ -39,7 +39,7 @@ RETURN_KEY_KIND_STRING: ReturnKeyKind
 RETURN_KEY_KIND_SYMBOL: ReturnKeyKind
 
 class DatabaseValue(_message.Message):
-    __slots__ = ("name", "incarnation", "view", "read_level", "with_instant_ms", "filters", "speculated", "seen_incarnation")
+    __slots__ = ("name", "incarnation", "view", "read_level", "with_instant_ms", "filters", "speculated", "seen_incarnation", "transaction")
     NAME_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
@@ -49,6 +49,7 @@ class DatabaseValue(_message.Message):
     FILTERS_FIELD_NUMBER: _ClassVar[int]
     SPECULATED_FIELD_NUMBER: _ClassVar[int]
     SEEN_INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_FIELD_NUMBER: _ClassVar[int]
     name: str
     incarnation: bytes
     view: View
@@ -57,15 +58,26 @@ class DatabaseValue(_message.Message):
     filters: _containers.RepeatedScalarFieldContainer[str]
     speculated: _containers.RepeatedCompositeFieldContainer[TransactionData]
     seen_incarnation: bytes
-    def __init__(self, name: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., view: _Optional[_Union[View, _Mapping]] = ..., read_level: _Optional[_Union[ReadLevel, _Mapping]] = ..., with_instant_ms: _Optional[int] = ..., filters: _Optional[_Iterable[str]] = ..., speculated: _Optional[_Iterable[_Union[TransactionData, _Mapping]]] = ..., seen_incarnation: _Optional[bytes] = ..., **kwargs) -> None: ...
+    transaction: TransactionState
+    def __init__(self, name: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., view: _Optional[_Union[View, _Mapping]] = ..., read_level: _Optional[_Union[ReadLevel, _Mapping]] = ..., with_instant_ms: _Optional[int] = ..., filters: _Optional[_Iterable[str]] = ..., speculated: _Optional[_Iterable[_Union[TransactionData, _Mapping]]] = ..., seen_incarnation: _Optional[bytes] = ..., transaction: _Optional[_Union[TransactionState, _Mapping]] = ..., **kwargs) -> None: ...
+
+class TransactionState(_message.Message):
+    __slots__ = ("token", "writes")
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    WRITES_FIELD_NUMBER: _ClassVar[int]
+    token: bytes
+    writes: _containers.RepeatedCompositeFieldContainer[TransactionData]
+    def __init__(self, token: _Optional[bytes] = ..., writes: _Optional[_Iterable[_Union[TransactionData, _Mapping]]] = ...) -> None: ...
 
 class TransactionData(_message.Message):
-    __slots__ = ("edn", "forms")
+    __slots__ = ("edn", "forms", "transaction")
     EDN_FIELD_NUMBER: _ClassVar[int]
     FORMS_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_FIELD_NUMBER: _ClassVar[int]
     edn: str
     forms: _value_pb2.ValueList
-    def __init__(self, edn: _Optional[str] = ..., forms: _Optional[_Union[_value_pb2.ValueList, _Mapping]] = ...) -> None: ...
+    transaction: TransactionState
+    def __init__(self, edn: _Optional[str] = ..., forms: _Optional[_Union[_value_pb2.ValueList, _Mapping]] = ..., transaction: _Optional[_Union[TransactionState, _Mapping]] = ...) -> None: ...
 
 class EntityRef(_message.Message):
     __slots__ = ("id", "ident", "lookup", "edn")
@@ -156,16 +168,18 @@ class ResultHeader(_message.Message):
     def __init__(self, shape: _Optional[_Union[ResultShape, str]] = ..., columns: _Optional[_Iterable[_Union[ColumnInfo, _Mapping]]] = ..., return_keys: _Optional[_Union[ReturnKeys, _Mapping]] = ..., incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., served_by: _Optional[str] = ..., cursor_id: _Optional[bytes] = ...) -> None: ...
 
 class ResultTrailer(_message.Message):
-    __slots__ = ("row_count", "elapsed_us", "basis_t", "stats")
+    __slots__ = ("row_count", "elapsed_us", "basis_t", "stats", "transaction_token")
     ROW_COUNT_FIELD_NUMBER: _ClassVar[int]
     ELAPSED_US_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     STATS_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_TOKEN_FIELD_NUMBER: _ClassVar[int]
     row_count: int
     elapsed_us: int
     basis_t: int
     stats: str
-    def __init__(self, row_count: _Optional[int] = ..., elapsed_us: _Optional[int] = ..., basis_t: _Optional[int] = ..., stats: _Optional[str] = ...) -> None: ...
+    transaction_token: bytes
+    def __init__(self, row_count: _Optional[int] = ..., elapsed_us: _Optional[int] = ..., basis_t: _Optional[int] = ..., stats: _Optional[str] = ..., transaction_token: _Optional[bytes] = ...) -> None: ...
 
 class StreamOptions(_message.Message):
     __slots__ = ("timeout_ms", "chunk_bytes", "offset", "limit", "want_stats", "resume_token", "row_format", "answer_bytes", "chunk_rows")

@@ -176,14 +176,16 @@ class PullRequest(_message.Message):
     def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., pattern: _Optional[str] = ..., entities: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., entity_refs: _Optional[_Iterable[_Union[_common_pb2.EntityRef, _Mapping]]] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
 
 class PullResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "values")
+    __slots__ = ("incarnation", "basis_t", "values", "transaction_token")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_TOKEN_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     values: _containers.RepeatedCompositeFieldContainer[_value_pb2.Value]
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ...) -> None: ...
+    transaction_token: bytes
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ...) -> None: ...
 
 class SpeculateRequest(_message.Message):
     __slots__ = ("database", "timeout_ms", "answer_bytes")
@@ -196,14 +198,16 @@ class SpeculateRequest(_message.Message):
     def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
 
 class SpeculateResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "reports")
+    __slots__ = ("incarnation", "basis_t", "reports", "transaction_token")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     REPORTS_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_TOKEN_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     reports: _containers.RepeatedCompositeFieldContainer[_common_pb2.TransactionReport]
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., reports: _Optional[_Iterable[_Union[_common_pb2.TransactionReport, _Mapping]]] = ...) -> None: ...
+    transaction_token: bytes
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., reports: _Optional[_Iterable[_Union[_common_pb2.TransactionReport, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ...) -> None: ...
 
 class WithRequest(_message.Message):
     __slots__ = ("database", "timeout_ms")
@@ -319,14 +323,16 @@ class EntityRequest(_message.Message):
     def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., entities: _Optional[_Iterable[str]] = ..., keys: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., entity_refs: _Optional[_Iterable[_Union[_common_pb2.EntityRef, _Mapping]]] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
 
 class EntityResponse(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "values")
+    __slots__ = ("incarnation", "basis_t", "values", "transaction_token")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_TOKEN_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     values: _containers.RepeatedCompositeFieldContainer[_value_pb2.Value]
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ...) -> None: ...
+    transaction_token: bytes
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., values: _Optional[_Iterable[_Union[_value_pb2.Value, _Mapping]]] = ..., transaction_token: _Optional[bytes] = ...) -> None: ...
 
 class DbStatsRequest(_message.Message):
     __slots__ = ("database", "timeout_ms")
