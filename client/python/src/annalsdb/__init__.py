@@ -6,7 +6,7 @@ the present; `View.as_of`, `View.since` and `View.history` derive other views. R
 """
 
 from annalsdb._access import Grant, Identity
-from annalsdb._async import AsyncClient, AsyncDatabase, AsyncRows, AsyncView, connect_async
+from annalsdb._async import AsyncClient, AsyncDatabase, AsyncRows, AsyncTx, AsyncView, connect_async
 from annalsdb._errors import (
     AnnalsError,
     Busy,
@@ -21,20 +21,21 @@ from annalsdb._errors import (
     Unsupported,
 )
 from annalsdb._follow import Transaction
-from annalsdb._forms import add, attribute, cas, lookup, retract, retract_entity
+from annalsdb._forms import add, attribute, cas, lookup, patch, retract, retract_entity
+from annalsdb._freshness import ReadLevel
 from annalsdb._live import LiveSession, Subscription
 from annalsdb._live_async import AsyncLiveSession, AsyncSubscription
 from annalsdb._results import Datom, LogEntry, Report
 from annalsdb._session import ConnectionState
 from annalsdb._snapshots import Fact, ScopeSnapshot, Snapshot
-from annalsdb._sync import Client, Database, Rows, View, connect
+from annalsdb._sync import Client, Database, Rows, Tx, View, connect
 from annalsdb._values import BigInt, Char, Edn, Entity, Entries, Keyword, Symbol, Tagged, TxData, Uri, kw
 
 __all__ = [
-    "AnnalsError", "AsyncClient", "AsyncDatabase", "AsyncLiveSession", "AsyncRows", "AsyncSubscription", "AsyncView",
-    "BigInt", "Busy", "Char", "Client", "Conflict", "ConnectionState", "Database", "Datom", "Edn", "Entity", "Entries",
-    "Fact", "Fault", "Forbidden", "Grant", "Identity", "Incorrect", "Interrupted", "Keyword", "LiveSession", "LogEntry",
-    "NotFound", "Position", "Report", "Rows", "ScopeSnapshot", "Snapshot", "Subscription", "Symbol", "Tagged",
-    "Transaction", "TxData", "Unavailable", "Unsupported", "Uri", "View", "add", "attribute", "cas", "connect",
-    "connect_async", "kw", "lookup", "retract", "retract_entity",
+    "AnnalsError", "AsyncClient", "AsyncDatabase", "AsyncLiveSession", "AsyncRows", "AsyncSubscription", "AsyncTx",
+    "AsyncView", "BigInt", "Busy", "Char", "Client", "Conflict", "ConnectionState", "Database", "Datom", "Edn",
+    "Entity", "Entries", "Fact", "Fault", "Forbidden", "Grant", "Identity", "Incorrect", "Interrupted", "Keyword",
+    "LiveSession", "LogEntry", "NotFound", "Position", "ReadLevel", "Report", "Rows", "ScopeSnapshot", "Snapshot",
+    "Subscription", "Symbol", "Tagged", "Transaction", "Tx", "TxData", "Unavailable", "Unsupported", "Uri", "View",
+    "add", "attribute", "cas", "connect", "connect_async", "kw", "lookup", "patch", "retract", "retract_entity",
 ]  # fmt: skip

@@ -3,7 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterable,
+    Sequence,
+)
 from contextlib import aclosing
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
@@ -15,11 +24,13 @@ from annalsdb import _encode, _pipeline, _profile, _results, _session
 from annalsdb._access import Identity
 from annalsdb._calls import Call, ListDatabases, whoami
 from annalsdb._follow import Follow, Transaction
+from annalsdb._freshness import ReadLevel, Seen, checked_level
 from annalsdb._live_async import AsyncLiveSession, AsyncSubscription, drive
 from annalsdb._pool import Attempts, Pool, record_statuses
 from annalsdb._profile import FilePath
-from annalsdb._requests import Handle, Index, Point, Reader, Seen, Source
+from annalsdb._requests import Handle, Index, Point, Reader, Source
 from annalsdb._results import Datom, LogEntry, Report, Shape
+from annalsdb._serializable import Retries, TxRead, TxState
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import Snapshot
 from annalsdb._values import Entity, TxData
@@ -44,24 +55,25 @@ def connect_async(
     key: FilePath | None = None,
     access_key: str | Callable[[], str | Awaitable[str]] | None = None,
     timeout: float | None = 60,
+    read_level: ReadLevel = "session",
 ) -> AsyncClient:
     """Returns a client for asyncio. The arguments are those of `connect`. Cancelling a task cancels its call.
 
     A function that is passed as `access_key` may be asynchronous. If it is not, it must not block.
     """
     found = _profile.find(profile, access_key, endpoints=endpoints, ca=ca, cert=cert, key=key)
-    return AsyncClient(Pool(found, timeout, grpc.aio.secure_channel))
+    return AsyncClient(Pool(found, timeout, grpc.aio.secure_channel, asyncio.get_running_loop), read_level)
 
 
 class AsyncClient:
-    """Connections to a cluster. Create one with `connect_async` and share it between the tasks of one event loop.
+    """Connections to a cluster. Create one with `connect_async` and share it between tasks and event loops.
 
     Calls are spread over the peer servers and retried when one fails. Reads see everything that this client has
     written or read before.
     """
 
-    def __init__(self, pool: Pool) -> None:
-        self._pool, self._seen = pool, Seen()
+    def __init__(self, pool: Pool, read_level: ReadLevel = "session") -> None:
+        self._pool, self._seen, self._read_level = pool, Seen(), checked_level(read_level)
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -76,7 +88,7 @@ class AsyncClient:
 
     def database(self, name: str) -> AsyncDatabase:
         """Returns a handle to a database, without checking that it exists."""
-        return AsyncDatabase(self._pool, Source(name, self._seen))
+        return AsyncDatabase(self._pool, Source(name, self._seen, level=self._read_level))
 
     async def create_database(
         self, name: str, *, exist_ok: bool = False, schema_on_read: bool = False, keep_history: bool = True
@@ -106,15 +118,15 @@ class AsyncView(Handle):
 
     def as_of(self, point: Point) -> AsyncView:
         """Returns the database as of a `t`, a transaction id or an instant, inclusive."""
-        return AsyncView(self._pool, self._source.narrowed(as_of=_encode.time_point(point)))
+        return self._view(self._source.narrowed(as_of=_encode.time_point(point)))
 
     def since(self, point: Point) -> AsyncView:
         """Returns only what was asserted after a `t`, a transaction id or an instant."""
-        return AsyncView(self._pool, self._source.narrowed(since=_encode.time_point(point)))
+        return self._view(self._source.narrowed(since=_encode.time_point(point)))
 
     def history(self) -> AsyncView:
         """Returns every assertion and retraction."""
-        return AsyncView(self._pool, self._source.narrowed(history=True))
+        return self._view(self._source.narrowed(history=True))
 
     async def speculate(self, data: TxData, *, timeout: float | None = None) -> tuple[AsyncView, Report]:
         """Returns the database as a transaction would leave it, and the report. Nothing is written."""
@@ -181,9 +193,48 @@ class AsyncView(Handle):
         """Returns the datoms of the transactions from `start` up to but excluding `end`, oldest first."""
         return AsyncRows(self._pool, self._source.log(start, end, timeout), _results.named(LogEntry._make))
 
+    def _view(self, source: Source) -> AsyncView:
+        return (_AsyncTxView if source.tx else AsyncView)(self._pool, source)
+
 
 class AsyncDatabase(AsyncView):
     """A database: a view of its present state that also commits transactions."""
+
+    @property
+    def read_token(self) -> str:
+        """Lets any client read what this one has written or read so far, with `at_least`. Empty before that."""
+        return self._source.read_token()
+
+    def at_least(self, token: str | None) -> AsyncDatabase:
+        """Returns a handle whose reads include the basis of a `read_token`, such as one from a cookie.
+
+        `None` and the empty string are no constraint. A malformed token raises `Incorrect`.
+        """
+        return AsyncDatabase(self._pool, self._source.at_least(token))
+
+    def with_read_level(self, level: ReadLevel) -> AsyncDatabase:
+        """Returns a handle that reads at `"session"`, `"linearizable"` or a maximum staleness (a `timedelta`)."""
+        return AsyncDatabase(self._pool, self._source.with_level(level))
+
+    async def run_transaction(self, function: Callable[[AsyncTx], Awaitable[T]], timeout: float | None = None) -> T:
+        """Runs `function` as a serializable transaction, and returns its result.
+
+        After a conflict it runs again, so it should have no other effects. No run starts after `timeout` seconds; the
+        last `Conflict` is raised instead. If the function raises or one of its reads fails, nothing is committed.
+        """
+        retries = Retries(timeout, self._pool.timeout)
+        while True:
+            state = TxState(asyncio.Lock())
+            try:
+                with state.running():
+                    result = await function(AsyncTx(self._pool, self._source, state))
+                if state.writes:
+                    state.report = await _run(self._pool, self._source.commit(state))
+                return result
+            except Exception:
+                if (pause := retries.pause_after(state)) is None:
+                    raise
+            await asyncio.sleep(pause)
 
     async def transact(self, data: TxData, *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
         """Commits a transaction once, however often it has to be retried.
@@ -239,6 +290,44 @@ class AsyncDatabase(AsyncView):
         return await _run(self._pool, self._source.sync(t, timeout))
 
 
+class _AsyncTxView(AsyncView):
+    """A coroutine starts when it is awaited, but a read sees only the writes before it was called."""
+
+    def pull(
+        self, pattern: str, entity: Entity, *, timeout: float | None = None
+    ) -> Coroutine[Any, Any, dict[str, Any] | None]:
+        return AsyncView(self._pool, self._source.pinned()).pull(pattern, entity, timeout=timeout)
+
+    def pull_many(
+        self, pattern: str, entities: Iterable[Entity], *, timeout: float | None = None
+    ) -> Coroutine[Any, Any, list[dict[str, Any] | None]]:
+        return AsyncView(self._pool, self._source.pinned()).pull_many(pattern, entities, timeout=timeout)
+
+    def entity(self, entity: Entity, *, timeout: float | None = None) -> Coroutine[Any, Any, dict[str, Any] | None]:
+        return AsyncView(self._pool, self._source.pinned()).entity(entity, timeout=timeout)
+
+
+class AsyncTx(_AsyncTxView):
+    """A transaction of `AsyncDatabase.run_transaction`: one snapshot and its own writes, until the function returns."""
+
+    def __init__(self, pool: Pool, source: Source, state: TxState) -> None:
+        super().__init__(pool, source.within(state))
+        self._state = state
+
+    @property
+    def report(self) -> Report | None:
+        """The report of the commit, with the final ids. `None` before the commit, or if nothing was written."""
+        return self._state.report
+
+    def transact(self, data: TxData) -> None:
+        """Buffers a write, which later reads see. The next read or the commit validates it. Do not await it."""
+        self._state.write(data)
+
+    def preview(self, *, timeout: float | None = None) -> Coroutine[Any, Any, Report]:
+        """Returns one report of the writes so far. The ids of new entities are valid only in this transaction."""
+        return _run(self._pool, self._source.preview(self._state, timeout))
+
+
 class AsyncRows(Generic[T]):
     """A result that is fetched in chunks as it is iterated. Each iteration runs the read again."""
 
@@ -251,6 +340,9 @@ class AsyncRows(Generic[T]):
                 for row in self._shape(batch):
                     yield row
 
+    def __bool__(self) -> bool:
+        raise TypeError("the read has not run yet; test `await rows.all()` instead")
+
     async def all(self) -> list[T]:
         """Returns every row."""
         return await self._take(None)
@@ -259,9 +351,9 @@ class AsyncRows(Generic[T]):
         """Returns the first row, or `None` if there is none."""
         return next(iter(await self._take(1)), None)
 
-    async def one(self) -> T:
-        """Returns the only row. Raises `LookupError` if there is none or more than one."""
-        return _results.only(await self._take(2))
+    async def one(self, default: T = _results.NO_DEFAULT) -> T:
+        """Returns the only row. Raises `LookupError` if there are several, or none and no `default`."""
+        return _results.only(await self._take(2), default)
 
     def tuples(self) -> AsyncRows[tuple[Any, ...]]:
         """Returns the rows as tuples, whatever the shape of the query."""
@@ -312,7 +404,19 @@ async def _collect(pool: Pool, call: Call[T]) -> list[T]:
     return [result async for result in _drive(pool, call)]
 
 
-async def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
+def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
+    return _read_in_transaction(pool, call) if isinstance(call, TxRead) else _results_of(pool, call)
+
+
+async def _read_in_transaction(pool: Pool, call: TxRead[T]) -> AsyncGenerator[T, None]:
+    async with call.state.read_lock:
+        with call.state.reading():
+            results = [result async for result in _results_of(pool, call)]
+    for result in results:
+        yield result
+
+
+async def _results_of(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
     """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:
@@ -329,6 +433,6 @@ async def _drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
         except grpc.RpcError as failure:
             pause = 0 if call.done else attempts.failed(statuses[0] if statuses else failure)
         finally:
-            sent.cancel()
+            attempts.release(sent)
         if pause:
             await asyncio.sleep(pause)

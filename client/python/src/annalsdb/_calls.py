@@ -76,6 +76,10 @@ class Call(ABC, Generic[T]):
     def accept(self, response: Any) -> list[T]:
         """Returns the results in a response."""
 
+    def whole(self) -> "Call[T]":
+        """Returns this call for a caller that reads all of its results at once."""
+        return self
+
     def source(self) -> Any:
         """Returns the message that the position of an error refers to."""
         return self.request()

@@ -2,11 +2,13 @@
 
 import math
 from collections.abc import Iterable, Mapping, Set
-from datetime import datetime, timedelta, timezone
+from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
-from typing import Any
+from enum import Enum
+from typing import Any, cast
 from uuid import UUID
 
+from annalsdb import _frames
 from annalsdb._forms import entity_form
 from annalsdb._proto.common_pb2 import EntityRef, TimePoint, TransactionData
 from annalsdb._proto.value_pb2 import Value, ValueList, ValueMap
@@ -30,9 +32,9 @@ def put(target: Value, value: Any, depth: int = 0) -> None:
     elif isinstance(value, float):
         # A fraction takes the type of its attribute, and is a double elsewhere.
         setattr(target, "number_value" if math.isfinite(value) and value % 1 else "double_value", value)
-    elif value is None:
+    elif _frames.is_missing(value):
         target.nil_value = True
-    elif isinstance(value, datetime):
+    elif isinstance(value, date):
         target.instant_value = millis(value)
     elif isinstance(value, Decimal):
         target.bigdec_value = str(value)
@@ -73,10 +75,25 @@ def _put_composite(target: Value, value: Any, depth: int) -> None:
     elif isinstance(value, Tagged):
         target.tagged_value.tag = value.tag
         put(target.tagged_value.value, value.value, depth)
-    elif type(value).__module__ == "numpy" and value.dtype.kind in "biuf" and value.itemsize <= 8:
+    elif isinstance(value, Enum) and value.name:
+        put(target, value.value if isinstance(value.value, str) else value.name, depth)
+    elif _frames.is_frame(value):
+        _put_items(target.vector_value, _frames.rows(value), depth)
+    elif type(value).__module__ == "numpy" and value.dtype.kind == "M":
+        _put_datetime64(target, value, depth)
+    elif type(value).__module__ == "numpy" and value.dtype.kind in "biufO" and value.itemsize <= 8:
         put(target, value.tolist(), depth)
     else:
         raise TypeError(f"Annals has no type for {type(value).__name__} values such as {value!r:.80}")
+
+
+def _put_datetime64(target: Value, value: Any, depth: int) -> None:
+    if value.ndim:
+        _put_items(target.vector_value, value, depth)
+    elif value.item() is None:
+        target.nil_value = True
+    else:
+        target.instant_value = int(value.astype("datetime64[ms]").astype("int64"))
 
 
 def _put_items(target: ValueList, items: Iterable[Any], depth: int) -> None:
@@ -95,16 +112,18 @@ def _put_entries(target: ValueMap, entries: Iterable[tuple[Any, Any]], depth: in
         put(target.values.add(), entity_form(item) if key == "db/id" else item, depth)
 
 
-def millis(moment: datetime) -> int:
-    """Returns milliseconds since 1970, rounded down."""
+def millis(moment: date) -> int:
+    """Returns milliseconds since 1970, rounded down. A date is its midnight in UTC."""
+    if not isinstance(moment, datetime):
+        return (moment - EPOCH.date()) // MILLISECOND
     if moment.utcoffset() is None:
         raise ValueError(f"{moment!r} has no time zone; set one, for example with .replace(tzinfo=timezone.utc)")
     return (moment - EPOCH) // MILLISECOND
 
 
-def time_point(point: int | datetime) -> TimePoint:
+def time_point(point: int | date) -> TimePoint:
     """Encodes a `t`, a transaction id or an instant."""
-    return TimePoint(instant_ms=millis(point)) if isinstance(point, datetime) else TimePoint(t_or_tx=point)
+    return TimePoint(instant_ms=millis(point)) if isinstance(point, date) else TimePoint(t_or_tx=point)
 
 
 def transaction(data: TxData) -> TransactionData:
@@ -114,12 +133,16 @@ def transaction(data: TxData) -> TransactionData:
     if isinstance(data, str | bytes | Mapping):
         raise TypeError("a transaction is a list of entity maps and operations, or Edn(text)")
     message = TransactionData()
-    _put_items(message.forms, data, 0)
+    _put_items(message.forms, _frames.entities(data) if _frames.is_frame(data) else cast("Iterable[Any]", data), 0)
     return message
 
 
 def entity_ref(entity: Entity) -> EntityRef:
     """Encodes an entity id, an ident or a lookup ref."""
+    if isinstance(entity, Mapping):
+        if "db/id" not in entity:
+            raise TypeError("a dict identifies an entity only if it has the key 'db/id'")
+        return entity_ref(entity["db/id"])
     if isinstance(entity, str):
         return EntityRef(ident=entity)
     if isinstance(entity, Edn):

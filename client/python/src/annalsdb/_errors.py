@@ -104,7 +104,7 @@ class Unsupported(AnnalsError):
 
 
 class NotFound(AnnalsError):
-    """A database or file does not exist."""
+    """A database, a file or a patched entity does not exist."""
 
     kind = "not-found"
 
@@ -138,6 +138,14 @@ _FOREIGN: dict[str, tuple[type[AnnalsError], str]] = {
     "RESOURCE_EXHAUSTED": (Busy, "MESSAGE_TOO_LARGE"),
     "OUT_OF_RANGE": (Busy, "MESSAGE_TOO_LARGE"),
 }
+# Hints of the server that are written for EDN or protobuf.
+_HINTS = {
+    "use string_value for arbitrary text": "pass arbitrary text as a str value, not as a dict key or with kw()",
+    "to remove a value, use [:db/retract e a] or [:db/retract e a v]": "to remove a value, use retract() or patch()",
+    "specify an attribute by its ident, such as :person/name": (
+        'specify an attribute as kw("person/name"), and a lookup ref as lookup("person/name", value)'
+    ),
+}
 _TLS_FAILURE = re.compile(
     r"CERTIFICATE_VERIFY_FAILED|ALERT_\w*(CERTIFICATE|CA|DECRYPT)|name .*not in peer cert|Hostname Verif"
 )
@@ -167,7 +175,7 @@ def from_status(encoded: bytes, request: Any) -> AnnalsError | None:
             facts = {key: value for key, value in info.metadata.items() if key != "span"}
             kind, hint = _KINDS.get(facts.pop("anomaly", ""), Fault), facts.pop("hint", None)
             place = ErrorDetail.FromString(details.get("annals.v1.ErrorDetail", b"")).place
-            return kind(info.reason, status.message, hint, facts, _position(place, request))
+            return kind(info.reason, status.message, hint and _HINTS.get(hint, hint), facts, _position(place, request))
     return None
 
 

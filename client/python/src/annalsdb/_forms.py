@@ -1,6 +1,7 @@
 """Builders of transaction data."""
 
-from datetime import datetime
+from collections.abc import Mapping
+from datetime import date, datetime
 from decimal import Decimal
 from typing import Any, Literal
 from uuid import UUID
@@ -16,6 +17,7 @@ _TYPE_NAMES: dict[type, str] = {
     tuple: "tuple",
     Decimal: "bigdec",
     datetime: "instant",
+    date: "instant",
     UUID: "uuid",
     BigInt: "bigint",
     Keyword: "keyword",
@@ -74,13 +76,23 @@ def cas(entity: Entity, attribute: str, old: Any, new: Any) -> list[Any]:
     return [Keyword("db/cas"), entity_form(entity), Keyword(attribute), old, new]
 
 
+def patch(entity: Entity, values: Mapping[str, Any]) -> list[Any]:
+    """Updates an entity. `None` retracts an attribute, and a collection replaces the values of a `many` attribute.
+
+    The transaction raises `NotFound` if the entity does not exist.
+    """
+    return [Keyword("db/patch"), entity_form(entity), values]
+
+
 def lookup(attribute: str, value: Any) -> tuple[Keyword, Any]:
     """Returns a lookup ref for use as a value or a query argument, where a plain pair would be a tuple."""
     return (Keyword(attribute), value)
 
 
 def entity_form(entity: Any) -> Any:
-    """Turns a pair into a lookup ref, for a position that can only hold an entity."""
+    """Turns a pair into a lookup ref and a pulled map into its id, for a position that can only hold an entity."""
+    if isinstance(entity, Mapping) and "db/id" in entity:
+        entity = entity["db/id"]
     is_pair = isinstance(entity, tuple | list) and len(entity) == 2 and type(entity[0]) is str
     return lookup(*entity) if is_pair else entity
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Any, Generic, TypeVar
 
@@ -16,12 +17,16 @@ from annalsdb._errors import AnnalsError
 from annalsdb._pipeline import in_background
 from annalsdb._pool import MAX_TIMEOUT_SECONDS, SILENCE_S, Attempts, Pool
 from annalsdb._proto import live_pb2
+from annalsdb._requests import Source
 from annalsdb._results import Report
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import ScopeSnapshot, Snapshot
 from annalsdb._values import Entity, TxData
 
 T = TypeVar("T")
+
+# A session takes three threads, and gRPC wakes one of them ten times per second. A thousand stall the interpreter.
+_MAX_UNSHARED_SESSIONS = 32
 
 
 class LiveSession:
@@ -174,7 +179,7 @@ class Driver(Generic[T]):
                 failure = error
             finally:
                 finished.set()
-                sent.cancel()
+                self._attempts.release(sent)
             if not self._stopped.is_set():
                 self._stopped.wait(self._attempts.failed(TimeoutError() if silent.is_set() else failure))
 
@@ -201,6 +206,29 @@ class Driver(Generic[T]):
             remaining = SILENCE_S if since is None else since + SILENCE_S - time.monotonic()
         silent.set()
         sent.cancel()
+
+
+def subscribe(
+    pool: Pool, source: Source, message: live_pb2.Subscription, min_interval: float, catch_up: Callable[[], object]
+) -> Subscription[Snapshot]:
+    """Subscribes on a session that ends with its last subscription. It is shared once the client has many."""
+    source.reject_in_transaction("subscribe")
+    key = None
+    if len(pool.sessions) >= _MAX_UNSHARED_SESSIONS:
+        # A subscription that joins a stream can only wait for the session basis.
+        if source.floors or not source.seen.satisfies(source.name, source.level):
+            catch_up()
+        source = Source(source.name, source.seen, source.view)
+        key = (source, source.newest()[0], min_interval)
+        for session in list(pool.sessions):
+            if session.share_key == key:
+                with suppress(AnnalsError):  # It has just ended.
+                    return Subscription(session, message)
+    session = Session(source, min_interval, None)
+    subscription = Subscription[Snapshot](session, message)
+    session.closes_when_empty, session.share_key = True, key
+    LiveSession(pool, session)
+    return subscription
 
 
 def _wait(session: Session, poll: Callable[[], T | None], signal: threading.Event, timeout: float | None) -> T:

@@ -173,7 +173,7 @@ async def drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
         except asyncio.TimeoutError:
             failure = TimeoutError()
         finally:
-            sent.cancel()
+            attempts.release(sent)
         if not call.done:
             await asyncio.sleep(attempts.failed(failure))
 

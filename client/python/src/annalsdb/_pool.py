@@ -6,15 +6,18 @@ import math
 import random
 import threading
 import time
+from asyncio import AbstractEventLoop
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from dataclasses import dataclass, field
+from typing import Any, Literal, TypeAlias
 
 import grpc
 
 from annalsdb._calls import MESSAGE_BYTES, Call, Method
 from annalsdb._errors import AnnalsError, Fault, Forbidden, Unavailable, from_rpc, unreachable
 from annalsdb._profile import Profile
+from annalsdb._runtimes import run_now, support_gevent
 
 # An endpoint that failed is skipped for this long, unless all have failed.
 _REST_S = 5.0
@@ -33,17 +36,48 @@ _CHANNEL_OPTIONS = (
 )
 # gRPC would send even a connection to this host through `$https_proxy`.
 _LOOPBACK_OPTIONS = (("grpc.enable_http_proxy", 0),)
-_INLINE_OPTIONS = (("SingleThreadedUnaryStream", 1),)
+_Use: TypeAlias = Literal["unary", "inline", "stream"]
+_USE_OPTIONS: dict[_Use, tuple[tuple[str, int], ...]] = {
+    "unary": (),
+    "inline": (("SingleThreadedUnaryStream", 1),),
+    # Otherwise all channels of the process to one endpoint share a connection.
+    "stream": (("grpc.use_local_subchannel_pool", 1),),
+}
+# A server allows 128, and gRPC queues any further call.
+_MAX_STREAMS_PER_CHANNEL = 100
 # gRPC treats a deadline that overflows its clock as expired.
 MAX_TIMEOUT_SECONDS = 1e6
 # The server sends something every 10 seconds on an endless stream.
 SILENCE_S = 30.0
 
 
-class Pool:
-    """The channels to the endpoints, opened on first use and replaced when the certificate files change."""
+@dataclass
+class _Channel:
+    """A gRPC channel, and the calls that keep a stream open on it."""
 
-    def __init__(self, profile: Profile, timeout: float | None, open_channel: Callable[..., Any]) -> None:
+    inner: Any
+    stubs: dict[Method, Any] = field(default_factory=dict)
+    streams: set[object] = field(default_factory=set)
+
+    def stub(self, method: Method) -> Any:
+        if method not in self.stubs:
+            self.stubs[method] = getattr(self.inner, method.style)(method.path, _serialize, method.parse)
+        return self.stubs[method]
+
+
+class Pool:
+    """The channels to the endpoints, opened on first use and replaced when the certificate files change.
+
+    Streams that can stay open have channels of their own, as many as they need, so they never block another call.
+    """
+
+    def __init__(
+        self,
+        profile: Profile,
+        timeout: float | None,
+        open_channel: Callable[..., Any],
+        current_loop: Callable[[], AbstractEventLoop | None] = lambda: None,
+    ) -> None:
         self.endpoints, self.timeout = profile.endpoints, MAX_TIMEOUT_SECONDS if timeout is None else timeout
         self.resting_until = [0.0] * len(self.endpoints)
         self.metadata, self.access_key = _trace_context(), profile.access_key
@@ -52,8 +86,8 @@ class Pool:
         self._credentials = profile.credentials(self._contents)
         self._check_at = time.monotonic() + _CERTIFICATE_CHECK_S
         self._turns = itertools.count(random.randrange(len(self.endpoints)))
-        self._channels: dict[tuple[int, bool], Any] = {}
-        self._stubs: dict[tuple[int, Method], Any] = {}
+        self._current_loop = current_loop
+        self._channels: dict[tuple[AbstractEventLoop | None, int, _Use], list[_Channel]] = {}
         self.sessions: set[Any] = set()
         """The live sessions that are open."""
         self._lock = threading.Lock()
@@ -68,26 +102,21 @@ class Pool:
                 return at
         return random.randrange(len(self.endpoints))
 
-    def stub(self, at: int, call: Call[Any]) -> Any:
-        """Returns the gRPC callable for a call to endpoint number `at`."""
-        method = call.method
+    def acquire(self, at: int, call: Call[Any]) -> _Channel:
+        """Returns a channel to endpoint number `at`. The caller removes the call from its `streams` afterwards."""
+        use: _Use = "inline" if call.method.inline else "stream" if call.method.streams else "unary"
         with self._lock:
             if self._closed:
                 raise ValueError("the client is closed")
             if time.monotonic() >= self._check_at:
                 self._reload_certificates()
-            if stub := self._stubs.get((at, method)):
-                return stub
-            if (key := (at, method.inline)) not in self._channels:
-                options = (
-                    *_CHANNEL_OPTIONS,
-                    *(_INLINE_OPTIONS if method.inline else ()),
-                    *(_LOOPBACK_OPTIONS if _is_loopback(self.endpoints[at]) else ()),
-                )
-                self._channels[key] = self._open_channel(self.endpoints[at], self._credentials, options)
-            bind = getattr(self._channels[key], method.style)
-            stub = self._stubs[at, method] = bind(method.path, _serialize, method.parse)
-            return stub
+            channels = self._channels.setdefault((self._current_loop(), at, use), [])
+            channel = next((each for each in channels if len(each.streams) < _MAX_STREAMS_PER_CHANNEL), None)
+            if channel is None:
+                channels.append(channel := self._open(self.endpoints[at], use))
+            if use == "stream":
+                channel.streams.add(call)
+            return channel
 
     def close(self) -> list[Any]:
         """Closes the live sessions, and returns the channels for the caller to close."""
@@ -95,7 +124,17 @@ class Pool:
             session.close()
         with self._lock:
             self._closed = True
-            return list(self._channels.values())
+            return [channel.inner for channels in self._channels.values() for channel in channels]
+
+    def _open(self, endpoint: str, use: _Use) -> _Channel:
+        """A channel of asyncio works only on the event loop that opened it, so those of closed loops are closed."""
+        if self._current_loop() is None:
+            support_gevent()
+        for key in [key for key in self._channels if key[0] and key[0].is_closed()]:
+            for channel in self._channels.pop(key):
+                run_now(channel.inner.close())
+        options = (*_CHANNEL_OPTIONS, *_USE_OPTIONS[use], *(_LOOPBACK_OPTIONS if _is_loopback(endpoint) else ()))
+        return _Channel(self._open_channel(endpoint, self._credentials, options))
 
     def _reload_certificates(self) -> None:
         """Calls in flight keep their channel, which is freed when they end. A half-written renewal is retried."""
@@ -104,7 +143,7 @@ class Pool:
             contents = self._profile.read_files()
             if contents != self._contents:
                 self._credentials, self._contents = self._profile.credentials(contents), contents
-                self._channels, self._stubs = {}, {}
+                self._channels = {}
 
 
 class Attempts:
@@ -118,6 +157,7 @@ class Attempts:
         self._at = pool.next_endpoint()
         self._deadline, self._failures = time.monotonic() + self._timeout, 0
         self._progressed = False
+        self._channel: _Channel | None = None
         self._not_before: dict[int, float] = {}
 
     def access_key(self) -> str | None:
@@ -139,12 +179,19 @@ class Attempts:
     def send(self, access_key: str | None) -> Any:
         """Starts an attempt. Returns what the gRPC callable returns."""
         self._progressed = False
-        stub, remaining = self._pool.stub(self._at, self._call), self._deadline - time.monotonic()
+        self._channel = self._pool.acquire(self._at, self._call)
+        stub, remaining = self._channel.stub(self._call.method), self._deadline - time.monotonic()
         metadata = self._pool.metadata()
         if access_key:
             metadata += (("authorization", f"Bearer {access_key}"),)
         timeout = None if self._call.endless else max(remaining, 0)
         return stub(self._call.request(), timeout=timeout, metadata=metadata or None)
+
+    def release(self, sent: Any) -> None:
+        """Ends an attempt. This takes no lock of the pool, because the garbage collector may call it."""
+        sent.cancel()
+        if self._channel:
+            self._channel.streams.discard(self._call)
 
     def progressed(self) -> None:
         """Records that the caller has consumed a result and waits for the next."""
@@ -192,14 +239,8 @@ class Attempts:
 def record_statuses(sent: Any) -> list[grpc.RpcError]:
     """Records each status of a call, because grpc.aio overwrites the server's with INTERNAL if a write then fails."""
 
-    def now(ready: Any) -> Any:
-        try:
-            ready.send(None)
-        except StopIteration as returned:
-            return returned.value
-
     def record(_: Any) -> None:
-        code, trailers, details = now(sent.code()), now(sent.trailing_metadata()), now(sent.details())
+        code, trailers, details = run_now(sent.code()), run_now(sent.trailing_metadata()), run_now(sent.details())
         statuses.append(grpc.aio.AioRpcError(code, grpc.aio.Metadata(), trailers, details))
 
     statuses: list[grpc.RpcError] = []

@@ -2,47 +2,31 @@
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
-from typing import Any, Literal, TypeAlias
+from datetime import date
+from typing import Any, Literal, TypeAlias, TypeVar
 from uuid import UUID
 
 from annalsdb import _calls, _decode, _encode, _results
 from annalsdb._calls import MESSAGE_BYTES, Call, CatalogChange, Pipeline, Read, Transact, Unary
+from annalsdb._errors import Unsupported
 from annalsdb._forms import entity_form
+from annalsdb._freshness import DELETED, Basis, ReadLevel, Seen, checked_level, format_token, parse_token
 from annalsdb._proto import common_pb2, database_pb2, query_pb2, transact_pb2
-from annalsdb._results import Report
+from annalsdb._results import Batch, Report
+from annalsdb._serializable import Commit, TxRead, TxState
 from annalsdb._values import Edn, Entity, Keyword, TxData
 
+T = TypeVar("T")
 Index: TypeAlias = Literal["eavt", "aevt", "avet", "vaet"]
-Point: TypeAlias = int | datetime
-Reader: TypeAlias = Callable[[], Read]
+Point: TypeAlias = int | date
+Reader: TypeAlias = Callable[[], Call[Batch]]
 """Starts a read. Its arguments are already encoded, but it sees what the client has written since."""
 
 ROW_FORMAT = 3
 _OPTIONS = common_pb2.StreamOptions(row_format=ROW_FORMAT, chunk_bytes=1 << 20, answer_bytes=MESSAGE_BYTES)
-# No database has this incarnation, so a peer server that still knows the name catches up before it reads.
-_DELETED = bytes(16)
-
-
-class Seen:
-    """The newest `t` that a client has seen of each database. Reads wait for it, so they see the client's writes."""
-
-    def __init__(self) -> None:
-        self.newest: dict[str, tuple[bytes, int]] = {}
-        self.changed: str | None = None
-        """The database that was last created or deleted."""
-        self._lock = threading.Lock()
-
-    def note(self, name: str, incarnation: bytes, t: int) -> None:
-        """A database that was deleted and created again has a new incarnation, and its `t` starts over."""
-        with self._lock:
-            known, known_t = self.newest.get(name, (b"", 0))
-            if incarnation and (incarnation != known or t > known_t):
-                self.newest[name] = (incarnation, t)
 
 
 class Handle:
@@ -64,6 +48,35 @@ class Source:
     seen: Seen
     view: common_pb2.DatabaseValue | None = None
     """Everything but the name, and the read level unless a speculation pins it."""
+    level: ReadLevel = "session"
+    floors: tuple[Basis, ...] = ()
+    """From read tokens. They are untrusted, so they never enter `seen`."""
+    tx: TxState | None = None
+    write_count: int | None = None
+    """How many writes of `tx` a read sees, if not all."""
+
+    def with_level(self, level: ReadLevel) -> Source:
+        return replace(self, level=checked_level(level))
+
+    def at_least(self, token: str | None) -> Source:
+        return replace(self, floors=(*self.floors, parse_token(token))) if token else self
+
+    def read_token(self) -> str:
+        return format_token(*(self._minimum() or self.newest()))
+
+    def within(self, tx: TxState) -> Source:
+        return Source(self.name, self.seen, tx=tx)
+
+    def pinned(self) -> Source:
+        """Returns a source that does not see the later writes of its transaction."""
+        if self.tx is None:
+            return self
+        self.tx.require_open()
+        return replace(self, write_count=len(self.tx.writes))
+
+    def reject_in_transaction(self, method: str) -> None:
+        if self.tx:
+            raise Unsupported("UNSUPPORTED", f"a transaction does not support {method}()", "call it on the database")
 
     def narrowed(self, **view: Any) -> Source:
         """Returns this source with some fields of its view replaced."""
@@ -85,7 +98,7 @@ class Source:
 
     def delete(self) -> Call[None]:
         request = database_pb2.DeleteDatabaseRequest(name=self.name)
-        return CatalogChange(_calls.DELETE, request, None, lambda _: self._note_change(_DELETED, 0))
+        return CatalogChange(_calls.DELETE, request, None, lambda _: self._note_change(DELETED, 0))
 
     def sync(self, t: int | None, timeout: float | None) -> Call[int]:
         def finish(response: database_pb2.SyncResponse) -> int:
@@ -95,6 +108,19 @@ class Source:
         return Unary(_calls.SYNC, database_pb2.SyncRequest(database=self.name, t=t), timeout, finish)
 
     def transact(self, data: TxData, tx_id: UUID | None, timeout: float | None) -> Call[Report]:
+        return self._transact(_encode.transaction(data), tx_id, timeout)
+
+    def commit(self, tx: TxState) -> Call[Report]:
+        state = common_pb2.TransactionState(token=tx.token, writes=tx.writes)
+        return Commit(self._transact(common_pb2.TransactionData(transaction=state), None, None), tx)
+
+    def preview(self, tx: TxState, timeout: float | None) -> Call[Report]:
+        request = query_pb2.SpeculateRequest(answer_bytes=MESSAGE_BYTES)
+        self._fill(request.database)
+        call = Unary(_calls.SPECULATE, request, timeout, lambda r: _results.report(r.reports[-1], committed=False))
+        return TxRead(call, tx, list(tx.writes) or [_encode.transaction([])], [request.database])
+
+    def _transact(self, data: common_pb2.TransactionData, tx_id: UUID | None, timeout: float | None) -> Transact:
         def finish(response: transact_pb2.TransactResponse) -> Report:
             self.note(response.report.incarnation, response.report.t)
             return _results.report(response.report)
@@ -102,7 +128,7 @@ class Source:
         request = transact_pb2.TransactRequest(
             database=self.name,
             tx_id=tx_id.bytes if tx_id else _calls.new_tx_id(),
-            data=_encode.transaction(data),
+            data=data,
             answer_bytes=MESSAGE_BYTES,
         )
         return Transact(_calls.TRANSACT, request, timeout, finish)
@@ -112,6 +138,7 @@ class Source:
 
     def speculate(self, data: TxData, timeout: float | None) -> Call[tuple[Source, Report]]:
         """The new source is pinned to a basis and a clock, so every read of it sees the same entity ids."""
+        self.reject_in_transaction("speculate")
         request = query_pb2.SpeculateRequest(answer_bytes=MESSAGE_BYTES)
         value = request.database
         self._fill(value)
@@ -123,18 +150,20 @@ class Source:
             self.note(response.incarnation, response.basis_t)
             value.incarnation, value.seen_incarnation = response.incarnation, b""
             value.read_level.exactly_t = response.basis_t
-            return replace(self, view=value), _results.report(response.reports[-1])
+            return replace(self, view=value), _results.report(response.reports[-1], committed=False)
 
         return Unary(_calls.SPECULATE, request, timeout, finish)
 
     def query(self, query: str, args: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:
         request = query_pb2.QueryRequest(query=query)
-        put_inputs(request, args)
+        put_inputs(request, args, self.tx)
+        inputs = [(at, x._source) for at, x in enumerate(args) if isinstance(x, Handle)]
         # The header describes the first database of the query, which may be one of the inputs.
         own = not any(isinstance(x, Handle) or (isinstance(x, Edn) and "#annals/db" in x.text) for x in args)
-        return self._reader("query", request, limit, timeout, own)
+        return self._reader("query", request, limit, timeout, own, inputs)
 
     def explain(self, query: str, args: Sequence[Any], analyze: bool, timeout: float | None) -> Call[str]:
+        self.reject_in_transaction("explain")
         request = query_pb2.ExplainRequest(analyze=analyze)
         request.query.query = query
         self._fill(request.query.database)
@@ -169,9 +198,9 @@ class Source:
         """Describes this source for a stream that continues from `t`, or for a new one if `incarnation` is empty."""
         self._fill(value)
         if incarnation:
-            seen_t = value.read_level.at_least_t if value.seen_incarnation == incarnation else 0
+            seen_incarnation, seen_t = self.newest()
             value.incarnation, value.seen_incarnation = incarnation, b""
-            value.read_level.at_least_t = max(t, seen_t)
+            value.read_level.at_least_t = max(t, seen_t) if seen_incarnation == incarnation else t
 
     def _index(
         self, index: Index, mode: query_pb2.DatomsMode, values: list[Any], limit: int | None, timeout: float | None
@@ -181,14 +210,26 @@ class Source:
             _encode.put(datoms.component_values.add(), value)
         return self._reader("datoms", datoms, limit, timeout)
 
-    def _reader(self, kind: str, template: Any, limit: int | None, timeout: float | None, own: bool = True) -> Reader:
-        def start() -> Read:
+    def _reader(
+        self,
+        kind: str,
+        template: Any,
+        limit: int | None,
+        timeout: float | None,
+        own: bool = True,
+        inputs: Sequence[tuple[int, Source]] = (),
+    ) -> Reader:
+        def start() -> Call[Batch]:
             request = query_pb2.ReadChunkRequest()
             inner = getattr(request, kind)
             inner.CopyFrom(template)
             self._fill(inner.database)
-            return Read(request, inner, timeout, self._note_read if own else lambda *_: None)
+            for at, source in inputs:
+                source._fill(inner.inputs[at].database)
+            read = Read(request, inner, timeout, self._read_note(inner.database) if own else lambda *_: None)
+            return pinned._recorded(read, inner.database, *(inner.inputs[at].database for at, _ in inputs))
 
+        pinned = self.pinned()
         template.options.CopyFrom(_OPTIONS)
         if limit is not None:
             template.options.limit = limit
@@ -198,34 +239,61 @@ class Source:
         self, method: _calls.Method, request: Any, entities: Iterable[Entity], timeout: float | None
     ) -> Call[list[Any]]:
         def finish(response: query_pb2.PullResponse) -> list[Any]:
-            self._note_read(response.incarnation, response.basis_t)
-            return [_decode.value(value) for value in response.values]
+            note(response.incarnation, response.basis_t)
+            values = [_decode.value(value) for value in response.values]
+            # Any id resolves, even one without datoms.
+            return [None if method is _calls.ENTITY and x and list(x) == ["db/id"] else x for x in values]
 
         self._fill(request.database)
+        note = self._read_note(request.database)
         request.entity_refs.extend([_encode.entity_ref(entity) for entity in entities])
         request.answer_bytes = MESSAGE_BYTES
-        return Unary(method, request, timeout, finish)
+        return self._recorded(Unary(method, request, timeout, finish), request.database)
+
+    def _recorded(self, read: Call[T], *values: common_pb2.DatabaseValue) -> Call[T]:
+        return TxRead(read, self.tx, self.tx.writes[: self.write_count], values) if self.tx else read
 
     def _fill(self, value: common_pb2.DatabaseValue) -> None:
         if self.view is not None:
             value.CopyFrom(self.view)
         value.name = self.name
-        if not value.speculated and (newest := self.seen.newest.get(self.name)):
-            value.seen_incarnation, value.read_level.at_least_t = newest
+        if value.speculated or self.tx:
+            return
+        minimum = self._minimum() if self.seen.satisfies(self.name, self.level) else None
+        if minimum is None:
+            value.read_level.linearizable.SetInParent()
+        elif minimum[0]:
+            value.seen_incarnation, value.read_level.at_least_t = minimum
+
+    def _minimum(self) -> Basis | None:
+        """Returns the latest of the session basis and the floors, or `None` if their incarnations differ."""
+        bases = (self.newest(), *self.floors)
+        latest = max(bases)
+        return latest if all(incarnation in (b"", latest[0]) for incarnation, _ in bases) else None
 
     def _note_change(self, incarnation: bytes, t: int) -> None:
         self.seen.changed = self.name
         self.note(incarnation, t)
 
-    def _note_read(self, incarnation: bytes, t: int) -> None:
-        if self.view is None or not self.view.speculated:
-            self.note(incarnation, t)
+    def _read_note(self, value: common_pb2.DatabaseValue) -> _calls.Note:
+        """Returns the function that records the basis of a read of `value`, unless it may be uncommitted."""
+
+        def note(incarnation: bytes, t: int) -> None:
+            if not (self.tx or value.speculated):
+                self.note(incarnation, t)
+                if value.read_level.HasField("linearizable"):
+                    self.seen.confirmed_at[self.name] = started
+
+        started = time.monotonic()
+        return note
 
 
-def put_inputs(request: Any, args: Sequence[Any]) -> None:
+def put_inputs(request: Any, args: Sequence[Any], tx: TxState | None = None) -> None:
     """Appends the arguments of a query to the `inputs` of a message."""
     for argument in args:
         if isinstance(argument, Handle):
+            if argument._source.tx is not tx:
+                raise ValueError("a query cannot combine a view of a transaction with a view from outside it")
             argument._source._fill(request.inputs.add().database)
         elif isinstance(argument, Edn):
             request.inputs.add().edn = argument.text

@@ -6,11 +6,14 @@ from datetime import datetime
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from annalsdb import _decode
+from annalsdb._freshness import format_token
 from annalsdb._proto import common_pb2 as pb
 from annalsdb._proto.value_pb2 import Chunk
 from annalsdb._values import Keyword
 
 T = TypeVar("T")
+
+NO_DEFAULT: Any = object()
 
 
 class Datom(NamedTuple):
@@ -46,6 +49,8 @@ class Report:
     tempids: dict[str, int]
     """The entity id of each tempid."""
     _datoms: Chunk = field(repr=False, compare=False)
+    read_token: str = field(default="", repr=False, compare=False)
+    """Lets any client read this transaction, with `Database.at_least`. Empty if it is not committed."""
 
     @property
     def datoms(self) -> list[Datom]:
@@ -53,10 +58,11 @@ class Report:
         return list(map(Datom._make, cells(self._datoms)))
 
 
-def report(message: pb.TransactionReport) -> Report:
+def report(message: pb.TransactionReport, committed: bool = True) -> Report:
     """Decodes a report."""
     tempids = {tempid.name: tempid.entity for tempid in message.tempids}
-    return Report(message.t, message.tx, _decode.instant(message.instant_ms), tempids, message.datoms)
+    token = format_token(message.incarnation, message.t) if committed else ""
+    return Report(message.t, message.tx, _decode.instant(message.instant_ms), tempids, message.datoms, token)
 
 
 class Batch(NamedTuple):
@@ -109,8 +115,10 @@ def named(make: Callable[[Iterable[Any]], T]) -> Shape[T]:
     return lambda batch: map(make, tuples(batch))
 
 
-def only(rows: list[T]) -> T:
+def only(rows: list[T], default: T) -> T:
     """Returns the single row of a result."""
+    if not rows and default is not NO_DEFAULT:
+        return default
     if len(rows) != 1:
         raise LookupError(f"expected one row, but the result has {'several' if rows else 'none'}")
     return rows[0]

@@ -107,10 +107,13 @@ class Session(_calls.Call[None]):
     """Returns the requests of a new stream, which begin with `open`."""
     on_close: Callable[[], object]
     closes_when_empty = False
+    share_key: object = None
+    """Identifies the one-line subscriptions that may join this session."""
 
     def __init__(
         self, source: Source, min_interval: float, on_state: Callable[[ConnectionState], object] | None
     ) -> None:
+        source.reject_in_transaction("subscribe")
         if not 0 <= min_interval <= _MAX_INTERVAL_S:
             raise ValueError(f"min_interval must be between 0 and {_MAX_INTERVAL_S} seconds")
         self.state: ConnectionState = "connecting"
@@ -142,7 +145,7 @@ class Session(_calls.Call[None]):
                 stream.unsubscribe.append(entry.message.id)
                 stream.signal.set()
         if self.closes_when_empty:
-            self.close()
+            self.close(only_if_empty=True)
 
     def poll_snapshot(self, entry: Entry) -> Any:
         """Returns a snapshot if the result differs from the one that the consumer last received."""
@@ -207,10 +210,10 @@ class Session(_calls.Call[None]):
         cause = f"; the session is {self.state} after {self.error}" if self.error else ""
         return Interrupted("DEADLINE_EXCEEDED", f"no update in time{cause}")
 
-    def close(self, failure: Exception | None = None) -> None:
+    def close(self, failure: Exception | None = None, only_if_empty: bool = False) -> None:
         """Ends the session, and with it every subscription and every wait for a transaction."""
         with self._lock:
-            if self.done:
+            if self.done or (only_if_empty and self._entries):
                 return
             self.done, self.error = True, failure
             for entry in self._entries.values():
@@ -273,8 +276,8 @@ class Session(_calls.Call[None]):
             with self._lock:
                 self._publish(stream, response.advance)
             self._set_state("connected")
-            if self.closes_when_empty and not self._entries:
-                self.close()
+            if self.closes_when_empty:
+                self.close(only_if_empty=True)
         return [None]
 
     def disconnected(self, error: AnnalsError, may_have_applied: bool) -> None:

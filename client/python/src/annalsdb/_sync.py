@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import partial
+from inspect import iscoroutine
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from uuid import UUID
@@ -15,12 +17,14 @@ from annalsdb import _encode, _profile, _results, _session
 from annalsdb._access import Identity
 from annalsdb._calls import Call, ListDatabases, whoami
 from annalsdb._follow import Follow, Transaction
-from annalsdb._live import Driver, LiveSession, Subscription
+from annalsdb._freshness import ReadLevel, Seen, checked_level
+from annalsdb._live import Driver, LiveSession, Subscription, subscribe
 from annalsdb._pipeline import Feed, in_background
 from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
-from annalsdb._requests import Handle, Index, Point, Reader, Seen, Source
+from annalsdb._requests import Handle, Index, Point, Reader, Source
 from annalsdb._results import Datom, LogEntry, Report, Shape
+from annalsdb._serializable import Retries, TxRead, TxState
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import Snapshot
 from annalsdb._values import Entity, TxData
@@ -43,6 +47,7 @@ def connect(
     key: FilePath | None = None,
     access_key: str | Callable[[], str] | None = None,
     timeout: float | None = 60,
+    read_level: ReadLevel = "session",
 ) -> Client:
     """Returns a client. It connects on first use.
 
@@ -55,9 +60,11 @@ def connect(
 
     `access_key` (or `$ANNALS_ACCESS_KEY`) is an access key or a JWT, which is used instead of a certificate. For a
     token that expires, pass a function. It is called before every request, so it should cache its token.
+
+    `read_level` is the default for all reads; see `Database.with_read_level`.
     """
     found = _profile.find(profile, access_key, endpoints=endpoints, ca=ca, cert=cert, key=key)
-    return Client(Pool(found, timeout, grpc.secure_channel))
+    return Client(Pool(found, timeout, grpc.secure_channel), read_level)
 
 
 class Client:
@@ -67,8 +74,8 @@ class Client:
     written or read before.
     """
 
-    def __init__(self, pool: Pool) -> None:
-        self._pool, self._seen = pool, Seen()
+    def __init__(self, pool: Pool, read_level: ReadLevel = "session") -> None:
+        self._pool, self._seen, self._read_level = pool, Seen(), checked_level(read_level)
 
     def __enter__(self) -> Client:
         return self
@@ -83,7 +90,7 @@ class Client:
 
     def database(self, name: str) -> Database:
         """Returns a handle to a database, without checking that it exists."""
-        return Database(self._pool, Source(name, self._seen))
+        return Database(self._pool, Source(name, self._seen, level=self._read_level))
 
     def create_database(
         self, name: str, *, exist_ok: bool = False, schema_on_read: bool = False, keep_history: bool = True
@@ -136,12 +143,9 @@ class View(Handle):
         return Rows(self._pool, self._source.query(query, args, limit, timeout), _results.as_written)
 
     def subscribe(self, query: str, *args: Any, min_interval: float = 0) -> Subscription[Snapshot]:
-        """Subscribes to a query, on a live session of its own that ends with the subscription."""
-        message, session = _session.query(query, args), Session(self._source, min_interval, None)
-        subscription = Subscription[Snapshot](session, message)
-        session.closes_when_empty = True
-        LiveSession(self._pool, session)
-        return subscription
+        """Subscribes to a query, on a live session that the client opens and closes."""
+        catch_up = partial(_run, self._pool, self._source.sync(None, None))
+        return subscribe(self._pool, self._source, _session.query(query, args), min_interval, catch_up)
 
     def explain(self, query: str, *args: Any, analyze: bool = False, timeout: float | None = None) -> str:
         """Returns the plan of a query. With `analyze`, runs it and reports the rows and time of each step."""
@@ -189,6 +193,45 @@ class View(Handle):
 
 class Database(View):
     """A database: a view of its present state that also commits transactions."""
+
+    @property
+    def read_token(self) -> str:
+        """Lets any client read what this one has written or read so far, with `at_least`. Empty before that."""
+        return self._source.read_token()
+
+    def at_least(self, token: str | None) -> Database:
+        """Returns a handle whose reads include the basis of a `read_token`, such as one from a cookie.
+
+        `None` and the empty string are no constraint. A malformed token raises `Incorrect`.
+        """
+        return Database(self._pool, self._source.at_least(token))
+
+    def with_read_level(self, level: ReadLevel) -> Database:
+        """Returns a handle that reads at `"session"`, `"linearizable"` or a maximum staleness (a `timedelta`)."""
+        return Database(self._pool, self._source.with_level(level))
+
+    def run_transaction(self, function: Callable[[Tx], T], timeout: float | None = None) -> T:
+        """Runs `function` as a serializable transaction, and returns its result.
+
+        After a conflict it runs again, so it should have no other effects. No run starts after `timeout` seconds; the
+        last `Conflict` is raised instead. If the function raises or one of its reads fails, nothing is committed.
+        """
+        retries = Retries(timeout, self._pool.timeout)
+        while True:
+            state = TxState(threading.Lock())
+            try:
+                with state.running():
+                    result = function(Tx(self._pool, self._source, state))
+                if iscoroutine(result):
+                    result.close()
+                    raise TypeError("an async function needs the client of connect_async()")
+                if state.writes:
+                    state.report = _run(self._pool, self._source.commit(state))
+                return result
+            except Exception:
+                if (pause := retries.pause_after(state)) is None:
+                    raise
+            time.sleep(pause)
 
     def transact(self, data: TxData, *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
         """Commits a transaction once, however often it has to be retried.
@@ -257,6 +300,27 @@ class Database(View):
         return _run(self._pool, self._source.sync(t, timeout))
 
 
+class Tx(View):
+    """A transaction of `Database.run_transaction`: one snapshot and its own writes, until the function returns."""
+
+    def __init__(self, pool: Pool, source: Source, state: TxState) -> None:
+        super().__init__(pool, source.within(state))
+        self._state = state
+
+    @property
+    def report(self) -> Report | None:
+        """The report of the commit, with the final ids. `None` before the commit, or if nothing was written."""
+        return self._state.report
+
+    def transact(self, data: TxData) -> None:
+        """Buffers a write, which later reads see. The next read or the commit validates it."""
+        self._state.write(data)
+
+    def preview(self, *, timeout: float | None = None) -> Report:
+        """Returns one report of the writes so far. The ids of new entities are valid only in this transaction."""
+        return _run(self._pool, self._source.preview(self._state, timeout))
+
+
 class Rows(Generic[T]):
     """A result that is fetched in chunks as it is iterated. Each iteration runs the read again."""
 
@@ -266,6 +330,10 @@ class Rows(Generic[T]):
     def __iter__(self) -> Iterator[T]:
         return chain.from_iterable(map(self._shape, _drive(self._pool, self._read())))
 
+    def __bool__(self) -> bool:
+        """Runs the read, and returns whether it has a row."""
+        return any(batch.chunk.row_count for batch in _drive(self._pool, self._read()))
+
     def all(self) -> list[T]:
         """Returns every row."""
         return list(self)
@@ -274,9 +342,9 @@ class Rows(Generic[T]):
         """Returns the first row, or `None` if there is none."""
         return next(iter(self), None)
 
-    def one(self) -> T:
-        """Returns the only row. Raises `LookupError` if there is none or more than one."""
-        return _results.only(list(islice(self, 2)))
+    def one(self, default: T = _results.NO_DEFAULT) -> T:
+        """Returns the only row. Raises `LookupError` if there are several, or none and no `default`."""
+        return _results.only(list(islice(self, 2)), default)
 
     def tuples(self) -> Rows[tuple[Any, ...]]:
         """Returns the rows as tuples, whatever the shape of the query."""
@@ -315,6 +383,16 @@ def _run(pool: Pool, call: Call[T]) -> T:
 
 
 def _drive(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
+    return _read_in_transaction(pool, call) if isinstance(call, TxRead) else _results_of(pool, call)
+
+
+def _read_in_transaction(pool: Pool, call: TxRead[T]) -> Generator[T, None, None]:
+    with call.state.read_lock, call.state.reading():
+        results = list(_results_of(pool, call))
+    yield from results
+
+
+def _results_of(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
     """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:
@@ -330,6 +408,6 @@ def _drive(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
             pause = 0 if call.done else attempts.failed(failure)
         finally:
             if streams and sent is not None:
-                sent.cancel()
+                attempts.release(sent)
         if pause:
             time.sleep(pause)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 
 class _Text(str):
@@ -61,13 +61,20 @@ class Tagged:
     value: Any
 
 
+class Frame(Protocol):
+    """A data frame of pandas or Polars, or an Arrow table."""
+
+    @property
+    def columns(self) -> Any: ...
+
+
 def kw(name: str) -> Keyword:
     """Returns a keyword to use as a value. Dictionary keys and attribute parameters need only a `str`."""
     return Keyword(name)
 
 
-Entity: TypeAlias = int | str | tuple[str, Any] | Edn
-"""An entity id, an ident, or a lookup ref `(attribute, value)`. In transaction data a plain `str` is a tempid."""
+Entity: TypeAlias = int | str | tuple[str, Any] | Mapping[str, Any] | Edn
+"""An id, an ident, a lookup ref `(attribute, value)` or a map with `db/id`. In a transaction a `str` is a tempid."""
 
-TxData: TypeAlias = Iterable[Mapping[str, Any] | Sequence[Any] | Edn] | Edn
-"""A transaction: entity maps and operations such as `add(...)`."""
+TxData: TypeAlias = Iterable[Mapping[str, Any] | Sequence[Any] | Edn] | Edn | Frame
+"""A transaction: entity maps and operations such as `add(...)`, or a data frame whose columns are attributes."""

@@ -1,0 +1,142 @@
+"""Serializable transactions as state machines without I/O. See docs/design/serializable.md."""
+
+import random
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, TypeVar
+
+from annalsdb import _calls, _encode
+from annalsdb._errors import AnnalsError, Interrupted, Unavailable, Unsupported
+from annalsdb._pool import MAX_TIMEOUT_SECONDS
+from annalsdb._proto.common_pb2 import DatabaseValue, TransactionData, TransactionState
+from annalsdb._results import Report
+from annalsdb._values import TxData
+
+T = TypeVar("T")
+
+_DEFAULT_TIMEOUT_S = 60
+_MAX_BACKOFF_MS = 50
+
+
+class TxState:
+    """One run of a transaction's function."""
+
+    def __init__(self, read_lock: Any) -> None:
+        self.read_lock = read_lock
+        """A lock of `threading` or `asyncio`. Each read needs the token of the previous one."""
+        self.token = b""
+        self.writes: list[TransactionData] = []
+        self.failure: Exception | None = None
+        """The first error of a read or of the commit."""
+        self.report: Report | None = None
+        self._ended = False
+
+    def require_open(self) -> None:
+        if self._ended:
+            raise RuntimeError("the transaction has ended; use tx and read its rows, with .all(), inside the function")
+        if self.failure:
+            raise self.failure
+
+    def write(self, data: TxData) -> None:
+        encoded = _encode.transaction(data)
+        self.require_open()
+        self.writes.append(encoded)
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Surrounds the function. Raises the error of a read even if the function has caught it."""
+        try:
+            yield
+        finally:
+            self._ended = True
+        if self.failure:
+            raise self.failure
+
+    @contextmanager
+    def reading(self) -> Iterator[None]:
+        """Surrounds a read. One that outlives the function fails, because the commit may not have checked it."""
+        self.require_open()
+        try:
+            yield
+        except BaseException as error:
+            if not self._ended:
+                cancelled = Interrupted("CANCELLED", "a read of the transaction was cancelled")
+                self.failure = error if isinstance(error, Exception) else cancelled
+            raise
+        self.require_open()
+
+
+class Retries:
+    """Decides whether and when the function runs again."""
+
+    def __init__(self, timeout: float | None, client_timeout: float) -> None:
+        if timeout is None:
+            timeout = client_timeout if client_timeout < MAX_TIMEOUT_SECONDS else _DEFAULT_TIMEOUT_S
+        self._deadline, self._backoff_ms = time.monotonic() + timeout, 1
+
+    def pause_after(self, state: TxState) -> float | None:
+        """Returns the seconds to wait, or `None` if this run had no conflict. Raises the conflict at the deadline."""
+        if not (isinstance(state.failure, AnnalsError) and state.failure.code == "TX_CONFLICT"):
+            return None
+        self._backoff_ms = min(2 * self._backoff_ms, _MAX_BACKOFF_MS)
+        pause = random.uniform(0, self._backoff_ms) / 1000
+        if time.monotonic() + pause >= self._deadline:
+            raise state.failure from None
+        return pause
+
+
+class TxRead(_calls.Call[T]):
+    """Holds back the results of a read until its token arrives. A stream that breaks starts over."""
+
+    def __init__(
+        self, call: _calls.Call[T], state: TxState, writes: Sequence[TransactionData], values: Sequence[DatabaseValue]
+    ) -> None:
+        """`values` are the database values within the request of `call`."""
+        self.method, self.timeout, self.state = call.whole().method, call.timeout, state
+        self._call, self._writes, self._values = call, writes, values
+        self._responses: list[Any] = []
+
+    def request(self) -> Any:
+        self._responses = []
+        for value in self._values:
+            value.transaction.CopyFrom(TransactionState(token=self.state.token, writes=self._writes))
+            value.transaction.SetInParent()
+        return self._call.request()
+
+    def source(self) -> Any:
+        return self._call.source()
+
+    def accept(self, response: Any) -> list[T]:
+        self._responses.append(response)
+        if self.method.streams and not response.HasField("trailer"):
+            return []
+        token = (response.trailer if self.method.streams else response).transaction_token
+        if not token:
+            raise _unsupported()
+        self.state.token, self.done = token, True
+        return [result for each in self._responses for result in self._call.accept(each)]
+
+
+class Commit(_calls.Transact):
+    """The commit of a serializable transaction."""
+
+    def __init__(self, call: _calls.Transact, state: TxState) -> None:
+        super().__init__(call.method, call._request, call.timeout, call._finish)
+        self._state = state
+
+    def final(self, error: AnnalsError) -> AnnalsError:
+        # An older server drops the unknown field, and finds no EDN to parse.
+        dropped = error.code == "EDN_UNEXPECTED_EOF" and error.position and error.position.field == "tx_data"
+        if dropped:
+            error = _unsupported()
+        error = super().final(error)
+        if error.code == "UNKNOWN_OUTCOME" or (dropped and self.in_doubt):
+            hint = "read the database to learn the outcome before you run the transaction again"
+            error = Unavailable("UNKNOWN_OUTCOME", error.message, hint, error.details)
+        self._state.failure = error
+        return error
+
+
+def _unsupported() -> Unsupported:
+    return Unsupported("UNSUPPORTED", "the server does not support run_transaction", "upgrade the servers")
