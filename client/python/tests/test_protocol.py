@@ -1,0 +1,199 @@
+"""The requests of transactions and read levels, against a scripted server."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import timedelta
+
+import grpc
+import pytest
+
+import annalsdb
+from annalsdb import _profile
+from annalsdb._pool import Pool
+from annalsdb._proto import query_pb2, transact_pb2
+from annalsdb._proto.error_pb2 import ErrorDetail
+from annalsdb._proto.status_pb2 import ErrorInfo, Status
+
+BASIS = {"incarnation": b"\xab" * 16, "basis_t": 9}
+PREFIX = "ab" * 16
+
+
+def status(code, kind, field=""):
+    info = ErrorInfo(reason=code, domain="annals", metadata={"anomaly": kind})
+    parts = {"google.rpc.ErrorInfo": info, "annals.v1.ErrorDetail": ErrorDetail(place={"field": field})}
+    return Status(details=[{"type_url": name, "value": part.SerializeToString()} for name, part in parts.items()])
+
+
+CONFLICT, LOST = status("TX_CONFLICT", "conflict"), status("UNKNOWN_OUTCOME", "unavailable")
+OLD_SERVER = status("EDN_UNEXPECTED_EOF", "incorrect", "tx_data")
+
+
+class Server(grpc.GenericRpcHandler):
+    """Fails its next calls with `errors`. Each read adds a byte to the token."""
+
+    def __init__(self):
+        self.errors, self.reads, self.commits, self.suffix = [], [], [], b"r"
+
+    def service(self, details):
+        """Returns the handler of a method."""
+        kind, handler, request = {
+            "Read": (grpc.unary_stream_rpc_method_handler, self._read, query_pb2.ReadRequest),
+            "Pull": (grpc.unary_unary_rpc_method_handler, self._pull, query_pb2.PullRequest),
+            "Transact": (grpc.unary_unary_rpc_method_handler, self._transact, transact_pb2.TransactRequest),
+        }[details.method.rpartition("/")[2]]
+        return kind(handler, request.FromString, lambda response: response.SerializeToString())
+
+    def _fail(self, context):
+        if self.errors:
+            context.set_trailing_metadata([("grpc-status-details-bin", self.errors.pop(0).SerializeToString())])
+            context.abort(grpc.StatusCode.ABORTED, "scripted")
+
+    def _token(self, database, context):
+        self.reads.append(database)
+        self._fail(context)
+        return database.transaction.token + self.suffix if database.HasField("transaction") else b""
+
+    def _read(self, request, context):
+        query = request.query
+        assert not query.options.resume_token
+        assert all(each.database.transaction == query.database.transaction for each in query.inputs)
+        column = {"longs": {"values": [len(query.database.transaction.writes)]}}
+        yield query_pb2.ReadResponse(header=BASIS, chunk={"row_count": 1, "columns": [column], "resume_token": b"x"})
+        yield query_pb2.ReadResponse(trailer={"transaction_token": self._token(query.database, context)})
+
+    def _pull(self, request, context):
+        values = [{"long_value": len(request.database.transaction.writes)}]
+        return query_pb2.PullResponse(**BASIS, values=values, transaction_token=self._token(request.database, context))
+
+    def _transact(self, request, context):
+        self.commits.append(request)
+        self._fail(context)
+        return transact_pb2.TransactResponse(report={"incarnation": BASIS["incarnation"], "t": 5})
+
+
+@pytest.fixture
+def server(annals_server):
+    script = Server()
+    running = grpc.server(ThreadPoolExecutor(4), [script])
+    address = f"127.0.0.1:{running.add_insecure_port('127.0.0.1:0')}"
+    running.start()
+    profile = _profile.find(annals_server.profile, None, endpoints=None, ca=None, cert=None, key=None)
+    script.pool = lambda module: Pool(profile, 10, lambda *_: module.insecure_channel(address))
+    yield script
+    running.stop(0).wait()
+
+
+@pytest.fixture
+def db(server):
+    with annalsdb.Client(server.pool(grpc)) as client:
+        yield client.database("db")
+
+
+def write(tx):
+    tx.transact([])
+    return tx
+
+
+def test_a_resend_keeps_its_id_and_a_retry_does_not(server, db):
+    server.errors = [LOST, CONFLICT]
+    assert db.run_transaction(write).report.read_token == db.read_token == f"{PREFIX}.5"
+    first, resent, retried = server.commits
+    assert first == resent and first.tx_id != retried.tx_id and first.data == retried.data
+
+
+@pytest.mark.parametrize(
+    ("errors", "timeout", "code"),
+    [
+        ([LOST, CONFLICT], 0, "TX_CONFLICT"),
+        ([OLD_SERVER], 9, "UNSUPPORTED"),
+        ([LOST, OLD_SERVER], 9, "UNKNOWN_OUTCOME"),
+    ],
+)
+def test_final_errors_of_a_commit(server, db, errors, timeout, code):
+    server.errors = list(errors)
+    with pytest.raises(annalsdb.AnnalsError, match=code):
+        db.run_transaction(write, timeout)
+
+
+def test_a_broken_read_starts_over_and_leaves_the_session_basis(server, db):
+    server.errors = [LOST]
+    assert db.run_transaction(lambda tx: tx.query("q").all()) == [(0,)]
+    assert (len(server.reads), server.commits, db.read_token) == (2, [], "")
+
+
+def test_a_wrapped_conflict_is_retried_and_a_nested_one_is_not(server, db):
+    def wraps(tx):
+        try:
+            return tx.query("q").first()
+        except annalsdb.Conflict as error:
+            raise KeyError from error
+
+    server.errors = [CONFLICT]
+    assert db.run_transaction(wraps) == (0,) and len(server.reads) == 2
+    server.errors = [CONFLICT]
+    with pytest.raises(annalsdb.Conflict):
+        db.run_transaction(lambda _: db.run_transaction(write, 0))
+
+
+def test_a_read_without_a_token_aborts_even_if_caught(server, db):
+    def catches(tx):
+        with suppress(annalsdb.Unsupported):
+            write(tx).query("q").first()
+
+    server.suffix = b""
+    with pytest.raises(annalsdb.Unsupported):
+        db.run_transaction(catches)
+    assert not server.commits
+
+
+def test_reads_of_threads_form_one_chain(server, db):
+    def function(tx):
+        with ThreadPoolExecutor(4) as threads:
+            return list(threads.map(list, [write(tx).query("q", tx.history()) for _ in range(4)]))
+
+    assert db.run_transaction(function) == [[(1,)], [(2,)], [(3,)], [(4,)]]
+    assert server.commits[0].data.transaction.token == b"rrrr"
+
+
+def test_reads_of_tasks_form_one_chain(server):
+    async def function(tx):
+        return await asyncio.gather(tx.as_of(1).pull("p", 1), write(tx).query("q").one(), write(tx).pull("p", 1))
+
+    async def main():
+        async with annalsdb.AsyncClient(server.pool(grpc.aio)) as client:
+            return await client.database("db").run_transaction(function)
+
+    server.errors = [CONFLICT]
+    assert asyncio.run(main()) == [0, (1,), 2]
+    assert [commit.data.transaction.token for commit in server.commits] == [b"rrr"]
+
+
+def test_no_read_escapes_the_check(server, db):
+    tx, rows = db.run_transaction(lambda tx: (tx, tx.query("q")))
+    for late in (rows.all, tx.preview, lambda: write(tx), lambda: tx.history().pull("p", 1)):
+        with pytest.raises(RuntimeError, match="has ended"):
+            late()
+    for mixed in (lambda tx: tx.query("q", db), lambda tx: db.query("q", tx)):
+        with pytest.raises(ValueError, match="outside"):
+            db.run_transaction(mixed)
+    for unchecked in (lambda tx: tx.subscribe("q"), lambda tx: tx.explain("q"), lambda tx: tx.speculate([])):
+        with pytest.raises(annalsdb.Unsupported, match="a transaction"):
+            db.run_transaction(unchecked)
+    with pytest.raises(TypeError, match="connect_async"):
+        db.run_transaction(asyncio.sleep)
+    assert not server.reads
+
+
+def test_read_levels_and_tokens_select_the_basis(server, db):
+    def level(handle):
+        handle.pull("p", 1)
+        sent = server.reads[-1].read_level
+        return sent.at_least_t or sent.WhichOneof("level")
+
+    assert [level(db.at_least(token)) for token in (f"{PREFIX}.99", None, "", f"{PREFIX}.1")] == [99, 9, 9, 9]
+    assert [level(db.with_read_level(timedelta(hours=n))) for n in (1, 1, 0)] == ["linearizable", 9, "linearizable"]
+    assert level(db.with_read_level("linearizable").history()) == level(db.at_least("1" * 32 + ".1")) == "linearizable"
+    for token in ("x", f"{PREFIX}.1\n", f"{PREFIX}.-1", f"{PREFIX}.{2**64}", f"{PREFIX.upper()}.1"):
+        with pytest.raises(annalsdb.Incorrect, match="INVALID_ARGUMENT"):
+            db.at_least(token)

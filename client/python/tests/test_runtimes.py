@@ -1,0 +1,85 @@
+"""Event loops, gevent, several clients and many open streams."""
+
+import asyncio
+import subprocess
+import sys
+from datetime import timedelta
+
+import pytest
+
+import annalsdb
+
+DOCS = '[:find ?e :where [?e :db/doc "new"]]'
+GEVENT = f"""
+from gevent import monkey; monkey.patch_all()
+import sys, gevent, annalsdb
+with annalsdb.connect(sys.argv[1], timeout=10) as client:
+    db = client.database(sys.argv[2])
+    subscription = db.subscribe({DOCS!r})
+    subscription.next(10)
+    waiting = [gevent.spawn(db.sync, 1) for _ in range(20)]
+    gevent.spawn(db.transact, [{{"db/doc": "new"}}])
+    assert [each.get() for each in waiting] == [1] * 20 and subscription.next(10).rows
+"""
+
+
+def test_a_client_outlives_its_event_loop(annals_server, annals_db):
+    client = annals_server.connect_async()
+    assert [asyncio.run(client.database(annals_db.name).transact([])).t for _ in range(3)] == [1, 2, 3]
+    assert len(client._pool._channels) == 1
+    asyncio.run(client.close())
+
+
+def test_calls_yield_under_gevent(annals_server, annals_db):
+    pytest.importorskip("gevent")
+    subprocess.run([sys.executable, "-c", GEVENT, annals_server.profile, annals_db.name], check=True, timeout=60)
+
+
+def test_a_thousand_subscriptions_block_no_call(annals_server, annals_db):
+    async def main():
+        async with annals_server.connect_async() as client:
+            db = client.database(annals_db.name)
+            subscriptions = [db.subscribe(DOCS) for _ in range(1000)]
+            assert not any([(await each.next(30)).rows for each in subscriptions])
+            await db.pipeline([[{"db/doc": "new"}]])
+            assert await db.query(DOCS).all()
+            assert all([(await each.next(30)).rows for each in subscriptions])
+
+    asyncio.run(main())
+
+
+def test_a_thousand_blocking_subscriptions_share_sessions(annals_server, annals_db):
+    with annals_server.connect() as client:
+        db, subscriptions = client.database(annals_db.name), []
+        for _ in range(1000):
+            subscriptions.append(db.subscribe(DOCS))
+            assert len(client._pool.sessions) < 40
+        assert not any(each.next(30).rows for each in subscriptions)
+        subscriptions.pop().close()
+        report = annals_db.transact([{"db/doc": "new"}])
+        subscriptions.append(db.at_least(report.read_token).subscribe(DOCS))
+        assert db.query(DOCS) and all(each.next(30).rows for each in subscriptions)
+        for each in subscriptions:
+            each.close()
+        assert all(each._session.done for each in subscriptions)
+
+
+def test_ended_streams_free_their_connection(annals_server, annals_db, monkeypatch):
+    monkeypatch.setattr("annalsdb._pool._MAX_STREAMS_PER_CHANNEL", 1)
+    with annals_server.connect() as client:
+        db = client.database(annals_db.name)
+        for _ in range(2):
+            db.pipeline([[]])
+            next(db.follow(0))
+        assert [len(channels) for channels in client._pool._channels.values()] == [1]
+
+
+@pytest.mark.parametrize("level", ["session", "linearizable", timedelta(seconds=5)])
+def test_another_client_reads_at_a_token(annals_server, annals_db, level):
+    with annals_db.live() as session:
+        report = session.transact([{"db/doc": "new"}])
+    with annalsdb.connect(annals_server.profile, read_level=level) as client:
+        db = client.database(annals_db.name).at_least(report.read_token)
+        assert db.subscribe(DOCS).next(30).rows == db.query(DOCS).all() != []
+        assert next(db.follow(0)).t == report.t and db.read_token == report.read_token
+        assert db.speculate([])[1].read_token == ""

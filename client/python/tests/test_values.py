@@ -1,0 +1,56 @@
+"""Python values as inputs, and empty results."""
+
+from datetime import date, datetime, timezone
+from enum import Enum
+
+import pytest
+
+import annalsdb
+from annalsdb import attribute
+
+MIDNIGHT = datetime(2026, 1, 2, tzinfo=timezone.utc)
+
+
+@pytest.fixture
+def db(annals_db):
+    annals_db.transact([attribute("p/n", int, unique="identity"), attribute("p/at", date), attribute("p/s", str)])
+    return annals_db
+
+
+@pytest.mark.parametrize("member", [Enum("ByValue", {"A": "a"}).A, Enum("ByName", "a b").a])
+def test_dates_enums_unset_ids_and_pulled_maps_are_inputs(db, member):
+    db.transact([{"db/id": None, "p/n": 1, "p/at": date(2026, 1, 2), "p/s": member}])
+    entity = db.entity(("p/n", 1))
+    assert db.pull("[:p/at :p/s]", entity) == {"p/at": MIDNIGHT, "p/s": "a"}
+    db.transact([annalsdb.retract_entity(entity)])
+    assert db.entity(entity["db/id"]) is None
+
+
+def test_an_empty_result_is_false_and_can_have_a_default(db):
+    total = db.query("[:find (sum ?n) . :where [_ :p/n ?n]]")
+    assert not total and total.one(default=7) == 7
+    db.transact([{"p/n": 0}])
+    assert total and total.one(default=7) == 0
+
+
+def test_a_hint_names_no_field_of_the_protocol(db):
+    with pytest.raises(annalsdb.Incorrect) as raised:
+        db.transact([{"first name": 1}])
+    assert "dict key" in raised.value.hint
+
+
+@pytest.mark.parametrize(("module", "make"), [("pandas", "DataFrame"), ("polars", "DataFrame"), ("pyarrow", "table")])
+def test_frames_and_arrow_tables_are_rows(db, module, make):
+    frame = getattr(pytest.importorskip(module), make)
+    db.transact(frame({"p/n": [1, 2**60], "p/at": [datetime(2026, 1, 2), None], "p/s": [None, "b"]}))
+    assert db.pull_many("[:p/at :p/s]", [("p/n", 1), ("p/n", 2**60)]) == [{"p/at": MIDNIGHT}, {"p/s": "b"}]
+    joined = db.query("[:find ?x . :in $ [[?n ?x]] :where [_ :p/n ?n]]", frame({"n": [1, 3], "x": [0.5, 1.5]}))
+    assert joined.all() == [0.5]
+
+
+def test_scalars_of_frames_are_values(db):
+    pandas, numpy = pytest.importorskip("pandas"), pytest.importorskip("numpy")
+    for n, missing in enumerate([pandas.NA, pandas.NaT, numpy.datetime64("NaT", "ns")]):
+        db.transact([{"p/n": n}])
+        db.transact([annalsdb.cas(("p/n", n), "p/at", missing, numpy.datetime64("2026-01-02", "ns"))])
+        assert db.entity(("p/n", n))["p/at"] == MIDNIGHT
