@@ -5,6 +5,9 @@ use annals_edn::{Code, Error};
 
 use crate::syntax::ast::{Clause, Query, RuleCall};
 
+/// The maximum nesting of rule calls and clauses, which protects the stack.
+const MAX_DEPTH: usize = 420;
+
 /// Sets [`crate::syntax::ast::Rule::component`] and [`crate::syntax::ast::Rule::recursive`].
 pub(crate) fn find(query: &mut Query) -> Result<(), Error> {
     let callees: Vec<Vec<usize>> = query
@@ -24,7 +27,38 @@ pub(crate) fn find(query: &mut Query) -> Result<(), Error> {
         let same = |&callee: &usize| components[callee] == components[at];
         rule.recursive = callees[at].iter().any(same);
     }
-    negation(query, &components)
+    negation(query, &components)?;
+    check_depth(query, &components)
+}
+
+/// Later stages recurse into rules and into `or` and `not`. A path can pass through every rule of a component.
+fn check_depth(query: &Query, components: &[usize]) -> Result<(), Error> {
+    let mut rules: Vec<usize> = (0..components.len()).collect();
+    rules.sort_unstable_by_key(|at| components[*at]);
+    let mut depths = vec![0; rules.len()];
+    for component in rules.chunk_by(|x, y| components[*x] == components[*y]) {
+        let of_rule = |at: &usize, below: &[usize]| {
+            query.rules[*at].branches.iter().map(|branch| depth(&branch.clauses, below)).max().unwrap_or(0)
+        };
+        let below = component.iter().map(|at| of_rule(at, &depths) - of_rule(at, &[])).max().unwrap_or(0);
+        let total = below + component.iter().map(|at| of_rule(at, &[])).sum::<usize>();
+        component.iter().for_each(|at| depths[*at] = total);
+    }
+    if depth(&query.clauses, &depths) <= MAX_DEPTH {
+        return Ok(());
+    }
+    let message = format!("rule calls, or and not together exceed the maximum depth of {MAX_DEPTH}");
+    Err(Error::new(Code::QueryTooComplex, message))
+}
+
+fn depth(clauses: &[Clause], of_rules: &[usize]) -> usize {
+    let below = |clause: &Clause| match clause {
+        Clause::Rule(call) => of_rules.get(call.rule).copied(),
+        Clause::Not(not) => Some(depth(&not.clauses, of_rules)),
+        Clause::Or(or) => or.branches.iter().map(|branch| depth(branch, of_rules)).max(),
+        _ => None,
+    };
+    1 + clauses.iter().filter_map(below).max().unwrap_or(0)
 }
 
 /// Calls `visit` for every rule call, with whether it is inside a `not`.
