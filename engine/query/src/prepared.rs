@@ -8,6 +8,7 @@ pub mod answer;
 mod argument_shape;
 pub(crate) mod bind;
 pub(crate) mod nested_queries;
+mod paging;
 pub(crate) mod plan_cache;
 mod planning;
 pub(crate) mod prepared_cell;
@@ -74,7 +75,7 @@ impl Prepared {
     }
 
     fn of(parsed: Parsed, args: &[Argument]) -> Result<Prepared, Error> {
-        let Parsed { query: parsed, rules, stored, depends_on_facts } = parsed;
+        let Parsed { query: parsed, rules, stored, depends_on_facts, counts } = parsed;
         let shape = |argument: &Argument| match argument {
             Argument::Db(db) => InputShape::Db(db.schema().clone()),
             _ => InputShape::Data,
@@ -82,11 +83,12 @@ impl Prepared {
         let inputs: Vec<InputShape> = args.iter().map(shape).collect();
         let checked = Arc::new(check(&parsed, rules.as_ref(), &inputs)?);
         let logic = Arc::new(lower(&checked, &bind::databases(&checked.query, args))?);
-        let shapes = shapes(&parsed, args, depends_on_facts);
+        let mut shapes = shapes(&parsed, args, depends_on_facts);
+        counts.into_iter().for_each(|(input, count)| shapes[input] = ArgumentShape::Count(count));
         let point = is_point(&logic);
         let forms = shapes.iter().map(|shape| match shape {
             ArgumentShape::Rules(form) => size::compiled_bytes(form),
-            ArgumentShape::Db(_) | ArgumentShape::Data => size_of::<ArgumentShape>(),
+            _ => size_of::<ArgumentShape>(),
         });
         let bodies = stored.iter().map(|(_, function)| function.body.len() * size::BYTES_PER_TEXT_BYTE);
         // The logical plan may get a fallback of the same size.
@@ -356,6 +358,7 @@ struct Parsed {
     stored: Vec<(usize, annals_db::Function)>,
     /// as [`Linked::depends_on_facts`]
     depends_on_facts: bool,
+    counts: paging::Counts,
 }
 
 fn parsed(query: &Edn, args: &[Argument]) -> Result<Parsed, Error> {
@@ -367,6 +370,8 @@ fn parsed(query: &Edn, args: &[Argument]) -> Result<Parsed, Error> {
         }
         _ => query,
     };
+    let (counted, counts) = paging::with_counts(form, args)?.unzip();
+    let form = counted.as_ref().unwrap_or(form);
     let whole = |form: &Edn| match (&query.node, &form.node) {
         // This reports that a string inside a string is not a query.
         (Form::Str(text), Form::Str(_)) => parse_text(text),
@@ -388,7 +393,13 @@ fn parsed(query: &Edn, args: &[Argument]) -> Result<Parsed, Error> {
         Some(query) => query,
         None => whole(spelled.as_ref().unwrap_or(form))?,
     };
-    Ok(Parsed { query, rules, stored: stored.unwrap_or_default(), depends_on_facts })
+    Ok(Parsed {
+        query,
+        rules,
+        stored: stored.unwrap_or_default(),
+        depends_on_facts,
+        counts: counts.unwrap_or_default(),
+    })
 }
 
 /// Reads a query given as a string. If the string is part of a larger text, its spans are dropped, because they would

@@ -12,6 +12,8 @@ use crate::values::argument::Argument;
 pub(super) enum ArgumentShape {
     Db(DbShape),
     Rules(Edn),
+    /// the limit or the offset
+    Count(i64),
     Data,
 }
 
@@ -82,6 +84,7 @@ pub(super) fn has_shape(query: &Query, i: usize, argument: &Argument, shape: &Ar
         (Argument::Data(datum), ArgumentShape::Rules(known)) => {
             takes_rules(query, i) && datum.to_edn().stands_as(known)
         }
+        (_, ArgumentShape::Count(count)) => super::paging::count_of(argument) == Some(*count),
         (Argument::Db(_), _) => false,
         (Argument::Form(_), ArgumentShape::Data) => !takes_form(query, i),
         (Argument::Data(_), ArgumentShape::Data) => !takes_rules(query, i),

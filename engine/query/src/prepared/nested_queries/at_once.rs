@@ -185,13 +185,15 @@ impl Prepared {
         varying: &[usize],
         scaled: &[usize],
     ) -> Result<Option<(Prepared, AnswerPart)>, Error> {
-        let Parsed { query, rules, stored, depends_on_facts } = parsed(query, args)?;
+        let Parsed { query, rules, stored, depends_on_facts, counts } = parsed(query, args)?;
         let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
         let most = query.limit.unwrap_or(u64::MAX).min(if once { 1 } else { u64::MAX });
         let count = |rows: u64| usize::try_from(rows).unwrap_or(usize::MAX);
         let part = AnswerPart { skip: count(query.offset), most: count(most) };
-        let Some(query) = taking_rows(query, varying, scaled) else { return Ok(None) };
-        let prepared = Prepared::of(Parsed { query, rules, stored, depends_on_facts }, args)?;
+        let Some(query) = taking_rows(query, varying, scaled).filter(|_| counts.is_empty()) else {
+            return Ok(None);
+        };
+        let prepared = Prepared::of(Parsed { query, rules, stored, depends_on_facts, counts }, args)?;
         Ok(Some((prepared, part)))
     }
 
