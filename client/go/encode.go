@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"reflect"
 	"slices"
+	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -191,6 +192,10 @@ func encodeEntity(entity any) (*pb.EntityRef, error) {
 	case *pb.Value_LongValue:
 		if v.LongValue >= 0 {
 			return &pb.EntityRef{Ref: &pb.EntityRef_Id{Id: uint64(v.LongValue)}}, nil
+		}
+	case *pb.Value_StringValue:
+		if id, err := strconv.ParseUint(v.StringValue, 10, 63); err == nil {
+			return &pb.EntityRef{Ref: &pb.EntityRef_Id{Id: id}}, nil
 		}
 	case *pb.Value_KeywordValue:
 		return &pb.EntityRef{Ref: &pb.EntityRef_Ident{Ident: v.KeywordValue}}, nil

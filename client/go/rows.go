@@ -93,7 +93,7 @@ func (r *Rows) fetchAll() (receipt, error) {
 	})
 	r.call.close()
 	r.call = nil
-	return receipt{token: response.GetTrailer().GetTransactionToken()}, err
+	return receipt{basis{r.header.GetIncarnation(), r.header.GetBasisT()}, response.GetTrailer().GetTransactionToken()}, err
 }
 
 // fetch receives the next chunk or the end of the result.

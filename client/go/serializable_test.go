@@ -3,9 +3,11 @@ package annals_test
 import (
 	"errors"
 	"io"
+	"strconv"
 	"testing"
 
 	"annals.example/annals"
+	"annals.example/annals/annalstest"
 )
 
 const taggedItems = "[:find ?i :in $ ?tag :where [?i :item/tags ?tag]]"
@@ -29,6 +31,41 @@ func TestSerializableCallersDoNotDoubleBook(t *testing.T) {
 		equal(t, <-done, nil)
 	}
 	equal(t, len(tagged(db, "room")), 1)
+}
+
+func TestSerializableReadsAdvanceTheSessionOnlyToCommits(t *testing.T) {
+	profile := must(annals.LoadProfile(annalstest.Start(t)))
+	connect := func() *annals.Client {
+		client := must(annals.Connect(ctx, annals.WithProfile(profile)))
+		t.Cleanup(func() { client.Close() })
+		return client
+	}
+	writer, reader := must(connect().CreateDatabase(ctx, "shop")), connect().Database("shop")
+	for _, read := range []func(*annals.Tx) error{
+		func(tx *annals.Tx) error { return tx.Entity(ctx, annals.Keyword("db/doc"), new(any)) },
+		func(tx *annals.Tx) error {
+			return errorOf(annals.Collect[int64](tx.Query(ctx, "[:find ?e :where [?e :db/doc]]")))
+		},
+	} {
+		committed := must(writer.Transact(ctx, annals.Entity{"db/doc": "committed"})).ReadToken()
+		must(reader.RunTransaction(ctx, read))
+		equal(t, reader.ReadToken(), committed)
+		equal(t, errorOf(reader.RunTransaction(ctx, func(tx *annals.Tx) error {
+			equal(t, errors.Join(tx.Transact(annals.Entity{"db/doc": "aborted"}), read(tx)), nil)
+			return io.EOF
+		})), io.EOF)
+		equal(t, reader.ReadToken(), committed)
+	}
+}
+
+func TestReadsAndPatchesAcceptAnIDAsText(t *testing.T) {
+	db := shop(t)
+	id := strconv.FormatInt(must(db.Transact(ctx, annals.Entity{"db/id": "b", "item/code": "B"})).TempIDs["b"], 10)
+	must(db.Transact(ctx, annals.Patch(id, annals.Entity{"item/code": "C"})))
+	var found item
+	equal(t, db.Entity(ctx, id, &found), nil)
+	equal(t, found.Code, "C")
+	equal(t, len(must(annals.Collect[annals.Datom](db.Datoms(ctx, annals.EAVT, id)))), 1)
 }
 
 func TestSerializableReadsSeeTheirOwnWrites(t *testing.T) {

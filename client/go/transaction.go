@@ -156,6 +156,9 @@ func (tx *Tx) read(send readFunc) error {
 		if err == nil && len(got.token) == 0 {
 			return transactionsUnsupported()
 		}
+		if err == nil && len(tx.state.Writes) == 0 { // after a write, t is provisional
+			tx.db.observe(got.incarnation, got.t)
+		}
 		tx.state.Token = got.token
 		return err
 	})

@@ -40,7 +40,7 @@ func TestTxRetriesAConflictWithANewStateAndID(t *testing.T) {
 	state := resent.Data.GetTransaction()
 	same(t, "state", []any{string(state.Token), len(state.Writes)}, []any{"b", 1})
 	same(t, "read token", report.ReadToken(), "30313233343536373839616263646566.5")
-	same(t, "session basis", m.db.ReadToken(), report.ReadToken())
+	same(t, "session basis, from the read", m.db.ReadToken(), "30313233343536373839616263646566.9")
 }
 
 func TestTxOutcomesWithoutARetry(t *testing.T) {

@@ -59,7 +59,8 @@ class Server(grpc.GenericRpcHandler):
         assert not query.options.resume_token
         assert all(each.database.transaction == query.database.transaction for each in query.inputs)
         column = {"longs": {"values": [len(query.database.transaction.writes)]}}
-        yield query_pb2.ReadResponse(header=BASIS, chunk={"row_count": 1, "columns": [column], "resume_token": b"x"})
+        yield query_pb2.ReadResponse(header=BASIS)
+        yield query_pb2.ReadResponse(chunk={"row_count": 1, "columns": [column], "resume_token": b"x"})
         yield query_pb2.ReadResponse(trailer={"transaction_token": self._token(query.database, context)})
 
     def _pull(self, request, context):
@@ -116,10 +117,23 @@ def test_final_errors_of_a_commit(server, db, errors, timeout, code):
         db.run_transaction(write, timeout)
 
 
-def test_a_broken_read_starts_over_and_leaves_the_session_basis(server, db):
+def test_a_broken_read_starts_over(server, db):
     server.errors = [LOST]
     assert db.run_transaction(lambda tx: tx.query("q").all()) == [(0,)]
-    assert (len(server.reads), server.commits, db.read_token) == (2, [], "")
+    assert (len(server.reads), server.commits) == (2, [])
+
+
+@pytest.mark.parametrize(
+    "read", [lambda tx: tx.pull("p", 1), lambda tx: tx.query("q").all(), lambda tx: tx.query("q", tx.history()).all()]
+)
+def test_only_committed_bases_enter_the_session(db, read, monkeypatch):
+    db.run_transaction(lambda tx: read(write(tx)))
+    assert db.read_token == f"{PREFIX}.5"
+    db.run_transaction(read)
+    assert db.read_token == f"{PREFIX}.9"
+    monkeypatch.setitem(BASIS, "incarnation", b"")
+    db.run_transaction(read)
+    assert db.read_token == f"{PREFIX}.9"
 
 
 def test_a_wrapped_conflict_is_retried_and_a_nested_one_is_not(server, db):

@@ -32,6 +32,14 @@ def set_count(n):
     return [annalsdb.add(COUNTER, "c/n", n)]
 
 
+def test_reads_and_patches_accept_an_id_as_text(db):
+    text = str(db.entity(COUNTER)["db/id"])
+    db.transact([patch(text, {"c/n": 1})])
+    assert db.entity(text)["c/n"] == 1 and len(db.datoms("eavt", text).all()) == 2
+    with pytest.raises(annalsdb.Incorrect, match="INVALID_ENTITY_ID"):
+        db.transact([{"db/id": text, "c/n": 2}])
+
+
 def test_concurrent_callers_book_a_room_once(db):
     all_have_read = threading.Barrier(8)
 
@@ -148,5 +156,13 @@ def test_the_server_converts_to_the_type_of_the_attribute(db, value_type, value,
 
 def test_an_id_from_a_url_names_its_entity(db):
     entity = str(db.entity(COUNTER)["db/id"])
-    db.transact([{"db/id": entity, "c/n": 5}])
+    with pytest.raises(annalsdb.Incorrect, match="could be a tempid or an entity id"):
+        db.transact([{"db/id": entity, "c/n": 5}])
+    db.transact([annalsdb.patch(entity, {"c/n": 5})])
     assert count(db) == db.entity(entity)["c/n"] == 5
+
+
+def test_a_pair_is_one_lookup_ref_among_many_references(db):
+    db.transact([{"db/ident": "c/links", "db/valueType": "db.type/ref", "db/cardinality": "db.cardinality/many"}])
+    db.transact([{"c/links": COUNTER}])
+    assert db.query("[:find [?e ...] :where [_ :c/links ?e]]").all() == [db.entity(COUNTER)["db/id"]]

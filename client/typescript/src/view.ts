@@ -170,15 +170,17 @@ export class View {
 
   /** @internal */
   protected async unaryRead<R extends q.PullResponse | q.SpeculateResponse>(method: DescMethod, fields: object): Promise<R> {
-    const send = (database: DatabaseValue) => this.unary<R>(method, { ...fields, database, answerBytes: MESSAGE_BYTES });
-    if (this.context.attempt) return this.context.attempt.read((transaction) => send(this.#current(transaction)));
-    const [database, startedAt] = [this.#current(), performance.now()];
-    const response = await send(database);
-    this.#noteRead(response, database, startedAt);
-    return response;
+    const send = async (transaction?: TransactionState) => {
+      const [database, startedAt] = [this.#current(transaction), performance.now()];
+      const response = await this.unary<R>(method, { ...fields, database, answerBytes: MESSAGE_BYTES });
+      this.#noteRead(response, database, startedAt);
+      return response;
+    };
+    return this.context.attempt ? this.context.attempt.read(send) : send();
   }
 
-  #noteRead({ incarnation, basisT }: ReadBasis, { readLevel }: DatabaseValue, startedAt: number): void {
+  #noteRead({ incarnation, basisT }: ReadBasis, { readLevel, transaction }: DatabaseValue, startedAt: number): void {
+    if (transaction?.writes?.length) return; // its t is provisional
     this.note(incarnation, basisT);
     if (incarnation.length && readLevel?.level?.case === "linearizable") this.context.bases.confirm(this.name, startedAt);
   }
@@ -235,10 +237,13 @@ export class View {
     const call: Call = { method: READS.read, requests, source: () => value, restarts: true };
     let header: ResultHeader | undefined;
     let batches: Batch[] = [];
+    const startedAt = performance.now();
     for await (const { message } of this.pool.drive<q.ReadResponse>(call, this.options)) {
       if (message.case === "header") [header, batches] = [message.value, []];
       if (message.case === "chunk" && header) batches.push({ header, rows: decode.rows(message.value) });
-      if (message.case === "trailer") return { batches, transactionToken: message.value.transactionToken };
+      if (message.case !== "trailer") continue;
+      if (header) this.#noteRead(header, value.database, startedAt);
+      return { batches, transactionToken: message.value.transactionToken };
     }
     throw new Error("a result ended without a trailer");
   }

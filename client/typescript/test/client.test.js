@@ -136,9 +136,16 @@ test("results work as inputs, and an entity without facts is null", async () => 
 
 test("hints use JavaScript instead of protobuf or EDN", async () => {
   const db = await database();
-  for (const [value, hint] of [[kw("a b"), /a string/], [null, /patch\(/], [["p/n", 1], /lookup\(/]]) {
+  for (const [value, hint] of [[kw("a b"), /a string/], [null, /patch\(/], [[1.5, 1], /lookup\(/]]) {
     await assert.rejects(db.transact([{ "p/next": value }]), { hint });
   }
+});
+
+test("a pair is a lookup ref as the value of a reference", async () => {
+  const db = await database();
+  const { tempids } = await db.transact([{ "db/id": "first", "p/n": 1 }]);
+  await db.transact([{ "p/n": 2, "p/next": ["p/n", 1] }]);
+  assert.equal(await db.query("[:find ?e . :where [_ :p/next ?e]]").one(), tempids.first);
 });
 
 test("the CommonJS build works, also with values of another realm", async (t) => {

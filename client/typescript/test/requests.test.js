@@ -41,7 +41,7 @@ test("reads chain their tokens, see the writes before their call, and precede th
   const states = sent.map(({ database, data }) => database.transaction ?? data.data.value);
   assert.deepEqual(states.map(({ token, writes }) => [token[0], writes.length]), [[undefined, 1], [1, 0], [2, 1], [3, 2]]);
   assert.deepEqual(sent[1].inputs[0].input.value.transaction, states[1]);
-  assert.deepEqual([report.readToken, db.readToken], [token(5), token(5)]);
+  assert.deepEqual([report.readToken, db.readToken], [token(5), token(9)]);
 });
 
 test("a restarted result repeats no row, and a transaction without writes has no commit", async () => {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { after, test } from "node:test";
-import { Edn, add, attribute, kw, patch } from "../dist/index.js";
+import { Edn, add, attribute, connect, kw, patch } from "../dist/index.js";
 import { startServer } from "../dist/testing.js";
 
 const server = await startServer();
@@ -37,6 +37,25 @@ test("callers that all find a room free book it once", async () => {
   const booked = await Promise.all(Array.from({ length: 8 }, () => db.runTransaction(book)));
   assert.equal(booked.filter(Boolean).length, 1);
   assert.equal((await db.query(BOOKINGS, "a").all()).length, 1);
+});
+
+test("reads advance the session basis, but only to a commit", async (t) => {
+  const writer = await database();
+  const client = await connect({ profile: server.profile });
+  t.after(() => client.close());
+  const db = client.database(writer.name);
+  for (const read of [count, (tx) => tx.query(BOOKINGS, "a").all()]) {
+    const { readToken } = await writer.transact([{ "p/room": "a" }]);
+    await db.runTransaction(read);
+    assert.equal(db.readToken, readToken);
+    const aborts = async (tx) => {
+      tx.transact([{ "p/room": "a" }]);
+      await read(tx);
+      throw new Error("roll back");
+    };
+    await assert.rejects(db.runTransaction(aborts), /roll back/);
+    assert.equal(db.readToken, readToken);
+  }
 });
 
 test("a transaction reads its own writes, and reports the final ids", async () => {

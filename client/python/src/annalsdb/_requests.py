@@ -159,7 +159,8 @@ class Source:
         put_inputs(request, args, self.tx)
         inputs = [(at, x._source) for at, x in enumerate(args) if isinstance(x, Handle)]
         # The header describes the first database of the query, which may be one of the inputs.
-        own = not any(isinstance(x, Handle) or (isinstance(x, Edn) and "#annals/db" in x.text) for x in args)
+        others = any(isinstance(x, Handle) or (isinstance(x, Edn) and "#annals/db" in x.text) for x in args)
+        own = self.tx is not None or not others  # a transaction has only one database
         return self._reader("query", request, limit, timeout, own, inputs)
 
     def explain(self, query: str, args: Sequence[Any], analyze: bool, timeout: float | None) -> Call[str]:
@@ -279,7 +280,7 @@ class Source:
         """Returns the function that records the basis of a read of `value`, unless it may be uncommitted."""
 
         def note(incarnation: bytes, t: int) -> None:
-            if not (self.tx or value.speculated):
+            if incarnation and not (value.transaction.writes or value.speculated):
                 self.note(incarnation, t)
                 if value.read_level.HasField("linearizable"):
                     self.seen.confirmed_at[self.name] = started
@@ -302,4 +303,4 @@ def put_inputs(request: Any, args: Sequence[Any], tx: TxState | None = None) -> 
 
 
 def _identifier(entity: Any) -> Any:
-    return Keyword(entity) if isinstance(entity, str) else entity_form(entity)
+    return Keyword(entity) if isinstance(entity, str) and not entity.isdecimal() else entity_form(entity)

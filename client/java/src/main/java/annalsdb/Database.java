@@ -127,10 +127,13 @@ public final class Database implements DatabaseReader {
         return new Database(client, view, timeout, required, Basis.max(floor, basis), attempt);
     }
 
-    /** Returns a token for {@link #atLeast} that covers what the client has written or read, or "" before either. */
+    /**
+     * Returns a token for {@link #atLeast} that covers what the client has written or read, and the token of this
+     * handle. It is "" if there is nothing to cover.
+     */
     public String readToken() {
-        var seen = client.observed(name());
-        return seen == null ? "" : seen.token();
+        var basis = Basis.max(floor, client.observed(name()));
+        return basis == null ? "" : basis.token();
     }
 
     /** Makes later reads include every transaction that any client has committed so far, and returns the latest t. */
@@ -184,7 +187,7 @@ public final class Database implements DatabaseReader {
         try {
             return committed(call.unary(request));
         } catch (AnnalsException e) {
-            throw Pipeline.outcome(e, call, id);
+            throw Pipeline.outcome(data.hasTransaction() ? TxAttempt.commitError(e) : e, call, id);
         }
     }
 
@@ -352,14 +355,14 @@ public final class Database implements DatabaseReader {
     Report preview() {
         var response = call("QueryService/Speculate", SpeculateResponse.getDefaultInstance(), Map.of())
             .unary(SpeculateRequest.newBuilder().setDatabase(value()).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build());
-        attempt.advance(response.getTransactionToken());
+        finishRead(response.getIncarnation(), response.getBasisT(), response.getTransactionToken());
         return Decoder.report(response.getReportsCount() > 0 ? response.getReports(0)
             : TransactionReport.newBuilder().setT(response.getBasisT()).build());
     }
 
     private void finishRead(ByteString incarnation, long t, ByteString transactionToken) {
-        if (attempt == null) observe(incarnation, t);
-        else attempt.advance(transactionToken);
+        if (attempt != null) attempt.advance(transactionToken);
+        if (attempt == null || !attempt.hasWrites()) observe(incarnation, t); // after a write, t is provisional
     }
 
     private Rows log(LogRequest.Builder request) {

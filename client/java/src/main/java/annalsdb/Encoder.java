@@ -96,6 +96,7 @@ final class Encoder {
         if (value.hasLongValue() && value.getLongValue() >= 0) ref.setId(value.getLongValue());
         else if (value.hasKeywordValue()) ref.setIdent(value.getKeywordValue());
         else if (value.hasEdnValue()) ref.setEdn(value.getEdnValue());
+        else if (value.getStringValue().matches("[0-9]{1,19}")) ref.setId(Long.parseUnsignedLong(value.getStringValue()));
         else if (pair.size() == 2 && pair.get(0).hasKeywordValue()) {
             ref.getLookupBuilder().setAttribute(pair.get(0).getKeywordValue()).setValue(pair.get(1));
         } else {

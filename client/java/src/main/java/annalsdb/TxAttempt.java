@@ -41,6 +41,15 @@ final class TxAttempt {
         }
     }
 
+    /**
+     * An earlier server drops the state of a commit, and fails to parse the empty {@code tx_data}. It has not looked up
+     * the id, which a newer server may have committed.
+     */
+    static AnnalsException commitError(AnnalsException e) {
+        boolean dropped = e.code().equals("EDN_UNEXPECTED_EOF") && e.field().equals("tx_data");
+        return dropped ? (AnnalsException) unsupported().initCause(e) : e;
+    }
+
     /** Runs a read, which calls {@link #state} and then {@link #advance}. */
     <T> T read(Supplier<T> read) {
         return whileActive(() -> {
@@ -59,6 +68,10 @@ final class TxAttempt {
 
     TransactionState state() {
         return state.build();
+    }
+
+    boolean hasWrites() {
+        return state.getWritesCount() > 0;
     }
 
     void advance(ByteString token) {
@@ -80,7 +93,7 @@ final class TxAttempt {
             lock.unlock();
         }
         if (failure != null) throw failure;
-        if (state.getWritesCount() > 0) commit(database);
+        if (hasWrites()) commit(database);
         return result;
     }
 
@@ -88,9 +101,7 @@ final class TxAttempt {
         try {
             report = database.commit(Pipeline.newId(), TransactionData.newBuilder().setTransaction(state).build());
         } catch (AnnalsException e) {
-            // An earlier server drops the state, and then fails to parse the empty `tx_data`.
-            boolean dropped = e.code().equals("EDN_UNEXPECTED_EOF") && e.field().equals("tx_data");
-            failure = dropped ? (AnnalsException) unsupported().initCause(e) : e;
+            failure = e.code().equals("UNKNOWN_OUTCOME") ? inDoubt(e) : e;
             throw failure;
         }
     }
@@ -107,6 +118,13 @@ final class TxAttempt {
         } finally {
             lock.unlock();
         }
+    }
+
+    /** Replaces the usual hint, because the caller cannot resend this commit. */
+    private static AnnalsException inDoubt(AnnalsException e) {
+        var failure = new Failure("unavailable", e.code(), "the transaction may have been committed",
+            "check whether its writes are in the database before you run it again", e.details(), "", "");
+        return (AnnalsException) failure.exception().initCause(e);
     }
 
     private static AnnalsException unsupported() {

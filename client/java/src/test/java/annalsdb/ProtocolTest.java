@@ -27,6 +27,7 @@ final class ProtocolTest {
     private static final List<?> WRITE = List.of(Annals.patch(1, Map.of("a/b", Optional.empty())));
     private static final Object CONFLICT = error("conflict", "TX_CONFLICT", "attribute", ":a/b");
     private static final Object BROKEN = error("unavailable", "UNREACHABLE");
+    private static final Object DROPPED = error("incorrect", "EDN_UNEXPECTED_EOF", "field", "tx_data");
     private static final Object COMMITTED = TransactResponse.newBuilder()
         .setReport(TransactionReport.newBuilder().setIncarnation(INCARNATION).setT(7)).build();
 
@@ -45,6 +46,8 @@ final class ProtocolTest {
             for (var test : List.<Consumer<ProtocolTest>>of(ProtocolTest::aRetryHasANewStateAndId,
                 ProtocolTest::aBrokenResultStartsOver, ProtocolTest::aFailedReadAbortsEvenIfCaught,
                 ProtocolTest::onlyOwnConflictsAreRetried, ProtocolTest::anEarlierServerIsUnsupported,
+                ProtocolTest::aResendToAnEarlierServerIsInDoubt, ProtocolTest::onlyCommittedBasesEnterTheSession,
+                ProtocolTest::aReissuedTokenNeverGoesBackwards,
                 ProtocolTest::concurrentReadsChainTheirTokens, ProtocolTest::aTxCannotEscape,
                 ProtocolTest::aReadTokenStaysInItsHandle, ProtocolTest::readLevelsIncludeOwnWrites)) {
                 var fixture = new ProtocolTest(certificates.profile());
@@ -73,12 +76,22 @@ final class ProtocolTest {
     }
 
     private void aBrokenResultStartsOver() {
-        var header = ReadResponse.newBuilder();
-        header.getHeaderBuilder().setIncarnation(INCARNATION).setBasisT(9);
-        server.respond(header.build(), row(1), BROKEN).respond(header.build(), row(1), row(2), trailer("a"));
+        var header = header(INCARNATION, 9);
+        server.respond(header, row(1), BROKEN).respond(header, row(1), row(2), trailer("a"));
         equal(db.runTransaction(tx -> tx.query("q")).stream().map(row -> row.get(0)).toList(), List.of(1L, 2L));
         equal(server.sent(ReadRequest.class), server.sent(ReadRequest.class));
-        equal(db.readToken(), "");
+    }
+
+    private void onlyCommittedBasesEnterTheSession() {
+        server.respond(header(INCARNATION, 9), trailer("a")).respond(header(ByteString.EMPTY, 11), trailer("b"));
+        db.runTransaction(tx -> List.of(tx.query("q"), tx.query("q")));
+        equal(db.readToken(), HEX + ".9");
+        server.respond(header(INCARNATION, 10), trailer("a")).respond(CONFLICT);
+        fails("TX_CONFLICT", () -> db.runTransaction(tx -> {
+            tx.transact(WRITE);
+            return tx.query("q");
+        }, Duration.ZERO));
+        equal(db.readToken(), HEX + ".9");
     }
 
     private void aFailedReadAbortsEvenIfCaught() {
@@ -107,8 +120,14 @@ final class ProtocolTest {
     private void anEarlierServerIsUnsupported() {
         server.respond(row(1), trailer(""));
         fails("UNSUPPORTED", () -> db.runTransaction(ProtocolTest::readAndWrite));
-        server.respond(trailer("a")).respond(error("incorrect", "EDN_UNEXPECTED_EOF", "field", "tx_data"));
+        server.respond(trailer("a")).respond(DROPPED);
         fails("UNSUPPORTED", () -> db.runTransaction(ProtocolTest::readAndWrite));
+    }
+
+    private void aResendToAnEarlierServerIsInDoubt() {
+        server.respond(trailer("a")).respond(BROKEN).respond(DROPPED);
+        var error = fails("UNKNOWN_OUTCOME", () -> db.runTransaction(ProtocolTest::readAndWrite));
+        equal(error.hint().toString().contains("before you run it again"), true);
     }
 
     private void concurrentReadsChainTheirTokens() {
@@ -149,6 +168,14 @@ final class ProtocolTest {
         }
     }
 
+    private void aReissuedTokenNeverGoesBackwards() {
+        equal(db.atLeast(HEX + ".9").readToken(), HEX + ".9");
+        client.observe("db", INCARNATION, 7);
+        equal(db.atLeast(HEX + ".9").readToken(), HEX + ".9");
+        equal(db.atLeast(HEX + ".3").readToken(), HEX + ".7");
+        equal(db.atLeast("cd".repeat(16) + ".9").readToken(), HEX + ".7");
+    }
+
     private void readLevelsIncludeOwnWrites() {
         equal(read(client.withReadLevel(ReadLevel.LINEARIZABLE).database("db")).getReadLevel().hasLinearizable(), true);
         var recent = db.withReadLevel(ReadLevel.maxStaleness(Duration.ofHours(1)));
@@ -178,6 +205,12 @@ final class ProtocolTest {
         tx.query("q");
         tx.transact(WRITE);
         return tx;
+    }
+
+    private static ReadResponse header(ByteString incarnation, long t) {
+        var response = ReadResponse.newBuilder();
+        response.getHeaderBuilder().setIncarnation(incarnation).setBasisT(t);
+        return response.build();
     }
 
     private static ReadResponse row(long value) {

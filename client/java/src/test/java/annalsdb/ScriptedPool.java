@@ -4,13 +4,16 @@ import annalsdb.internal.ErrorDetail;
 import annalsdb.internal.SourcePlace;
 import com.google.protobuf.Any;
 import com.google.rpc.ErrorInfo;
+import io.grpc.Attributes;
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
+import io.grpc.Grpc;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
 import io.grpc.protobuf.StatusProto;
+import java.net.InetSocketAddress;
 import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
@@ -65,6 +68,11 @@ final class ScriptedPool extends Pool {
                     else if (event instanceof Runnable action) action.run();
                     else listener.onMessage((R) event);
                 }
+            }
+
+            @Override
+            public Attributes getAttributes() { // an address means that the request was sent
+                return Attributes.newBuilder().set(Grpc.TRANSPORT_ATTR_REMOTE_ADDR, new InetSocketAddress(0)).build();
             }
 
             @Override

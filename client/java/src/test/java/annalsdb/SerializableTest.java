@@ -35,6 +35,7 @@ final class SerializableTest {
             aConflictIsRetriedUntilTheDeadline(db);
             aFailureCommitsNothing(db);
             patchReplacesAndRetracts(db);
+            readsAndPatchesAcceptAnIdAsText(db);
         }
     }
 
@@ -53,6 +54,13 @@ final class SerializableTest {
         int booked = 0;
         for (var result : results) booked += result.get() ? 1 : 0;
         equal(List.of(booked, bookings(db, 1).size()), List.of(1, 1));
+    }
+
+    private static void readsAndPatchesAcceptAnIdAsText(Database db) {
+        String id = db.transact(List.of(Map.of("db/id", "b", "b/guest", "Ann"))).tempIds().get("b").toString();
+        db.transact(List.of(Annals.patch(id, Map.of("b/guest", "Bo"))));
+        equal(db.entity(id).get("b/guest"), "Bo");
+        equal(db.datoms(Index.EAVT, id).stream().count(), 1L);
     }
 
     private static void readsSeeOwnWrites(Database db) {
