@@ -117,7 +117,7 @@ def test_hints_describe_json(values):
     wrong_type = problem(values.post("transact", data=[{"v/a0": 5}]), 400, "WRONG_TYPE_FOR_ATTRIBUTE")
     assert wrong_type["hint"].startswith("send a value of the attribute's type")
     query = "[:find ?v :in $ ?e :where [?e :v/a0 ?v]]"
-    assert "#keyword" in problem(values.post("query", query=query, inputs=["v/a0"]), 400, "NOT_A_KEYWORD")["hint"]
+    assert "#keyword" in problem(values.post("query", query=query, inputs=["v/no"]), 400, "NOT_A_KEYWORD")["hint"]
 
 
 def test_a_large_id_names_the_same_entity(values):

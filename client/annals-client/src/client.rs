@@ -1,6 +1,6 @@
 //! The client and its basic calls: queries, pulls, datoms, the log, and creating and deleting databases.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Edn, Error};
@@ -11,14 +11,16 @@ use annals_wire::v1::live_service_client::LiveServiceClient;
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::value::to_edn;
 use annals_wire::{MaybeApplied, v1};
+use tonic::codegen::Bytes;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::Result;
 use crate::pool::{Pool, TRANSACTOR};
 use crate::profile::Profile;
+use crate::read_level::ReadLevel;
 use crate::results::{Results, Source};
-use crate::session_basis::SessionBasis;
+use crate::session_basis::{Basis, SessionBasis};
 use crate::trace_context::traced;
 use crate::with::With;
 
@@ -36,6 +38,17 @@ pub(crate) const ROW_FORMAT: u32 = 3;
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) level: ReadLevel,
+    /// The state of a read token.
+    pub(crate) required: Option<Arc<Basis>>,
+    /// Set in a client that makes one read of a serializable transaction.
+    pub(crate) transaction: Option<Arc<TransactionRead>>,
+}
+
+/// The state that a read of a serializable transaction sends, and the token that it receives.
+pub(crate) struct TransactionRead {
+    pub(crate) state: v1::TransactionState,
+    pub(crate) next_token: OnceLock<Bytes>,
 }
 
 pub(crate) struct Shared {
@@ -95,8 +108,7 @@ impl Client {
             Some(profile) => Pool::new(TRANSACTOR, profile.transactors.clone(), profile.tls()?),
             None => Pool::in_process(pipe.clone(), true),
         };
-        let (peers, basis) = (Pool::in_process(pipe, cluster.is_none()), SessionBasis::default());
-        Ok(Client { shared: Arc::new(Shared { peers, transactors, basis }) })
+        Ok(Client::of_pools(Pool::in_process(pipe, cluster.is_none()), transactors))
     }
 
     /// Whether this client uses only stores, and no cluster.
@@ -109,9 +121,12 @@ impl Client {
         let pool = |kind, endpoints: &[String]| {
             Pool::new(kind, endpoints.to_vec(), identity.clone()).with_bearer(bearer.clone())
         };
-        let (peers, transactors) =
-            (pool("peer server", &profile.endpoints), pool(TRANSACTOR, &profile.transactors));
-        Client { shared: Arc::new(Shared { peers, transactors, basis: SessionBasis::default() }) }
+        Client::of_pools(pool("peer server", &profile.endpoints), pool(TRANSACTOR, &profile.transactors))
+    }
+
+    fn of_pools(peers: Pool, transactors: Pool) -> Client {
+        let shared = Arc::new(Shared { peers, transactors, basis: SessionBasis::default() });
+        Client { shared, level: ReadLevel::default(), required: None, transaction: None }
     }
 
     /// Registers a callback for slow calls. Calls wait for unavailable servers; once a call has waited for a few
@@ -227,9 +242,10 @@ impl Client {
             queries(channel).pull(request).await
         })
         .await?;
-        if read.with.is_empty() {
+        if self.reads_committed(read) {
             self.shared.basis.record(database, &response.incarnation, response.basis_t);
         }
+        self.note_token(&response.transaction_token);
         response.values.iter().map(to_edn).collect()
     }
 
@@ -269,7 +285,7 @@ impl Client {
     pub(crate) fn record_database(&self, database: Option<v1::DatabaseInfo>) -> Result<v1::DatabaseInfo> {
         let database =
             database.ok_or_else(|| Error::new(Code::Internal, "the response does not include a database"))?;
-        self.shared.basis.record(&database.name, &database.incarnation, database.t);
+        self.shared.basis.record_write(&database.name, &database.incarnation, database.t);
         Ok(database)
     }
 
@@ -315,15 +331,22 @@ impl Client {
         Ok(response)
     }
 
-    /// The database value for a request: the view at the highest basis seen so far or later, or at the fixed basis of a
-    /// speculation.
+    /// Passes the token of a response to the transaction that the read is part of.
+    pub(crate) fn note_token(&self, token: &Bytes) {
+        if let Some(read) = &self.transaction {
+            read.next_token.get_or_init(|| token.clone());
+        }
+    }
+
+    /// Whether the basis of a response to `read` is a committed one.
+    pub(crate) fn reads_committed(&self, read: &Read) -> bool {
+        read.with.is_empty() && self.transaction.as_ref().is_none_or(|read| read.state.writes.is_empty())
+    }
+
+    /// The database value for a request: the view at the read level, or at the fixed basis of a speculation.
     pub(crate) fn value(&self, database: &str, read: &Read) -> v1::DatabaseValue {
-        let seen = self.shared.basis.of(database);
-        let level = match (read.with.basis_t, &seen) {
-            (Some(t), _) => Some(v1::read_level::Level::ExactlyT(t)),
-            (None, Some(seen)) => Some(v1::read_level::Level::AtLeastT(seen.t)),
-            (None, None) => None,
-        };
+        let (level, seen_incarnation) = self.level_for(database);
+        let level = read.with.basis_t.map(v1::read_level::Level::ExactlyT).or(level);
         v1::DatabaseValue {
             name: database.to_string(),
             incarnation: read.with.incarnation.clone(),
@@ -332,7 +355,8 @@ impl Client {
             with: read.with.tx_data.clone(),
             with_instant_ms: (!read.with.is_empty()).then_some(read.with.instant_ms),
             filters: read.filters.clone(),
-            seen_incarnation: seen.unwrap_or_default().incarnation,
+            seen_incarnation,
+            transaction: self.transaction.as_ref().map(|read| read.state.clone()),
             ..v1::DatabaseValue::default()
         }
     }

@@ -65,9 +65,10 @@ impl Client {
             queries(channel).entity(request).await
         })
         .await?;
-        if read.with.is_empty() {
+        if self.reads_committed(read) {
             self.shared.basis.record(database, &response.incarnation, response.basis_t);
         }
+        self.note_token(&response.transaction_token);
         response.values.iter().map(to_edn).collect()
     }
 
@@ -83,7 +84,7 @@ impl Client {
             queries(channel).db_stats(request).await
         })
         .await?;
-        if read.with.is_empty() {
+        if self.reads_committed(read) {
             self.shared.basis.record(database, &response.incarnation, response.basis_t);
         }
         Ok(response)

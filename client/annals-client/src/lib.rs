@@ -2,7 +2,7 @@
 //!
 //! A [`Client`] connects to the peer servers and transactors listed in a [`Profile`]. If a peer server fails, results
 //! resume on another one, and transactions are retried under the same id until their outcome is known. The client
-//! caches no data and evaluates nothing. It opens one HTTP/2 connection per endpoint on first use. Every call except a
+//! caches no data and evaluates nothing. It connects to each endpoint on first use. Every call except a
 //! subscription has a deadline, and dropping a [`Results`] cancels its query. Both applications and the `annals` command
 //! use this crate.
 //!
@@ -12,7 +12,8 @@
 //! [`stream`] single and pipelined transactions, [`with`] speculation, and [`mod@explain`] query plans. [`live`] has
 //! subscriptions, and [`follow`] streams the log. [`survey`], [`access`], [`activity`], [`members`] and [`storage`] are
 //! for administration. A [`Bearer`] is a credential other than a certificate. [`propagate_traces`] adds W3C trace
-//! context to every request.
+//! context to every request. [`Client::run_transaction`] runs a serializable transaction, and a [`ReadLevel`] determines
+//! how recent reads are.
 
 pub mod access;
 pub mod activity;
@@ -26,9 +27,11 @@ pub mod live;
 pub mod members;
 pub mod pool;
 pub mod profile;
+mod read_level;
 mod reconnect;
 pub mod results;
 mod round_robin;
+mod serializable;
 mod session_basis;
 pub mod storage;
 pub mod stream;
@@ -37,7 +40,7 @@ mod trace_context;
 pub mod transact;
 pub mod with;
 
-pub use annals_edn::{Code, Edn, Error, Keyword, Kind, Node};
+pub use annals_edn::{Code, Edn, Error, Keyword, Kind, Node, Subcode};
 pub use annals_transport::client::Bearer;
 pub use client::{Client, DEFAULT_TIMEOUT, Read};
 pub use database::Db;
@@ -46,7 +49,9 @@ pub use explain::Explanation;
 pub use follow::{Follow, Transaction};
 pub use live::{ConnectionState, LiveOptions, Session, Snapshot, Subject, Subscription};
 pub use profile::Profile;
+pub use read_level::ReadLevel;
 pub use results::{Results, Row};
+pub use serializable::{Committed, Tx};
 pub use stream::{Outcome, StreamOptions, TransactStream};
 pub use trace_context::propagate_traces;
 pub use transact::{Report, TxId};

@@ -1,8 +1,8 @@
 //! Connections to the endpoints of one kind of process, with failover.
 //!
 //! A [`Pool`] prefers the endpoint that responded last, which has warm caches and the open cursors, and fails over to
-//! the next one. A balanced pool uses its endpoints in round-robin order. Each endpoint has one connection, which is
-//! opened on first use and shared by all calls. A server's retry delay is observed once every endpoint has failed.
+//! the next one. A balanced pool uses its endpoints in round-robin order. Calls share one connection per endpoint,
+//! unless many streams are open. A server's retry delay is observed once every endpoint has failed.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error, Kind};
 use annals_transport::auth::{is_denial, unknown_outcome};
-use annals_transport::client::{Bearer, Pipe};
+use annals_transport::client::{Bearer, Pipe, StreamSlot};
 use annals_transport::{Backoff, ConnectOptions, Connections, TlsIdentity};
 use annals_wire::error::{asks_to_reconnect, retry_delay};
 use annals_wire::{from_status, is_broken};
@@ -262,6 +262,11 @@ impl Attempts<'_> {
     /// `CONFIG` if the profile has no endpoint of this kind, or an invalid one.
     pub fn channel(&self) -> Result<Channel> {
         self.pool.channel(self.at)
+    }
+
+    /// The channel for a stream that stays open for as long as its reader wants, and holds `slot` meanwhile.
+    pub(crate) fn stream(&self, slot: &mut StreamSlot) -> Result<Channel> {
+        self.pool.connections.for_stream(self.pool.endpoint(self.at)?, slot)
     }
 
     /// The connection that `way` returns for the current endpoint.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Kind};
 use annals_transport::Backoff;
 use annals_transport::auth::is_denial;
+use annals_transport::client::StreamSlot;
 use annals_wire::from_status;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
@@ -28,11 +29,12 @@ pub(crate) struct Reconnector {
     /// The index of the peer server of the last call that worked, and the time of its first response.
     last: Option<(usize, Instant)>,
     backoff: Backoff,
+    slot: StreamSlot,
 }
 
 impl Reconnector {
     pub(crate) fn new(client: Client) -> Reconnector {
-        Reconnector { client, last: None, backoff: BACKOFF }
+        Reconnector { client, last: None, backoff: BACKOFF, slot: StreamSlot::default() }
     }
 
     /// Repeats `call` until it succeeds. It receives the headers to send, with the current credential. `broken` is the
@@ -69,7 +71,7 @@ impl Reconnector {
             }
         }
         loop {
-            match call(attempts.channel()?, peers.authorized(traced(()))?).await {
+            match call(attempts.stream(&mut self.slot)?, peers.authorized(traced(()))?).await {
                 Ok(opened) => {
                     attempts.succeeded();
                     self.last = Some((attempts.at(), Instant::now()));

@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::time::Instant;
 
 use annals_edn::{Code, Edn, Error};
+use annals_transport::client::StreamSlot;
 use annals_wire::{Rows, from_status, v1};
 use tokio_stream::{Stream, StreamExt};
 use tonic::transport::Channel;
@@ -38,7 +39,9 @@ impl Source {
             Source::Log(request) => &request.database,
             Source::IndexPull(request) => &request.database,
         };
-        database.as_ref().is_some_and(|value| !value.with.is_empty())
+        database.as_ref().is_some_and(|value| {
+            !value.with.is_empty() || value.transaction.as_ref().is_some_and(|state| !state.writes.is_empty())
+        })
     }
 }
 
@@ -64,6 +67,7 @@ pub struct Results {
     resumed: usize,
     /// The index of the peer server that is sending the events.
     endpoint: usize,
+    slot: StreamSlot,
 }
 
 impl Results {
@@ -80,6 +84,7 @@ impl Results {
             trailer: None,
             resumed: 0,
             endpoint: 0,
+            slot: StreamSlot::default(),
         };
         results.reopen(None).await?;
         Ok(results)
@@ -144,7 +149,10 @@ impl Results {
     fn note(&mut self, event: Event) {
         match event {
             Event::Header(header) => self.header = header,
-            Event::Trailer(trailer) => self.trailer = Some(trailer),
+            Event::Trailer(trailer) => {
+                self.client.note_token(&trailer.transaction_token);
+                self.trailer = Some(trailer);
+            }
             Event::Chunk(_) | Event::Nothing => {}
         }
     }
@@ -173,7 +181,7 @@ impl Results {
             }
             let mut head = client.shared.peers.authorized(traced(()))?;
             head.set_timeout(attempts.left() + GRACE);
-            let opened = match self.source.send(attempts.channel()?, head).await {
+            let opened = match self.source.send(attempts.stream(&mut self.slot)?, head).await {
                 Ok(mut events) => match events.next().await {
                     Some(Ok(event)) => Ok((events, event)),
                     Some(Err(status)) => Err(status),

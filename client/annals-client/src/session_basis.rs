@@ -3,12 +3,13 @@
 
 use std::collections::HashMap;
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use tonic::codegen::Bytes;
 
-/// The latest basis by database name.
+/// The latest basis by database name, and when the last write was acknowledged.
 #[derive(Default)]
-pub(crate) struct SessionBasis(Mutex<HashMap<String, Basis>>);
+pub(crate) struct SessionBasis(Mutex<HashMap<String, (Basis, Option<Instant>)>>);
 
 /// A t and the incarnation that it belongs to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +21,21 @@ pub(crate) struct Basis {
 impl SessionBasis {
     /// The basis of the most recently seen database with this name.
     pub(crate) fn of(&self, name: &str) -> Option<Basis> {
-        self.0.lock().expect("the lock is never poisoned").get(name).cloned()
+        self.0.lock().expect("the lock is never poisoned").get(name).map(|(basis, _)| basis.clone())
+    }
+
+    /// The time since the last write. A state that is at most this old includes it.
+    pub(crate) fn since_write(&self, name: &str) -> Duration {
+        let written = self.0.lock().expect("the lock is never poisoned").get(name).and_then(|(_, at)| *at);
+        written.map_or(Duration::MAX, |at| at.elapsed())
+    }
+
+    /// Like [`SessionBasis::record`], for a write of this client.
+    pub(crate) fn record_write(&self, name: &str, incarnation: &Bytes, t: u64) {
+        self.record(name, incarnation, t);
+        if let Some((_, written)) = self.0.lock().expect("the lock is never poisoned").get_mut(name) {
+            *written = Some(Instant::now());
+        }
     }
 
     /// Records that `name` has reached `t`. A new incarnation replaces the old basis.
@@ -30,7 +45,7 @@ impl SessionBasis {
             return;
         }
         let mut bases = self.0.lock().expect("the lock is never poisoned");
-        let newest = bases.entry(name.to_owned()).or_default();
+        let (newest, _) = bases.entry(name.to_owned()).or_default();
         let t = if newest.incarnation == *incarnation { t.max(newest.t) } else { t };
         *newest = Basis { incarnation: incarnation.clone(), t };
     }

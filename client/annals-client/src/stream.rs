@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
 use annals_transport::auth::{is_denial, unknown_outcome};
+use annals_transport::client::StreamSlot;
 use annals_transport::{Backoff, TraceParent};
 use annals_wire::error::CANCELLED_BY;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
@@ -73,6 +74,7 @@ pub struct TransactStream {
     call: Option<Call>,
     /// The index of the peer server that handled the last call.
     endpoint: usize,
+    slot: StreamSlot,
     /// Set if a call has broken since the last response.
     broken: Option<Backoff>,
     /// Whether the transactions in flight follow a rejected one.
@@ -105,6 +107,7 @@ impl Client {
             bytes: 0,
             call: None,
             endpoint: 0,
+            slot: StreamSlot::default(),
             broken: None,
             cut: false,
             maybe_applied: false,
@@ -244,8 +247,8 @@ impl TransactStream {
             let first = std::iter::once(self.start()).chain(self.unanswered.iter().map(Sent::message));
             // Cannot fail: the channel has room for all of them, and the receiver is alive.
             first.for_each(|message| drop(requests.try_send(message)));
-            let mut service =
-                TransactServiceClient::new(attempts.channel()?).max_decoding_message_size(MESSAGE_BYTES);
+            let mut service = TransactServiceClient::new(attempts.stream(&mut self.slot)?)
+                .max_decoding_message_size(MESSAGE_BYTES);
             let request = client.shared.peers.authorized(Request::new(ReceiverStream::new(outbound)))?;
             let opened = service.transact_stream(request);
             let opened = tokio::time::timeout_at(self.deadline, opened).await;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Edn, Error, Kind};
 use annals_transport::{Connections, Transactions};
 use annals_wire::error::REQUEST_ID;
+use annals_wire::error_location::FIELD;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::{MaybeApplied, v1};
 use tonic::Request;
@@ -126,13 +127,24 @@ impl Client {
         id: TxId,
         timeout: Duration,
     ) -> Result<Report> {
+        let request = v1::TransactRequest { tx_data: tx_data.to_string(), ..v1::TransactRequest::default() };
+        self.commit(database, request, id, timeout).await
+    }
+
+    /// Commits the data of `request`.
+    pub(crate) async fn commit(
+        &self,
+        database: &str,
+        request: v1::TransactRequest,
+        id: TxId,
+        timeout: Duration,
+    ) -> Result<Report> {
         let request = v1::TransactRequest {
             database: database.to_string(),
             tx_id: id.0.to_vec().into(),
-            tx_data: tx_data.to_string(),
             timeout_ms: millis(timeout),
             answer_bytes: MESSAGE_BYTES as u32,
-            ..v1::TransactRequest::default()
+            ..request
         };
         let deadline = Instant::now() + timeout;
         let maybe_applied = &MaybeApplied::default();
@@ -149,6 +161,16 @@ impl Client {
             },
         )
         .await;
+        // A server that drops the state of a serializable transaction cannot recognize a resend of it.
+        let is_resend = |error: &Error| {
+            error.code() == Code::TransactionIdReused || (maybe_applied.remains() && has_dropped_state(error))
+        };
+        let answer = answer.map_err(|error| match request.data.is_some() && is_resend(&error) {
+            true => {
+                Error::new(Code::UnknownOutcome, "the commit was resent to a server of an earlier release")
+            }
+            false => error,
+        });
         self.committed(database, answer.map_err(|error| outcome(error, id, maybe_applied.remains()))?)
     }
 
@@ -157,7 +179,7 @@ impl Client {
         let report = response
             .report
             .ok_or_else(|| Error::new(Code::Internal, "the response does not include a report"))?;
-        self.shared.basis.record(database, &report.incarnation, report.t);
+        self.shared.basis.record_write(database, &report.incarnation, report.t);
         Report::of(report, response.replayed)
     }
 
@@ -177,6 +199,11 @@ impl Client {
         .await?;
         Ok(response.t)
     }
+}
+
+/// Whether a server has ignored the data of a commit that it does not know, and has found the text empty.
+pub(crate) fn has_dropped_state(error: &Error) -> bool {
+    error.detail(FIELD) == Some("tx_data")
 }
 
 /// Converts the error of the last attempt to `UNKNOWN_OUTCOME` if it is a timeout, or if it decides nothing and an

@@ -68,6 +68,14 @@ impl Client {
     /// The error of the first rejected transaction, with its index in the detail `with` (see [`With::locate`]), and the
     /// errors of [`Client::query`].
     pub async fn with(&self, database: &str, read: &Read) -> Result<(u64, Vec<Report>)> {
+        let (basis_t, reports) = self.speculate(database, read).await?;
+        match reports.len() == read.with.tx_data.len() {
+            true => Ok((basis_t, reports)),
+            false => Err(Error::new(Code::Internal, "the response has the wrong number of reports")),
+        }
+    }
+
+    pub(crate) async fn speculate(&self, database: &str, read: &Read) -> Result<(u64, Vec<Report>)> {
         let timeout = timeout_of(&read.options);
         let request = v1::SpeculateRequest {
             database: Some(self.value(database, read)),
@@ -79,11 +87,8 @@ impl Client {
         })
         .await?;
         self.shared.basis.record(database, &response.incarnation, response.basis_t);
+        self.note_token(&response.transaction_token);
         let reports = response.reports.into_iter().map(|report| Report::of(report, false));
-        let reports = reports.collect::<Result<Vec<Report>>>()?;
-        match reports.len() == read.with.tx_data.len() {
-            true => Ok((response.basis_t, reports)),
-            false => Err(Error::new(Code::Internal, "the response has the wrong number of reports")),
-        }
+        Ok((response.basis_t, reports.collect::<Result<_>>()?))
     }
 }

@@ -27,13 +27,24 @@ pub(crate) fn parse(data: Option<TransactionData>) -> Result<Vec<Value>> {
             form.as_seq().ok_or_else(not_forms)?.iter().map(from_edn).collect()
         }
         Data::Forms(list) => list.values,
+        Data::Transaction(_) => return Err(not_forms()),
     };
     let mut unnamed = 0;
     for (at, form) in forms.iter_mut().enumerate() {
         requested(form).map_err(|error| error.with("form", at))?;
         match &mut form.kind {
             Some(Kind::MapValue(map)) => name_entities(map, &mut unnamed),
-            Some(Kind::VectorValue(_) | Kind::ListValue(_) | Kind::TupleValue(_)) => {}
+            Some(Kind::VectorValue(list) | Kind::ListValue(list) | Kind::TupleValue(list)) => {
+                if let [operation, _, Value { kind: Some(Kind::MapValue(patch)) }] = &mut list.values[..]
+                    && name(operation) == "db/patch"
+                {
+                    // Only the maps within it are new entities.
+                    let entries = patch.keys.len();
+                    name_entities(patch, &mut unnamed);
+                    patch.keys.truncate(entries);
+                    patch.values.truncate(entries);
+                }
+            }
             _ => return Err(not_forms().with("form", at)),
         }
     }
@@ -42,12 +53,6 @@ pub(crate) fn parse(data: Option<TransactionData>) -> Result<Vec<Value>> {
 
 /// Gives a tempid to `map` and the maps within it, so that the outcome reports their ids.
 fn name_entities(map: &mut ValueMap, unnamed: &mut usize) {
-    let name = |key: &Value| match &key.kind {
-        Some(Kind::KeywordValue(name) | Kind::TextValue(name) | Kind::StringValue(name)) => {
-            name.trim_start_matches(':').to_owned()
-        }
-        _ => String::new(),
-    };
     let keys: Vec<String> = map.keys.iter().map(name).collect();
     // The values of these are maps of tempids, and not entities.
     if keys.iter().any(|key| key == "db/force-partition" || key == "db/match-partition") {
@@ -71,6 +76,15 @@ fn name_entities(map: &mut ValueMap, unnamed: &mut usize) {
         *unnamed += 1;
         map.keys.push(keyword("db/id"));
         map.values.push(string(format!("annals/{unnamed}")));
+    }
+}
+
+fn name(key: &Value) -> String {
+    match &key.kind {
+        Some(Kind::KeywordValue(name) | Kind::TextValue(name) | Kind::StringValue(name)) => {
+            name.trim_start_matches(':').to_owned()
+        }
+        _ => String::new(),
     }
 }
 

@@ -27,3 +27,8 @@ pub use functions::register_function;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/contract.md")]
 struct ContractPage;
+
+/// The same for the page on serializable transactions.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/serializable.md")]
+struct SerializablePage;

@@ -6,6 +6,7 @@
 //! novelty cannot fail.
 
 mod actor;
+mod changes;
 mod excised;
 mod filter;
 mod filtered_scan;
@@ -13,6 +14,7 @@ mod maintenance;
 mod open;
 mod point;
 mod probe;
+mod provisional;
 mod recording;
 mod restriction;
 mod statistics;
@@ -37,6 +39,7 @@ use crate::segment::Base;
 use crate::sources::schema_history::SchemaHistory;
 use crate::sources::{IndexedState, Sources};
 pub use actor::Actor;
+pub use changes::changes_everything;
 use excised::Excisions;
 pub(crate) use excised::rest_of;
 pub use filter::Filter;
@@ -58,6 +61,8 @@ pub struct Db {
     /// excisions that hide datoms permanently; `None` once an index job has removed the data
     excisions: Option<Excisions>,
     next_counter: u64,
+    /// the counters between the committed ids and the provisional ones; empty without the latter
+    skipped: std::ops::Range<u64>,
     last_instant: i64,
     /// who the functions that read this value run for
     actor: Option<Arc<Actor>>,
@@ -66,7 +71,7 @@ pub struct Db {
 }
 
 crate::thread_safe! {
-    Db: sources, filters, restriction, excisions, next_counter, last_instant, actor, recorder
+    Db: sources, filters, restriction, excisions, next_counter, skipped, last_instant, actor, recorder
 }
 
 impl Db {
@@ -84,6 +89,7 @@ impl Db {
             restriction: None,
             excisions: None,
             next_counter: options.first_counter(),
+            skipped: 0..0,
             last_instant: i64::MIN,
             actor: None,
             recorder: None,

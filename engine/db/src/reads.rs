@@ -4,8 +4,10 @@
 //! of the schema and of stored functions, and excisions, are the exceptions: those are read without being recorded. A
 //! read set may include more than was read, but never less.
 //!
-//! A [`Recorder`] collects the reads of a database value (see `Db::recorded`), and [`region`] describes index ranges.
+//! A [`Recorder`] collects the reads of a database value (see `Db::recorded`), [`region`] describes index ranges, and
+//! [`encoding`] has their bytes.
 
+mod encoding;
 mod recorder;
 mod region;
 

@@ -20,6 +20,7 @@ mod predicates;
 mod principal;
 mod refusal;
 mod resolve;
+mod sequence;
 mod settle;
 mod temp;
 #[cfg(test)]
@@ -40,6 +41,7 @@ pub use functions::{Call, Fuel, Function, Functions, NoFunctions};
 pub use guard::{Guard, WritePredicate};
 pub use limits::Limits;
 pub use principal::recorded_principal;
+pub use sequence::Sequence;
 
 /// The inputs of an evaluation, other than the database value.
 pub struct Context<'a> {

@@ -16,7 +16,7 @@ pub mod suggest;
 pub mod tree;
 pub mod writer;
 
-pub use error::{Code, Error, Kind};
+pub use error::{Code, CodeInfo, Error, Kind, Subcode};
 pub use reader::{Forms, is_name, read_all, read_one};
 pub use render::render;
 pub use tree::{Edn, Keyword, Node, Span, Symbol, Uuid};

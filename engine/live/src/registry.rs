@@ -137,7 +137,7 @@ impl<D: Definition> Registry<D> {
     pub fn jump(&mut self, db: Db, changed: Option<&[Datom]>) {
         // Everything that is stale must be so at the new basis, which may be earlier.
         let at_start = |datom: &Datom| Datom { t: T(0), ..datom.clone() };
-        let changed = changed.filter(|changed| !changed.iter().any(changes::changes_everything));
+        let changed = changed.filter(|changed| !changed.iter().any(annals_db::database::changes_everything));
         let datoms: Option<Vec<Datom>> = changed.map(|changed| changed.iter().map(at_start).collect());
         self.invalidate(datoms.as_deref(), T(0));
         self.db = db;

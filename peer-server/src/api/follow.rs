@@ -261,6 +261,8 @@ fn check_followable(database: &v1::DatabaseValue) -> Result<()> {
         ("database.read_level", "a fixed basis")
     } else if !database.with.is_empty() || !database.speculated.is_empty() {
         ("database", "speculative transactions")
+    } else if database.transaction.is_some() {
+        ("database.transaction", "a serializable transaction")
     } else {
         return Ok(());
     };

@@ -30,13 +30,14 @@ pub use annals_results::QUERY_BYTES;
 use annals_transport::Caller;
 use annals_wire::v1;
 pub use annals_wire::v1::next_request::Request as AnyRead;
+use futures_util::StreamExt;
 
 use self::context::ReadContext;
 use self::cursor::{Page, Producer, components, datoms, index_pull, log, query};
 use self::prepared::Dependencies;
 pub use self::prepared::Prepared;
-use self::request::{Resolver, point_of};
-use self::stream::{Delivery, Events, RowLimit};
+use self::request::{NextToken, Resolver, point_of};
+use self::stream::{Delivery, Event, Events, RowLimit};
 pub use self::unary::Description;
 use super::{Api, recreated};
 use crate::Result;
@@ -51,6 +52,7 @@ struct Read {
     delivery: Delivery,
     chunk_rows: u32,
     start: Start,
+    token: NextToken,
 }
 
 impl Api {
@@ -141,7 +143,8 @@ impl Api {
     /// Any error of the query.
     pub async fn count(&self, caller: &Caller, request: v1::QueryRequest) -> Result<u64> {
         let context = ReadContext::new(self, &request, caller)?;
-        let (query, resolver) = self.ask(caller, &request, &context).await?;
+        let mut resolver = context.resolver();
+        let query = self.ask(caller, &request, &context, &mut resolver).await?;
         let (job, deadline) = (resolver.job("query", request.query), context.options.deadline);
         Ok(context.delivered() + self.workers.call(job.clone(), deadline, move || query.count(&job)).await?)
     }
@@ -165,7 +168,8 @@ impl Api {
     ) -> Result<Prepared<'a, v1::ExplainResponse>> {
         let (request, analyze) = (request.query.unwrap_or_default(), request.analyze);
         let context = ReadContext::new(self, &request, caller)?;
-        let (query, mut resolver) = self.ask(caller, &request, &context).await?;
+        let mut resolver = context.resolver();
+        let query = self.ask(caller, &request, &context, &mut resolver).await?;
         if resolver.is_restricted() {
             return Err(plans_denied());
         }
@@ -186,8 +190,18 @@ impl Api {
         self.start_with(read, limit).await
     }
 
-    async fn start_with(&self, Read { job, delivery, start, .. }: Read, limit: RowLimit) -> Result<Events> {
-        self.workers.stream(job.clone(), delivery, limit, move || start(job)).await
+    async fn start_with(&self, read: Read, limit: RowLimit) -> Result<Events> {
+        let Read { job, delivery, start, mut token, .. } = read;
+        let events = self.workers.stream(job.clone(), delivery, limit, move || start(job)).await?;
+        if !token.is_needed() {
+            return Ok(events);
+        }
+        Ok(Box::pin(events.map(move |mut event| {
+            if let Ok(Event::Trailer(trailer)) = &mut event {
+                trailer.transaction_token = std::mem::take(&mut token).issue()?;
+            }
+            event
+        })))
     }
 
     async fn resolve(&self, caller: &Caller, request: AnyRead) -> Result<(Read, Dependencies)> {
@@ -205,8 +219,16 @@ impl Api {
         request: v1::QueryRequest,
     ) -> Result<(Read, Dependencies)> {
         let context = ReadContext::new(self, &request, caller)?;
-        let (query, resolver) = self.ask(caller, &request, &context).await?;
-        Ok(resolved(&context, resolver, ("query", request.query), Box::new(move |job| query.start(job))))
+        let mut resolver = context.resolver();
+        let token = resolver.join(request.database.as_ref(), false).await?;
+        let query = self.ask(caller, &request, &context, &mut resolver).await?;
+        Ok(resolved(
+            &context,
+            resolver,
+            token,
+            ("query", request.query),
+            Box::new(move |job| query.start(job)),
+        ))
     }
 
     async fn resolve_datoms(
@@ -216,12 +238,13 @@ impl Api {
     ) -> Result<(Read, Dependencies)> {
         let context = ReadContext::new(self, &request, caller)?;
         let mut resolver = context.resolver();
+        let token = resolver.join(request.database.as_ref(), false).await?;
         let db = resolver.database(request.database.as_ref()).await?;
         let index = index_of(request.index())?;
         let (components, texts) = components::of_index(&db, &request, index)?;
         let scan = datoms::Ask { index, mode: request.mode(), components, texts, window: context.window() };
         let start = move |job| datoms::Datoms::new(db, &scan, job).map(boxed);
-        Ok(resolved(&context, resolver, ("datoms", String::new()), Box::new(start)))
+        Ok(resolved(&context, resolver, token, ("datoms", String::new()), Box::new(start)))
     }
 
     async fn resolve_index_pull(
@@ -231,10 +254,11 @@ impl Api {
     ) -> Result<(Read, Dependencies)> {
         let context = ReadContext::new(self, &request, caller)?;
         let mut resolver = context.resolver();
+        let token = resolver.join(request.database.as_ref(), false).await?;
         let db = resolver.database(request.database.as_ref()).await?;
         let (Page { skip, limit, .. }, selector) = (context.window(), request.selector.clone());
         let start = move |job| index_pull::Walked::new(db, &request, (skip, limit), job).map(boxed);
-        Ok(resolved(&context, resolver, ("index-pull", selector), Box::new(start)))
+        Ok(resolved(&context, resolver, token, ("index-pull", selector), Box::new(start)))
     }
 
     async fn resolve_log(
@@ -245,6 +269,7 @@ impl Api {
     ) -> Result<(Read, Dependencies)> {
         let context = ReadContext::new(self, &request, caller)?;
         let mut resolver = context.resolver();
+        let token = resolver.join(request.database.as_ref(), false).await?;
         let db = resolver.database(request.database.as_ref()).await?;
         let start = request.start.as_ref().or(request.from.as_ref());
         let end = request.end.as_ref().or(request.to.as_ref());
@@ -253,32 +278,35 @@ impl Api {
         let (start, end) = (start.unwrap_or_default(), end.unwrap_or(T(u64::MAX)));
         let feed = feed(&db)?;
         let log = log::Log::new(db, start, end, &context.window())?.following(feed);
-        Ok(resolved(&context, resolver, ("log", String::new()), Box::new(move |_| Ok(boxed(log)))))
+        Ok(resolved(&context, resolver, token, ("log", String::new()), Box::new(move |_| Ok(boxed(log)))))
     }
 
     /// Resolves the inputs of a query.
-    async fn ask<'a>(
+    async fn ask(
         &self,
         caller: &Caller,
         request: &v1::QueryRequest,
-        context: &ReadContext<'a>,
-    ) -> Result<(query::Ask, Resolver<'a>)> {
-        let mut resolver = context.resolver();
+        context: &ReadContext<'_>,
+        resolver: &mut Resolver<'_>,
+    ) -> Result<query::Ask> {
         let planning = (&self.plans, self.workers.scheduler().limits(caller, self.limits));
-        let query = query::ask(request, &context.options, context.window(), &mut resolver, planning).await?;
-        Ok((query, resolver))
+        query::ask(request, &context.options, context.window(), resolver, planning).await
     }
 }
 
 fn resolved(
     context: &ReadContext<'_>,
     mut resolver: Resolver<'_>,
+    token: NextToken,
     (operation, text): (&'static str, String),
     start: Start,
 ) -> (Read, Dependencies) {
     let (job, mut dependencies) = (resolver.job(operation, text), resolver.take_dependencies());
     dependencies.is_volatile |= context.options.want_stats;
-    (Read { job, delivery: context.delivery(resolver), chunk_rows: context.chunk_rows, start }, dependencies)
+    (
+        Read { job, delivery: context.delivery(resolver), chunk_rows: context.chunk_rows, start, token },
+        dependencies,
+    )
 }
 
 pub(super) fn plans_denied() -> Error {

@@ -118,7 +118,7 @@ impl QueryService for Service {
         let v1::WithRequest { database, timeout_ms } = timed(request, |m| &mut m.timeout_ms);
         let response =
             self.api.speculate(&caller, v1::SpeculateRequest { database, timeout_ms, answer_bytes }).await;
-        let v1::SpeculateResponse { incarnation, basis_t, reports } = response.map_err(status_of)?;
+        let v1::SpeculateResponse { incarnation, basis_t, reports, .. } = response.map_err(status_of)?;
         reply(Ok(v1::WithResponse { incarnation, basis_t, reports }))
     }
 }

@@ -3,16 +3,19 @@
 use std::sync::Arc;
 
 use annals_db::{Db, ValueType};
-use annals_edn::{Code, Edn, Error, read_one};
+use annals_edn::{Code, Edn, Error, Node, read_one};
 use annals_query::ast::{Binding, FindElem, FindShape, Input, KeyKind, Query, ReturnMap};
 use annals_query::{Argument, Prepared, PreparedCell, Resources, parse_inputs};
 use annals_wire::v1;
 use annals_wire::v1::entity_ref::Ref;
 use annals_wire::v1::query_input::Input as Given;
-use annals_wire::value::{requested, without_schema};
+use annals_wire::value::{is_literal, requested, without_schema};
 
 use crate::texts::{Texts, placed};
 use crate::{Result, types};
+
+/// Marks an argument that was sent as a structured value, between [`argument`] and [`prepare`].
+const STRUCTURED_TAG: &str = "annals/structured";
 
 /// The main text as a query whose inputs are known: that of `known`, or else one that is parsed into `parsed`.
 ///
@@ -60,7 +63,7 @@ pub fn data(given: &v1::QueryInput, is_column: bool) -> Result<Edn> {
     }
 }
 
-/// Argument number `at` as the engine takes it, given the `form` that [`data`] returned.
+/// Argument number `at` as [`prepare`] takes it, given the `form` that [`data`] returned.
 ///
 /// # Errors
 /// A syntax error in rules or a pattern that are given as a string.
@@ -71,7 +74,12 @@ pub fn argument(input: &Input, at: usize, given: &v1::QueryInput, mut form: Edn)
             form = read_one(text)?.without_spans();
         }
     }
-    Ok(placed(form, at))
+    let is_structured = match &given.input {
+        Some(Given::Value(value)) => !is_literal(value),
+        other => matches!(other, Some(Given::Rows(_))),
+    };
+    let form = placed(form, at);
+    Ok(if is_structured && !is_code(input) { Edn::tagged(STRUCTURED_TAG, form) } else { form })
 }
 
 /// The text of an input that is given as EDN.
@@ -112,7 +120,7 @@ pub fn too_many(given: usize) -> Error {
     Error::new(Code::ArgsMismatch, message).hint("add an input to :in for each argument")
 }
 
-/// Prepares the query `text`, and assigns types to untyped arguments. Also returns whether it was cached.
+/// Prepares the query `text`, and converts its arguments to the types that it uses. Also returns whether it was cached.
 ///
 /// # Errors
 /// An error in the query or an argument. Its span is not yet relative to its text.
@@ -122,14 +130,22 @@ pub fn prepare(
     resources: Option<&Arc<Resources>>,
     arguments: &mut [Argument],
 ) -> Result<(Arc<Prepared>, bool)> {
-    let mut known = true;
+    let (mut known, mut structured) = (true, Vec::new());
+    for (at, argument) in arguments.iter_mut().enumerate() {
+        if let Argument::Form(Edn { node: Node::Tagged(tag, form), .. }) = argument
+            && tag.as_str() == STRUCTURED_TAG
+        {
+            *argument = Argument::Form(std::mem::replace(form, Edn::nil()));
+            structured.push(at);
+        }
+    }
     let prepare = || {
         known = false;
         let prepared = Prepared::new(&read_one(text)?, arguments)?;
         Ok((resources.into_iter().cloned().fold(prepared, Prepared::using), ()))
     };
     let prepared = plans.get(arguments, |()| true, prepare)?.prepared.clone();
-    types::settle(prepared.checked(), arguments)?;
+    types::convert(prepared.checked(), arguments, &structured)?;
     Ok((prepared, known))
 }
 

@@ -1,15 +1,14 @@
-//! Infers the types of a query's variables from its patterns. This gives the types of the result columns, and of
-//! untyped arguments, which take the type of the attribute that their variable is a value of.
+//! Infers the types of a query's variables from its clauses. This gives the types of the result columns here, and those
+//! of the arguments in `inputs`.
 
-use std::collections::HashSet;
+mod inputs;
+mod uses;
 
-use annals_db::{Attribute, Db, ValueType};
-use annals_edn::{Edn, Node};
-use annals_query::ast::{Binding, Clause, FindElem, Input, Pattern, SourceId, Term, VarId};
+use annals_db::{Db, ValueType};
+use annals_query::ast::{Clause, FindElem, Input, Pattern, Term, VarId};
 use annals_query::functions::Aggregate;
 use annals_query::{Argument, CheckedQuery};
-use annals_wire::db::Untyped;
-use annals_wire::value::without_schema;
+pub(crate) use inputs::convert;
 
 use crate::Result;
 
@@ -18,22 +17,7 @@ use crate::Result;
 /// # Errors
 /// If a value cannot be converted to the type of its attribute. The span is that of its argument.
 pub fn settle(checked: &CheckedQuery, arguments: &mut [Argument]) -> Result<()> {
-    let has_untyped = |argument: &Argument| matches!(argument, Argument::Form(form) if Untyped::are_in(form));
-    if !arguments.iter().any(has_untyped) {
-        return Ok(());
-    }
-    let types = Types::of(checked, arguments);
-    for (input, argument) in checked.query.inputs.iter().zip(arguments) {
-        let Argument::Form(form) = argument else { continue };
-        let resolved = match input {
-            Input::Binding(binding, _) => types.in_input(binding, form),
-            _ => types.in_value(None, form),
-        };
-        resolved.map_err(|error| error.at(form.span))?;
-        // What the binding did not reach, such as the entries of a map.
-        without_schema(form);
-    }
-    Ok(())
+    convert(checked, arguments, &[])
 }
 
 /// What is known of a query's variables.
@@ -90,82 +74,15 @@ impl<'a> Types<'a> {
         let on_database = self.databases.get(usize::from(pattern.source.0)).is_some_and(Option::is_some);
         Some(match () {
             () if !on_database => None,
-            () if is(pattern.v()) => {
-                self.attribute(pattern, None).and_then(|(_, attribute)| attribute.value_type)
-            }
+            () if is(pattern.v()) => self.value_type(pattern),
             () if is(pattern.op()) => Some(ValueType::Boolean),
             () => Some(ValueType::Ref),
         })
     }
 
-    fn in_input(&self, binding: &Binding, form: &mut Edn) -> Result<()> {
-        match binding {
-            Binding::Blank => self.in_value(None, form),
-            Binding::Scalar(var) => self.in_value(Some(*var), form),
-            Binding::Collection(var) => items(form).try_for_each(|item| self.in_value(*var, item)),
-            Binding::Tuple(vars) => self.in_tuple(vars, form),
-            Binding::Relation(vars) => items(form).try_for_each(|row| self.in_tuple(vars, row)),
-        }
-    }
-
-    fn in_tuple(&self, vars: &[Option<VarId>], form: &mut Edn) -> Result<()> {
-        let vars = vars.iter().copied().chain(std::iter::repeat(None));
-        items(form).zip(vars).try_for_each(|(item, var)| self.in_value(var, item))
-    }
-
-    fn in_value(&self, var: Option<VarId>, form: &mut Edn) -> Result<()> {
-        match var.and_then(|var| self.attribute_of(var)) {
-            Some((db, attribute)) => Untyped::of(db).in_value(Some(attribute), form),
-            None => Untyped::of(self.databases.iter().flatten().next()).in_value(None, form),
-        }
-    }
-
-    /// The attribute that a variable of an input is a value of, and its database.
-    fn attribute_of(&self, var: VarId) -> Option<(&Db, &Attribute)> {
-        // Patterns may know it by another number.
-        let twin = self.checked.given.iter().find(|given| given.given == var);
-        let var = twin.map_or(var, |given| given.resolved);
-        self.among(&self.checked.query.clauses, var, None, &mut HashSet::new())
-    }
-
-    /// `caller` is the source of a rule's body; `seen` has the arguments of rules that were looked at.
-    fn among(
-        &self,
-        clauses: &[Clause],
-        var: VarId,
-        caller: Option<SourceId>,
-        seen: &mut HashSet<(usize, usize)>,
-    ) -> Option<(&Db, &Attribute)> {
-        clauses.iter().find_map(|clause| match clause {
-            Clause::Pattern(pattern) if pattern.v() == Term::Var(var) => self.attribute(pattern, caller),
-            Clause::Not(not) => self.among(&not.clauses, var, caller, seen),
-            Clause::Or(or) => or.branches.iter().find_map(|branch| self.among(branch, var, caller, seen)),
-            Clause::Rule(call) => {
-                let source = caller.unwrap_or(call.source);
-                let at = call.args.iter().position(|arg| *arg == Term::Var(var))?;
-                let branches = &self.checked.query.rules[call.rule].branches;
-                let is_new = seen.insert((call.rule, at));
-                branches
-                    .iter()
-                    .filter(|_| is_new)
-                    .find_map(|branch| self.among(&branch.clauses, branch.head[at], Some(source), seen))
-            }
-            _ => None,
-        })
-    }
-
-    fn attribute(&self, pattern: &Pattern, caller: Option<SourceId>) -> Option<(&Db, &Attribute)> {
-        let source = if pattern.source == SourceId::CALLER { caller? } else { pattern.source };
-        let db = self.databases.get(usize::from(source.0))?.as_ref()?;
+    fn value_type(&self, pattern: &Pattern) -> Option<ValueType> {
+        let db = self.databases.get(usize::from(pattern.source.0))?.as_ref()?;
         let Term::Const(name) = pattern.a() else { return None };
-        let name = self.checked.query.constant(name).as_keyword()?;
-        Some((db, db.schema().attribute_of(name)?))
-    }
-}
-
-fn items(form: &mut Edn) -> impl Iterator<Item = &mut Edn> {
-    match &mut form.node {
-        Node::Vector(items) | Node::List(items) | Node::Set(items) => items.iter_mut(),
-        _ => [].iter_mut(),
+        db.schema().attribute_of(self.checked.query.constant(name).as_keyword()?)?.value_type
     }
 }

@@ -10,6 +10,7 @@ use annals_transport::Caller;
 use annals_transport::auth::RowPolicy;
 
 use crate::report::CommittedRequest;
+use crate::serializable::TokenSeal;
 
 /// The bits of an id that scoping keeps: the time of a UUIDv7, so that recent ids stay close together in the index.
 const TIME_BITS: u128 = !0 << 80;
@@ -23,6 +24,7 @@ pub struct Author {
     /// Whether a transaction that it committed under a policy is still found after the policy is removed. This costs a
     /// second lookup per transaction, which certificate holders are spared.
     finds_scoped: bool,
+    pub(crate) seal: TokenSeal,
 }
 
 impl Author {
@@ -37,6 +39,7 @@ impl Author {
             actor: Actor { principal: principal.id().clone(), claims: principal.claims().clone() },
             policy: caller.policy(database),
             finds_scoped: !principal.is_certificate(),
+            seal: TokenSeal::of(caller, database),
         })
     }
 
@@ -97,7 +100,7 @@ impl Author {
     #[must_use]
     pub fn of_key(principal: &str, policy: Option<RowPolicy>) -> Author {
         let actor = Actor { principal: principal.into(), claims: Arc::default() };
-        Author { actor, policy: policy.map(Arc::new), finds_scoped: true }
+        Author { actor, policy: policy.map(Arc::new), finds_scoped: true, seal: TokenSeal::default() }
     }
 }
 

@@ -14,6 +14,7 @@ use bytes::Bytes;
 
 use crate::author::Author;
 use crate::request::{DataFormat, Request};
+use crate::serializable::Writes;
 
 /// The maximum size of a transaction in the log, including the values that it supersedes. With its framing, it must fit
 /// in a Raft message, a feed frame and a log leaf, each limited to 64 MiB; a larger entry would block the cluster.
@@ -52,7 +53,6 @@ impl Evaluator<'_> {
         author: Option<&Author>,
         now_ms: i64,
     ) -> Result<Evaluated, Error> {
-        let tx_data = tx_data(value, request).map_err(|error| locate(error, request))?;
         let context = Context {
             now: now_ms,
             limits: self.limits,
@@ -60,24 +60,50 @@ impl Evaluator<'_> {
             client_id: Some(request.tx_id),
             request_hash: request.request_hash,
         };
-        let body = match author {
-            Some(author) => self.policies.transact(
-                value,
-                value,
-                &tx_data,
-                &context,
-                author.actor(),
-                author.policy(),
-                false,
-            ),
-            None => transact(value, &tx_data, &context),
+        let body = match request.is_serializable() {
+            true => self.commit(value, request, author, &context)?,
+            false => {
+                self.transact(value, request, author, &context).map_err(|error| locate(error, request))?
+            }
         };
-        let body = body.map_err(|error| locate(error, request))?;
         let encoded = body.encode();
         if encoded.len() > MAX_BODY_BYTES {
             return Err(too_large(encoded.len()));
         }
         Ok(Evaluated { after: value.apply(&body)?, body, encoded: encoded.into() })
+    }
+
+    fn transact(
+        &self,
+        value: &Db,
+        request: &Request,
+        author: Option<&Author>,
+        context: &Context<'_>,
+    ) -> Result<Arc<TxBody>, Error> {
+        let tx_data = tx_data(value, request)?;
+        let Some(author) = author else { return transact(value, &tx_data, context) };
+        self.policies.transact(value, value, &tx_data, context, author.actor(), author.policy(), false)
+    }
+
+    fn commit(
+        &self,
+        value: &Db,
+        request: &Request,
+        author: Option<&Author>,
+        context: &Context<'_>,
+    ) -> Result<Arc<TxBody>, Error> {
+        let data = v1::TransactionData::decode(request.tx_data.clone()).ok().and_then(|message| message.data);
+        let (Some(Data::Transaction(state)), Some(author)) = (data, author) else {
+            return Err(Error::new(
+                Code::InvalidArgument,
+                "a serializable transaction needs a valid state and a caller",
+            ));
+        };
+        Writes::new(self.policies, context, author.actor(), author.policy()).commit(
+            value,
+            &state,
+            &author.seal,
+        )
     }
 }
 

@@ -5,7 +5,8 @@
 //!
 //! Layout: [`Request`] is what a client sent, and [`Author`] who sent it. [`Evaluator`] turns it into datoms, [`report`]
 //! describes the commit, [`catalog`] converts the names and options of databases, and [`errors`] has shared errors.
-//! [`stream`] is the protocol of a stream of transactions, over either writer.
+//! [`stream`] is the protocol of a stream of transactions, over either writer, and [`serializable`] that of transactions
+//! with reads.
 
 mod author;
 pub mod catalog;
@@ -14,6 +15,7 @@ pub mod errors;
 mod evaluate;
 mod report;
 mod request;
+pub mod serializable;
 pub mod stream;
 
 pub use author::Author;

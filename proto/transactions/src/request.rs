@@ -8,6 +8,8 @@ use bytes::Bytes;
 
 /// The maximum size of a request's data, in bytes. The expanded transaction has separate limits.
 pub const MAX_REQUEST_BYTES: usize = 8 << 20;
+/// The first byte of an encoded `TransactionData.transaction`.
+const TRANSACTION_KEY: u8 = 3 << 3 | 2;
 
 /// A transaction as received from a client.
 #[derive(Clone, Debug)]
@@ -27,7 +29,7 @@ pub struct Request {
 pub enum DataFormat {
     /// EDN text.
     Text,
-    /// An encoded `annals.v1.ValueList`.
+    /// An encoded `annals.v1.ValueList`, or an `annals.v1.TransactionData` that commits a serializable transaction.
     Values,
 }
 
@@ -42,7 +44,16 @@ impl Request {
     /// content.
     #[must_use]
     pub fn of_values(tx_id: u128, forms: &v1::ValueList) -> Self {
-        let tx_data = Bytes::from(forms.encode_to_vec());
+        Self::of_message(tx_id, forms)
+    }
+
+    /// Whether the data is the state of a serializable transaction. Its field number does not occur in a list of values.
+    pub(crate) fn is_serializable(&self) -> bool {
+        self.format == DataFormat::Values && self.tx_data.first() == Some(&TRANSACTION_KEY)
+    }
+
+    fn of_message(tx_id: u128, message: &impl Message) -> Self {
+        let tx_data = Bytes::from(message.encode_to_vec());
         // Differs from the hash of text with the same bytes.
         let request_hash = hash(&tx_data).rotate_left(1);
         Self { tx_id, request_hash, tx_data, format: DataFormat::Values }
@@ -54,7 +65,8 @@ impl Request {
         match self.format {
             DataFormat::Text => edn_bytes(&self.tx_data),
             DataFormat::Values => {
-                let footprint = MessageType::named("ValueList").map(|of| of.footprint(&self.tx_data));
+                let name = if self.is_serializable() { "TransactionData" } else { "ValueList" };
+                let footprint = MessageType::named(name).map(|of| of.footprint(&self.tx_data));
                 footprint.map_or(0, |footprint| footprint.parsed + footprint.message + footprint.interpreted)
             }
         }
@@ -87,13 +99,14 @@ fn hash(data: &[u8]) -> u64 {
 /// `TX_ID_INVALID`; `INVALID_ARGUMENT` if both are set.
 pub fn request_of(tx_id: &[u8], text: String, data: Option<&v1::TransactionData>) -> Result<Request, Error> {
     let tx_id = tx_id_of(tx_id)?;
-    match data.and_then(|data| data.data.as_ref()) {
+    match data.and_then(|message| Some((message, message.data.as_ref()?))) {
         Some(_) if !text.is_empty() => {
             Err(Error::new(Code::InvalidArgument, "tx_data and data cannot both be set")
                 .hint("use either the text field or the typed field"))
         }
-        Some(Data::Forms(forms)) => Ok(Request::of_values(tx_id, forms)),
-        Some(Data::Edn(text)) => Ok(Request::new(tx_id, Bytes::from(text.clone()))),
+        Some((message, Data::Transaction(_))) => Ok(Request::of_message(tx_id, message)),
+        Some((_, Data::Forms(forms))) => Ok(Request::of_values(tx_id, forms)),
+        Some((_, Data::Edn(text))) => Ok(Request::new(tx_id, Bytes::from(text.clone()))),
         None => Ok(Request::new(tx_id, Bytes::from(text))),
     }
 }

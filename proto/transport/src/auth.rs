@@ -23,6 +23,7 @@ mod principal;
 mod rights;
 pub mod routes;
 mod scope;
+mod token_key;
 mod version;
 
 #[cfg(feature = "listener")]
@@ -36,5 +37,6 @@ pub use issuer::any_subject;
 pub use policy_text::{guard_policy, read_predicate, unguard_policy};
 pub use rights::RowPolicy;
 pub use scope::Scope;
+pub use token_key::TokenKey;
 pub(crate) use version::user_agent;
 pub use version::{CLUSTER_VERSION, supported_version};

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use annals_edn::{Code, Error, Kind};
+use annals_edn::{Code, Error, Kind, Subcode};
 use bytes::Bytes;
 use prost::Message;
 
@@ -115,8 +115,8 @@ struct RetryInfo {
 }
 
 /// The gRPC code for an error code. It follows from the kind, except for a few codes that have their own status.
-fn rpc_code(code: Code) -> RpcCode {
-    match (code.kind(), code) {
+fn rpc_code(kind: Kind, code: Code) -> RpcCode {
+    match (kind, code) {
         (Kind::Unavailable, _) => RpcCode::Unavailable,
         (Kind::Interrupted, Code::DeadlineExceeded) => RpcCode::DeadlineExceeded,
         (Kind::Interrupted, _) => RpcCode::Cancelled,
@@ -137,7 +137,7 @@ fn rpc_code(code: Code) -> RpcCode {
 /// The gRPC code for an error. The server does not wait for a future point in time, so that error must not be retried.
 fn rpc_code_of(error: &Error) -> RpcCode {
     let lies_ahead = error.code() == Code::BasisNotReached && error.detail(AS_OF).is_some();
-    if lies_ahead { RpcCode::OutOfRange } else { rpc_code(error.code()) }
+    if lies_ahead { RpcCode::OutOfRange } else { rpc_code(error.kind(), error.code()) }
 }
 
 /// The detail that marks a request for a view of the future.
@@ -147,7 +147,7 @@ fn to_rpc_status(error: &Error) -> RpcStatus {
     let code = rpc_code_of(error);
     let message = cut(error.message(), MESSAGE_BYTES_MAX);
     let info = ErrorInfo {
-        reason: error.code().as_str().to_owned(),
+        reason: error.code_info().name.to_owned(),
         domain: ERROR_DOMAIN.to_owned(),
         metadata: metadata(error),
     };
@@ -204,7 +204,7 @@ pub fn decode_error(encoded: Bytes) -> Error {
 
 /// The typed error detail defined by the API.
 fn detail(error: &Error) -> v1::ErrorDetail {
-    let code = v1::ErrorCode::from_str_name(&format!("ERROR_CODE_{}", error.code().as_str()));
+    let code = v1::ErrorCode::from_str_name(&format!("ERROR_CODE_{}", error.code_info().name));
     let place = error_location::of(error)
         .map(|place| v1::SourcePlace { field: cut(&place.field, NAME_BYTES_MAX).to_owned(), ..place });
     v1::ErrorDetail { code: code.unwrap_or_default().into(), place }
@@ -215,6 +215,7 @@ fn metadata(error: &Error) -> BTreeMap<String, String> {
         .details()
         .iter()
         .filter(|(name, _)| !error_location::is_location(name))
+        .filter(|(name, _)| name != Subcode::DETAIL || error.subcode().is_none())
         .take(FACTS_MAX)
         .map(|(name, value)| (name.to_string(), cut(value, FACT_BYTES_MAX).to_owned()))
         .collect();
@@ -250,9 +251,10 @@ fn ours(code: RpcCode, RpcStatus { message, details, .. }: &RpcStatus) -> Option
 
 fn from_info(code: RpcCode, message: &str, info: ErrorInfo) -> Error {
     let known = Code::from_name(&info.reason);
-    let mut error = Error::new(known.unwrap_or_else(|| nearest(code)), message);
+    let refined = Subcode::from_name(&info.reason).map(Subcode::code);
+    let mut error = Error::new(known.or(refined).unwrap_or_else(|| nearest(code)), message);
     if known.is_none() {
-        error = error.with("code", &info.reason);
+        error = error.with(Subcode::DETAIL, &info.reason);
     }
     for (name, value) in info.metadata {
         error = match name.as_str() {

@@ -35,6 +35,23 @@ pub fn from_edn(form: &Edn) -> v1::Value {
     v1::Value { kind: Some(kind(&form.node, 0)) }
 }
 
+/// Like [`from_edn`], for a request value that keeps the types that it was written with, as EDN text does.
+#[must_use]
+pub fn literal(form: &Edn) -> v1::Value {
+    let text = form.to_string();
+    // A form from another format may not survive printing, such as the symbol `true`. It is then validated as a value.
+    match !form.is_nil() && read_one(&text).is_ok_and(|read| read == *form) {
+        true => v1::Value { kind: Some(Kind::EdnValue(text)) },
+        false => from_edn(form),
+    }
+}
+
+/// Whether a whole input, component or transaction form is EDN text.
+#[must_use]
+pub fn is_literal(value: &v1::Value) -> bool {
+    matches!(value.kind, Some(Kind::EdnValue(_)))
+}
+
 /// The nil value.
 #[must_use]
 pub fn nil() -> v1::Value {

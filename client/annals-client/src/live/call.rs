@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use annals_edn::Error;
+use annals_transport::client::StreamSlot;
 use annals_wire::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,6 +19,7 @@ pub struct LiveCall {
     client: Client,
     /// The index of the peer server.
     endpoint: usize,
+    _slot: StreamSlot,
     first: Option<v1::LiveResponse>,
     responses: Streaming<v1::LiveResponse>,
 }
@@ -29,13 +31,13 @@ impl Client {
     /// # Errors
     /// As [`LiveCall::next`].
     pub async fn live_call(&self, requests: mpsc::Receiver<v1::LiveRequest>) -> Result<LiveCall> {
-        let attempts = self.shared.peers.attempts(Instant::now());
-        let (endpoint, mut service) = (attempts.at(), live_service(attempts.channel()?));
+        let (attempts, mut slot) = (self.shared.peers.attempts(Instant::now()), StreamSlot::default());
+        let (endpoint, mut service) = (attempts.at(), live_service(attempts.stream(&mut slot)?));
         let request = self.shared.peers.authorized(traced(ReceiverStream::new(requests)))?;
         match first_response(async move { service.live(request).await }).await {
             Ok((first, responses)) => {
                 attempts.succeeded();
-                Ok(LiveCall { client: self.clone(), endpoint, first: Some(first), responses })
+                Ok(LiveCall { client: self.clone(), endpoint, _slot: slot, first: Some(first), responses })
             }
             Err(status) => Err(fail_over(self, endpoint, &status).await),
         }

@@ -12,6 +12,7 @@ use super::update::{Change, Update, error_of};
 use super::{ConnectionState, LiveOptions, MAX_BYTES_IN_FLIGHT, Rows, Scope, Subject};
 use crate::Result;
 use crate::client::Client;
+use crate::session_basis::SessionBasis;
 use crate::transact::{Report, TxId, outcome};
 
 /// One session.
@@ -94,7 +95,9 @@ impl Shared {
 
     /// Applies a complete update. Consumers need the lock to see any of it, so it is atomic for them.
     pub(super) fn apply(&self, update: Update, advance: v1::LiveAdvance) -> Result<()> {
-        self.client.shared.basis.record(&self.database, &advance.incarnation, advance.basis_t);
+        let record =
+            if update.outcomes.is_empty() { SessionBasis::record } else { SessionBasis::record_write };
+        record(&self.client.shared.basis, &self.database, &advance.incarnation, advance.basis_t);
         let mut state = self.state();
         for change in update.changes {
             // A subscription that was just removed can still be mentioned.

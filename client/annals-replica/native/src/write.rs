@@ -169,6 +169,6 @@ fn text(data: Option<v1::TransactionData>) -> String {
     match data.and_then(|data| data.data) {
         Some(Data::Edn(text)) => text,
         Some(Data::Forms(forms)) => Edn::vector(forms.values.iter().flat_map(to_edn).collect()).to_string(),
-        None => String::new(),
+        Some(Data::Transaction(_)) | None => String::new(),
     }
 }

@@ -206,7 +206,7 @@ fn report(report: &Report) -> Value {
 }
 
 fn describe(error: &Error, request: &Value) -> Value {
-    let (kind, code) = (error.kind().name(), error.code().as_str());
+    let (kind, code) = (error.kind().name(), error.code_info().name);
     let request_id = error.detail("request_id");
     json!({
         "kind": kind,

@@ -1,7 +1,8 @@
 //! Recorded database values, which note every read in a read set ([`crate::reads`]).
 //!
 //! Each method of [`Db`] that returns facts records its question. Estimates are not recorded, because results do not
-//! depend on them. Every value that is derived from a recorded one records into the same read set.
+//! depend on them. Every value that is derived from a recorded one records into the same read set, unless its
+//! recorder keeps the reads under a policy apart.
 
 use std::sync::Arc;
 
@@ -18,6 +19,17 @@ impl Db {
         Db { recorder: Some(recorder), ..self.clone() }
     }
 
+    /// Returns this value as the predicates of a read policy read it; see [`Recorder::by_policy`].
+    #[must_use]
+    pub fn for_predicates(mut self) -> Db {
+        if let Some([_, predicates]) =
+            self.recorder.as_ref().and_then(|recorder| recorder.under_policy.clone())
+        {
+            self.recorder = Some(predicates);
+        }
+        self
+    }
+
     /// Whether reads are recorded. A reader should then prefer looking up keys to scanning whole attributes.
     #[must_use]
     pub fn is_recorded(&self) -> bool {
@@ -31,9 +43,9 @@ impl Db {
         }
     }
 
-    /// Records a read of the log before `end`. Only the part after the basis can change.
+    /// Records a read of the log before `end`. Only the part after the basis can change, unless a policy hides some.
     pub(super) fn record_log(&self, end: T) {
-        if end.0 > self.basis().0 + 1 {
+        if end.0 > self.basis().0 + 1 || self.is_restricted() {
             self.record_basis();
         }
     }

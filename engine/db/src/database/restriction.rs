@@ -59,6 +59,11 @@ impl Db {
     #[must_use]
     pub fn restricted(&self, restriction: Arc<dyn Restriction>) -> Db {
         let mut db = self.clone();
+        if let Some([restricted, _]) =
+            self.recorder.as_ref().and_then(|recorder| recorder.under_policy.clone())
+        {
+            db.recorder = Some(restricted);
+        }
         db.restriction = Some(match db.restriction.take() {
             Some(held) => Arc::new(Both(held, restriction)),
             None => restriction,

@@ -1,6 +1,6 @@
 //! Collects the reads of one computation, from any number of threads.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{Entities, ReadSet, Region, value_hash};
 use crate::datoms::compact_sort::CompactSort;
@@ -13,7 +13,11 @@ const FIRST_COMPACTION: usize = 4096;
 const COMPARED_LISTS: usize = 16;
 
 /// A read set under construction. Its memory is proportional to its limit at most.
-pub struct Recorder(Mutex<Reads>);
+pub struct Recorder {
+    reads: Mutex<Reads>,
+    /// where the reads of restricted values and of their predicates go, if they are kept apart
+    pub(crate) under_policy: Option<[Arc<Recorder>; 2]>,
+}
 
 #[derive(Default)]
 struct Reads {
@@ -34,7 +38,17 @@ impl Recorder {
     /// Creates a recorder. Beyond `limit` distinct keys and regions, it keeps only the attributes that are read.
     #[must_use]
     pub fn new(limit: usize) -> Recorder {
-        Recorder(Mutex::new(Reads { limit, next_compaction: FIRST_COMPACTION, ..Reads::default() }))
+        let reads = Mutex::new(Reads { limit, next_compaction: FIRST_COMPACTION, ..Reads::default() });
+        Recorder { reads, under_policy: None }
+    }
+
+    /// Creates a recorder, and two more that take over from it: for the values that a policy restricts, and for the
+    /// predicates of that policy. The last keeps only attributes.
+    #[must_use]
+    pub fn by_policy(limit: usize) -> [Arc<Recorder>; 3] {
+        let [restricted, predicates] = [limit, 0].map(|limit| Arc::new(Recorder::new(limit)));
+        let under_policy = Some([restricted.clone(), predicates.clone()]);
+        [Arc::new(Recorder { under_policy, ..Recorder::new(limit) }), restricted, predicates]
     }
 
     /// The number of keys and regions that were recorded, including duplicates.
@@ -64,8 +78,12 @@ impl Recorder {
 
     /// Records a read of the entities that have each of `values` for `attribute`.
     pub(crate) fn values<'a>(&self, attribute: AttrId, values: impl ExactSizeIterator<Item = ValueRef<'a>>) {
-        let (mut reads, count) = (self.reads(), values.len());
-        reads.values.extend(values.map(|value| (attribute, value_hash(&value))));
+        self.hashes(attribute, values.map(|value| value_hash(&value)));
+    }
+
+    pub(super) fn hashes(&self, attribute: AttrId, hashes: impl ExactSizeIterator<Item = u64>) {
+        let (mut reads, count) = (self.reads(), hashes.len());
+        reads.values.extend(hashes.map(|hash| (attribute, hash)));
         reads.grew(count);
     }
 
@@ -87,7 +105,7 @@ impl Recorder {
     }
 
     fn reads(&self) -> MutexGuard<'_, Reads> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,6 +4,7 @@
 mod call;
 mod function;
 mod map;
+mod patch;
 mod place;
 
 use annals_edn::{Code, Edn, Error, Keyword, Node};
@@ -25,7 +26,7 @@ use crate::tx::refusal::{Refusals, attribute_name};
 use crate::tx::temp::Affinity;
 
 /// The size of a datom excluding its strings, in bytes, for the size limit.
-const DATOM_BYTES: usize = 16;
+pub(super) const DATOM_BYTES: usize = 16;
 
 /// Expands `tx_data`, and adds attributes created on first use to `made`.
 ///
@@ -277,11 +278,12 @@ impl<'a> Expander<'a> {
             Partition::EXPLICIT => true,
             Partition::TX => e.counter() <= self.t.0,
             Partition::DB => e.counter() < u64::from(self.schema.next_element()),
-            _ => e.counter() < self.db.next_counter(),
+            _ => self.db.is_allocated(e),
         };
         if handed_out {
             return Ok(());
         }
+        self.db.check_not_expired(e)?;
         let message = format!("{e} is not a valid entity id in this database");
         Err(Error::new(Code::InvalidEntityId, message)
             .with("entity", e)
@@ -292,7 +294,8 @@ impl<'a> Expander<'a> {
     fn would_move_counter(&self, e: EntityId) -> bool {
         self.caller.guard.is_some()
             && !self.db.options().schema_on_write
-            && e.counter() >= self.db.next_counter()
+            && (!self.db.is_allocated(e)
+                || self.db.is_provisional(EntityId::new(Partition::USER, e.counter())))
     }
 }
 
@@ -311,7 +314,7 @@ fn slot_bytes(slot: &TupleSlot) -> usize {
     }
 }
 
-fn value_bytes(value: &Value) -> usize {
+pub(super) fn value_bytes(value: &Value) -> usize {
     match value {
         Value::String(text) | Value::Uri(text) => text.len(),
         Value::Keyword(keyword) => keyword.as_str().len(),

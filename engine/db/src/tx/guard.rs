@@ -102,7 +102,7 @@ fn denied(what: &str) -> Error {
 }
 
 /// Calls `test` with the facts of `e` that `db` shows, until it returns true.
-fn any_fact(db: &Db, e: EntityId, mut test: impl FnMut(AttrId, Value) -> bool) -> Result<bool> {
+pub(super) fn any_fact(db: &Db, e: EntityId, mut test: impl FnMut(AttrId, Value) -> bool) -> Result<bool> {
     let (mut scan, mut batch) = (db.scan(&Range::entity(e), Columns::A.with(Columns::V)), Batch::new(None));
     while scan.next(&mut batch)? {
         if (0..batch.rows).any(|row| test(AttrId(batch.a[row]), batch.v.get(row).to_value())) {

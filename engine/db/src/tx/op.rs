@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use annals_edn::Edn;
 use rustc_hash::FxHashMap;
 
 use crate::datoms::id::{AttrId, EntityId};
@@ -67,6 +68,8 @@ pub(super) struct Expanded {
     pub(super) ops: Vec<Op>,
     pub(super) temps: Temps,
     pub(super) ensures: Vec<Ensure<Subject>>,
+
+    pub(super) replaced: Replaced,
     pub(super) paths: Paths,
 }
 
@@ -95,3 +98,6 @@ pub(super) struct Resolved {
 
 /// Identity values that are not in db-before, each with a tempid that asserts it.
 pub(super) type NewKeys = FxHashMap<(AttrId, Value), Temp>;
+
+/// The sets that are patched, each with the position of its patch and the new values.
+pub(super) type Replaced = FxHashMap<(EntityId, AttrId), (Place, Edn)>;

@@ -7,7 +7,7 @@ mod upsert;
 use std::sync::Arc;
 
 use annals_edn::{Code, Error, Keyword};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Result;
 use crate::database::Db;
@@ -17,7 +17,9 @@ use crate::datoms::value::Value;
 use crate::schema::Attribute;
 use crate::schema::bootstrap::{self, attr, elements_beside};
 use crate::tx::Context;
-use crate::tx::op::{Ensure, Expanded, NewKeys, Object, Op, Resolved, ResolvedFact, Subject, TupleSlot};
+use crate::tx::op::{
+    Ensure, Expanded, NewKeys, Object, Op, Replaced, Resolved, ResolvedFact, Subject, TupleSlot,
+};
 use crate::tx::paths::Paths;
 use crate::tx::refusal::{Refusals, attribute_name, cycle, lookup_ref_in_list};
 use crate::tx::temp::{Affinity, Temp, Temps};
@@ -46,12 +48,26 @@ pub(super) fn resolve(db: &Db, mut expanded: Expanded, context: &Context<'_>) ->
     let own = EntityId::of_tx(T(db.basis().0 + 1));
     let tempids = named(&expanded.temps, &ids, own);
     let known = KnownTempids { ids: &ids };
-    let Expanded { ops, ensures, paths, .. } = expanded;
+    let Expanded { ops, ensures, replaced, paths, .. } = expanded;
     let mut instants = StatedInstants::new(db, context, &paths);
-    let facts = facts(ops, &known, &mut instants)?;
+    let mut facts = facts(ops, &known, &mut instants)?;
+    keep_reasserted(&mut facts, &replaced);
     let ensures = ensures.into_iter().map(|ensure| known.ensure(ensure)).collect();
     let instant = instants.finish()?;
     Ok(Resolved { facts, ensures, instant, tempids, next_counter, new_keys, paths })
+}
+
+/// A patch retracts all values of a set. This drops the retractions of those that stay.
+fn keep_reasserted(facts: &mut Vec<ResolvedFact>, replaced: &Replaced) {
+    if replaced.is_empty() {
+        return;
+    }
+    let key = |fact: &ResolvedFact| (fact.e, fact.a, fact.v.clone());
+    let asserted = facts.iter().filter(|fact| fact.added && replaced.contains_key(&(fact.e, fact.a)));
+    let kept: FxHashSet<_> = asserted.map(key).collect();
+    facts.retain(|fact| {
+        fact.added || !kept.contains(&key(fact)) || replaced[&(fact.e, fact.a)].0 != fact.place
+    });
 }
 
 /// The counter of the first new entity. If ids are allocated in the explicit partition, it skips the ids that the
@@ -141,7 +157,9 @@ struct IdMinter<'a> {
 impl<'a> IdMinter<'a> {
     fn new(db: &Db, temps: &'a mut Temps, next_counter: u64) -> Self {
         let ids = Vec::with_capacity(temps.len());
-        let default = if db.options().schema_on_write { Partition::USER } else { Partition::EXPLICIT };
+        // Any id of the explicit partition is valid, so a provisional one could not be rejected there.
+        let is_explicit = !db.options().schema_on_write && !db.has_provisional_ids();
+        let default = if is_explicit { Partition::EXPLICIT } else { Partition::USER };
         let next_element = db.schema().next_element();
         IdMinter { temps, next_counter, next_element, default, ids, near: FxHashMap::default() }
     }

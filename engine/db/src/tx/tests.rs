@@ -9,6 +9,7 @@ mod model;
 mod properties;
 mod refusals;
 mod schema;
+mod sequences;
 mod upsert;
 mod values;
 

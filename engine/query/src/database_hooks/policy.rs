@@ -5,7 +5,9 @@
 //! the caller never contain stored data.
 
 mod feed;
+mod own_writes;
 mod read;
+mod visibility;
 mod write;
 
 use std::sync::{Arc, PoisonError, RwLock, Weak};
@@ -18,7 +20,9 @@ use super::predicate::shared::SharedPredicates;
 use super::predicate::{DatomPredicate, OnFailure, States, is_transient};
 use crate::governor::weighted_cache::WeightedCache;
 pub use feed::FeedReader;
+use own_writes::OwnWrites;
 use read::ReadPolicy;
+pub use visibility::{Influence, Visibility};
 
 /// The capacity of the cache of compiled predicates.
 const CACHE_BYTES: usize = 32 << 20;
@@ -65,7 +69,8 @@ impl Default for Policies {
 impl Policies {
     /// Returns `db`, which may have any basis, view or speculation, showing only the schema and the datoms that satisfy
     /// one of the predicates in `read`. They are defined in `present` and read it as `$`. Every value that is derived
-    /// from the result is restricted too. A datom on which a predicate fails is hidden.
+    /// from the result is restricted too. A datom on which a predicate fails is hidden. For the entities that a
+    /// serializable transaction has created in `db`, `$` is `db`.
     ///
     /// # Errors
     /// `POLICY_DENIED`, without the cause, if a predicate is missing or invalid; store errors.
@@ -75,9 +80,23 @@ impl Policies {
         }
         let is_plain = present.view() == View::default() && !present.is_filtered();
         let present = if is_plain { present.acting(actor) } else { present.present().acting(actor) };
-        let bind = |predicate| self.compiled(predicate, &present)?.bind(States::of(&present), Some(actor));
-        let predicates = read.iter().map(bind).collect::<Result<_, Error>>().map_err(concealed)?;
-        Ok(db.restricted(Arc::new(ReadPolicy::new(present, predicates))))
+        let present = present.for_predicates();
+        let predicates = |state: &Db| {
+            let bind = |predicate| self.compiled(predicate, &present)?.bind(States::of(state), Some(actor));
+            read.iter().map(bind).collect::<Result<_, Error>>().map_err(concealed)
+        };
+        let committed = predicates(&present)?;
+        if !db.has_provisional_ids() {
+            return Ok(db.restricted(Arc::new(ReadPolicy::new(present, committed))));
+        }
+        let branch = db.present().acting(actor).for_predicates();
+        let written = ReadPolicy::new(branch.clone(), predicates(&branch)?);
+        Ok(db.restricted(Arc::new(OwnWrites {
+            snapshot: present.basis(),
+            committed: ReadPolicy::new(present, committed),
+            written,
+            branch,
+        })))
     }
 
     /// What the predicates in `read`, as defined in `present`, use of `actor`. Actors with the same result can read the

@@ -1,5 +1,7 @@
 //! Resolves the options, database values and arguments of a read request.
 
+mod transaction;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,6 +19,8 @@ use annals_wire::v1::read_level::Level;
 use annals_wire::v1::time_point::Point as WirePoint;
 use annals_wire::v1::transaction_data::Data;
 
+pub(super) use self::transaction::NextToken;
+use self::transaction::Transaction;
 use crate::Result;
 use crate::api::read::cursor::seal::PolicyBasis;
 use crate::api::read::policy::{Restriction, actor_of};
@@ -130,6 +134,7 @@ pub struct Resolver<'a> {
     /// The name of the first database that was resolved.
     first: String,
     speculates: bool,
+    transaction: Option<Box<Transaction>>,
     /// The request field that is being resolved.
     within: String,
 }
@@ -155,6 +160,7 @@ impl<'a> Resolver<'a> {
             held: Vec::new(),
             first: String::new(),
             speculates: false,
+            transaction: None,
             within: "database".to_owned(),
         }
     }
@@ -206,6 +212,10 @@ impl<'a> Resolver<'a> {
     pub async fn database(&mut self, wanted: Option<&v1::DatabaseValue>) -> Result<Db> {
         let unnamed = v1::DatabaseValue::default();
         let wanted = wanted.unwrap_or(&unnamed);
+        if let Some(Transaction { database, db, .. }) = self.transaction_of(wanted)? {
+            let db = self.viewed(database, db.clone(), wanted.view.as_ref()).await?;
+            return self.filtered(db, &wanted.filters);
+        }
         let (database, db) = self.committed(wanted).await?;
         let restriction = self.restriction(&database).await?;
         let transactions = transactions(wanted)?;
@@ -229,6 +239,9 @@ impl<'a> Resolver<'a> {
         let wanted = wanted.unwrap_or(&unnamed);
         if wanted.view.as_ref().is_some_and(|view| view.history) {
             return Err(Error::new(Code::InvalidView, "cannot apply a transaction to a history view"));
+        }
+        if let Some(Transaction { snapshot, db, bodies, .. }) = self.transaction_of(wanted)? {
+            return Ok((snapshot.basis().1, Speculation { db: db.clone(), bodies: bodies.clone() }));
         }
         let (database, db) = self.committed(wanted).await?;
         let (basis, restriction) = (db.basis(), self.restriction(&database).await?);

@@ -12,6 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use annals_edn::{Code, Edn, Error};
 use annals_peer::db::{Actor, Context, Db, EntityId, Limits, TxBody};
 use annals_peer::query::Datalog;
+use annals_transactions::serializable::{Snapshot, Writes};
 use annals_transport::process::memory::RequestMemory;
 use annals_wire::db::{datoms_of, tx_data};
 use annals_wire::error_location::in_field;
@@ -79,10 +80,7 @@ impl Speculator {
         let mut speculation = Speculation { db: db.fork(), bodies: Vec::with_capacity(count) };
         for (at, given) in transactions.iter().enumerate() {
             let before = &speculation.db;
-            let text = match &given.data {
-                Some(Data::Edn(text)) => Some(text.as_str()),
-                _ => None,
-            };
+            let text = text_of(given);
             // What functions will add is unknown, so the previous transaction serves as the estimate.
             let expanded = speculation.bodies.last().map_or(0, |body| body.datoms.len() * DATOM_BYTES);
             let parsed = text.map_or(0, |text| edn_bytes(text.as_bytes()));
@@ -110,13 +108,7 @@ impl Speculator {
         now: i64,
         explain: bool,
     ) -> Result<(Db, Arc<TxBody>)> {
-        let context = Context {
-            now,
-            limits: self.limits,
-            functions: &*self.functions,
-            client_id: None,
-            request_hash: 0,
-        };
+        let context = self.context(now);
         let present = self.restriction.as_ref().map_or(before, |restriction| &restriction.present);
         let policy = self.restriction.as_ref().map(Restriction::policy);
         let body =
@@ -124,7 +116,28 @@ impl Speculator {
         Ok((before.apply(&body)?, body))
     }
 
-    fn restricted(&self, speculation: Speculation) -> Result<Speculation> {
+    /// Evaluates the writes of a serializable transaction on `db`, its snapshot. They have one body together.
+    pub(super) fn preview(
+        &self,
+        db: &Db,
+        writes: &[v1::TransactionData],
+        snapshot: &Snapshot,
+    ) -> Result<Speculation> {
+        let parsed: usize = writes.iter().filter_map(text_of).map(|text| edn_bytes(text.as_bytes())).sum();
+        let datoms = parsed.min(self.limits.datoms.saturating_mul(DATOM_BYTES));
+        let _reservation = EVALUATIONS.reserve_blocking(parsed + datoms, 0)?;
+        let (context, policy) =
+            (self.context(snapshot.started_ms()), self.restriction.as_ref().map(Restriction::policy));
+        let evaluator = Writes::new(&self.plans.policies, &context, &self.actor, policy);
+        let (db, body) = evaluator.apply(db, writes, snapshot.seed(), "database.transaction")?.preview()?;
+        self.restricted(Speculation { db, bodies: vec![body] })
+    }
+
+    fn context(&self, now: i64) -> Context<'_> {
+        Context { now, limits: self.limits, functions: &*self.functions, client_id: None, request_hash: 0 }
+    }
+
+    pub(super) fn restricted(&self, speculation: Speculation) -> Result<Speculation> {
         let Some(restriction) = &self.restriction else { return Ok(speculation) };
         let db = restriction.apply(&self.plans.policies, &self.actor, speculation.db)?;
         // Not `Policies::report`, which would take a speculation on a past basis for the transaction committed at its
@@ -133,6 +146,10 @@ impl Speculator {
         let bodies = speculation.bodies.into_iter().map(report).collect::<Result<_>>()?;
         Ok(Speculation { db, bodies })
     }
+}
+
+fn text_of(given: &v1::TransactionData) -> Option<&str> {
+    if let Some(Data::Edn(text)) = &given.data { Some(text) } else { None }
 }
 
 /// The current time, in milliseconds since 1970.

@@ -247,7 +247,7 @@ impl<'a> ChunkSender<'a> {
         let stats = producer.run(self)?;
         let (row_count, elapsed_us) =
             (self.delivery.rows_before + self.rows, begun.elapsed().as_micros() as u64);
-        Ok(v1::ResultTrailer { row_count, elapsed_us, basis_t, stats })
+        Ok(v1::ResultTrailer { row_count, elapsed_us, basis_t, stats, ..v1::ResultTrailer::default() })
     }
 
     /// Sends the events so far, and switches to the queue for the rest.

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::Prepared;
 use super::cursor::places::Texts;
 use super::cursor::{self, datoms};
-use super::request::{Resolver, deadline};
+use super::request::{NextToken, Resolver, deadline};
 use crate::Result;
 use crate::api::Api;
 use crate::scheduler::Job;
@@ -60,9 +60,9 @@ impl Api {
     ) -> Result<Prepared<'a, v1::PullResponse>> {
         let (database, timeout_ms) = (request.database.take(), request.timeout_ms);
         let (pattern, max_bytes) = (request.pattern.clone(), limit(request.answer_bytes));
-        let work = move |db: &Db, job: &Job| {
-            let (incarnation, basis_t) = basis(db);
-            Ok(v1::PullResponse { incarnation, basis_t, values: cursor::query::pull(db, &request, job)? })
+        let work = move |db: &Db, job: &Job, token: NextToken| {
+            let ((incarnation, basis_t), values) = (basis(db), cursor::query::pull(db, &request, job)?);
+            Ok(v1::PullResponse { incarnation, basis_t, values, transaction_token: token.issue()? })
         };
         let hint = "pull fewer entities at once, or pull in a query, whose result is streamed";
         self.prepare_unary(caller, ("pull", pattern), database, (timeout_ms, max_bytes, hint), work).await
@@ -88,7 +88,7 @@ impl Api {
         let hint = "request fewer entities at once, or list the keys that you need";
         let (database, limits) =
             (request.database.take(), (request.timeout_ms, limit(request.answer_bytes), hint));
-        let work = move |db: &Db, job: &Job| entities(db, &request, job);
+        let work = move |db: &Db, job: &Job, token| entities(db, &request, job, token);
         self.prepare_unary(caller, ("entity", String::new()), database, limits, work).await
     }
 
@@ -140,6 +140,7 @@ impl Api {
         request: v1::SpeculateRequest,
     ) -> Result<v1::SpeculateResponse> {
         let mut resolver = Resolver::for_caller(self, caller, deadline(request.timeout_ms), None);
+        let token = resolver.join(request.database.as_ref(), true).await?;
         let (basis, speculation) = resolver.with(request.database.as_ref()).await?;
         let mut left = limit(request.answer_bytes);
         let fit = |report| {
@@ -151,6 +152,7 @@ impl Api {
             incarnation: incarnation_to_wire(speculation.db.incarnation()),
             basis_t: basis.0,
             reports: speculation.reports().into_iter().map(fit).collect(),
+            transaction_token: token.issue()?,
         })
     }
 
@@ -178,14 +180,19 @@ impl Api {
     ) -> Result<Prepared<'a, R>>
     where
         R: Message + 'static,
-        W: FnOnce(&Db, &Job) -> Result<R> + Send + 'static,
+        W: FnOnce(&Db, &Job, NextToken) -> Result<R> + Send + 'static,
     {
         let deadline = deadline(timeout_ms);
         let mut resolver = Resolver::for_caller(self, caller, deadline, None);
+        let token = resolver.join(database.as_ref(), false).await?;
         let db = resolver.database(database.as_ref()).await?;
         let job = resolver.job(operation, text);
         Ok(Prepared::new(caller, resolver.take_dependencies(), async move {
-            checked(self.workers.call(job.clone(), deadline, move || work(&db, &job)).await?, max_bytes, hint)
+            checked(
+                self.workers.call(job.clone(), deadline, move || work(&db, &job, token)).await?,
+                max_bytes,
+                hint,
+            )
         }))
     }
 }
@@ -195,7 +202,7 @@ fn basis(db: &Db) -> (Bytes, u64) {
     (incarnation_to_wire(db.incarnation()), db.basis().0)
 }
 
-fn entities(db: &Db, request: &v1::EntityRequest, job: &Job) -> Result<v1::EntityResponse> {
+fn entities(db: &Db, request: &v1::EntityRequest, job: &Job, token: NextToken) -> Result<v1::EntityResponse> {
     let (identifiers, texts) =
         cursor::query::entities(db, Texts::default(), &request.entities, &request.entity_refs)?;
     let keys = request.keys.iter().map(|text| key(text)).collect::<Result<Vec<Keyword>>>()?;
@@ -206,10 +213,16 @@ fn entities(db: &Db, request: &v1::EntityRequest, job: &Job) -> Result<v1::Entit
         job.reserve(bytes * DECODED_BYTES);
     }
     let (incarnation, basis_t) = basis(db);
-    Ok(v1::EntityResponse { incarnation, basis_t, values })
+    Ok(v1::EntityResponse { incarnation, basis_t, values, transaction_token: token.issue()? })
 }
 
-fn stats(db: &Db, job: &Job) -> Result<v1::DbStatsResponse> {
+fn stats(db: &Db, job: &Job, token: NextToken) -> Result<v1::DbStatsResponse> {
+    if token.is_needed() {
+        return Err(Error::new(
+            Code::InvalidArgument,
+            "statistics cannot be read in a serializable transaction",
+        ));
+    }
     let tally = db.tally(&|| {
         job.pace(0);
         !job.is_set()

@@ -6,7 +6,7 @@ use annals_edn::{Code, Edn, Error, Node};
 use annals_formats::edn;
 use annals_wire::error_location::in_field;
 use annals_wire::v1;
-use annals_wire::value::{from_edn, untyped_literal, untyped_text, without_schema};
+use annals_wire::value::{literal, untyped_literal, untyped_text, without_schema};
 
 use super::format::Format;
 use super::functions::Function;
@@ -80,7 +80,7 @@ impl Strings {
     /// Converts a form to a request value.
     pub fn value(self, mut form: Edn) -> Result<v1::Value> {
         self.prepare(&mut form)?;
-        Ok(from_edn(&form))
+        Ok(literal(&form))
     }
 
     /// Replaces entities with their ids, and datoms with vectors. The readers limit the depth.

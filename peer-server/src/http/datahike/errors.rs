@@ -8,7 +8,7 @@ use super::writer::map_of;
 /// The body of an error response.
 pub fn form_of(error: &Error) -> Edn {
     let mut data =
-        vec![("code", Edn::string(error.code().as_str())), ("kind", Edn::keyword(error.kind().name()))];
+        vec![("code", Edn::string(error.code_info().name)), ("kind", Edn::keyword(error.kind().name()))];
     data.extend(datahike_class(error).map(|(key, class)| (key, Edn::keyword(class))));
     data.extend(error.hint_text().map(|hint| ("hint", Edn::string(hint))));
     let mut details: Vec<(Edn, Edn)> = Vec::new();

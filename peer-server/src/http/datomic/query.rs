@@ -4,7 +4,7 @@ use annals_edn::{Edn, Node};
 use annals_formats::edn;
 use annals_wire::v1;
 use annals_wire::v1::query_input::Input;
-use annals_wire::value::from_edn;
+use annals_wire::value::literal;
 
 use super::{database, fields};
 use crate::Result;
@@ -79,7 +79,7 @@ fn flattened(query: &Edn) -> Option<Vec<&Edn>> {
 fn input(argument: &Edn) -> Result<v1::QueryInput> {
     let input = match database::is_database(argument) {
         true => Input::Database(database::value(argument)?),
-        false => Input::Value(from_edn(argument)),
+        false => Input::Value(literal(argument)),
     };
     Ok(v1::QueryInput { input: Some(input) })
 }

@@ -9,7 +9,7 @@ use annals_transport::Role;
 use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
 use annals_wire::footprint::Footprint;
 use annals_wire::v1;
-use annals_wire::value::from_edn;
+use annals_wire::value::literal;
 use bytes::Bytes;
 
 use super::token::{self, Position};
@@ -179,7 +179,7 @@ impl Body {
     }
 
     fn value(&self, key: &str) -> v1::Value {
-        self.map.get(key).map_or_else(annals_wire::value::nil, from_edn)
+        self.map.get(key).map_or_else(annals_wire::value::nil, literal)
     }
 
     fn tx_data(&self) -> Result<&[Edn]> {
@@ -212,7 +212,7 @@ fn transact(body: &Body) -> Result<Request> {
         return Err(Error::new(Code::TransactionIdInvalid, ":tx-id must be a UUID"));
     };
     let forms = body.tx_data()?;
-    let values = v1::ValueList { values: forms.iter().map(from_edn).collect() };
+    let values = v1::ValueList { values: forms.iter().map(literal).collect() };
     let request = v1::TransactRequest {
         database: name,
         incarnation,
@@ -270,7 +270,7 @@ fn datoms(body: &Body) -> Result<Request> {
     // The JavaScript client sends the components as the application gave them.
     let mut components: Vec<v1::Value> = match fields::elements(&body.map, "components")? {
         [] => keys.iter().map(|key| body.value(key)).collect(),
-        given => given.iter().map(from_edn).collect(),
+        given => given.iter().map(literal).collect(),
     };
     while components.pop_if(|last| matches!(last.kind, Some(v1::value::Kind::NilValue(_)))).is_some() {}
     scan(body, index, v1::DatomsMode::Datoms, components)
@@ -299,7 +299,7 @@ fn index_pull(body: &Body) -> Result<Request> {
         database: Some(database::value(&body.map)?),
         index: body.index()?.0.into(),
         selector: query::selector(&body.map)?,
-        start_values: fields::elements(&body.map, "start")?.iter().map(from_edn).collect(),
+        start_values: fields::elements(&body.map, "start")?.iter().map(literal).collect(),
         reverse: body.map.get("reverse").and_then(Edn::as_bool) == Some(true),
         options: Some(body.options()?),
         ..v1::IndexPullRequest::default()

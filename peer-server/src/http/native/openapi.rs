@@ -111,6 +111,7 @@ fn responses(operation: &Operation, method: &Method, details: &Details) -> Value
             let names = ["Annals-T", "Annals-Incarnation", "Annals-Next", "ETag"];
             let headers = names.map(|name| (name.to_owned(), reference("headers", name)));
             responses["200"]["headers"] = Value::Object(headers.into_iter().collect());
+            shared.push("409");
             shared.extend((method == Method::GET).then_some("304"));
         }
         Action::Create => {

@@ -98,14 +98,14 @@ impl Reading<'_> {
                 self.run(api.prepare_page(caller, request).await?, |events| self.page(events)).await
             }
             Request::Pull(request, shape) => {
-                let write = |v1::PullResponse { incarnation, basis_t, values }| {
-                    self.stream(as_events(shape, incarnation, basis_t, values))
+                let write = |v1::PullResponse { incarnation, basis_t, values, transaction_token }| {
+                    self.stream(as_events(shape, incarnation, basis_t, values, transaction_token))
                 };
                 self.run(api.prepare_pull(caller, request).await?, write).await
             }
             Request::Entity(request, shape) => {
-                let write = |v1::EntityResponse { incarnation, basis_t, values }| {
-                    self.stream(as_events(shape, incarnation, basis_t, values))
+                let write = |v1::EntityResponse { incarnation, basis_t, values, transaction_token }| {
+                    self.stream(as_events(shape, incarnation, basis_t, values, transaction_token))
                 };
                 self.run(api.prepare_entity(caller, request).await?, write).await
             }
@@ -210,13 +210,20 @@ impl Reading<'_> {
 }
 
 /// The maps of entities as a result of one column.
-fn as_events(shape: ResultShape, incarnation: Bytes, basis_t: u64, values: Vec<v1::Value>) -> Events {
+fn as_events(
+    shape: ResultShape,
+    incarnation: Bytes,
+    basis_t: u64,
+    values: Vec<v1::Value>,
+    transaction_token: Bytes,
+) -> Events {
     let columns = vec![v1::ColumnInfo { name: "entity".to_owned(), r#type: String::new() }];
     let header =
         v1::ResultHeader { shape: shape.into(), columns, incarnation, basis_t, ..Default::default() };
     let row_count = values.len() as u32;
     let columns = vec![v1::Column { kind: Some(v1::column::Kind::Values(v1::ValueList { values })) }];
     let chunk = v1::Chunk { row_count, columns, ..v1::Chunk::default() };
-    let events = [Event::Header(header), Event::Chunk(chunk), Event::Trailer(v1::ResultTrailer::default())];
+    let trailer = v1::ResultTrailer { transaction_token, ..Default::default() };
+    let events = [Event::Header(header), Event::Chunk(chunk), Event::Trailer(trailer)];
     Box::pin(stream::iter(events.map(Ok)))
 }

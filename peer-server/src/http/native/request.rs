@@ -109,6 +109,10 @@ fn from_parts<T>(
     parameters.check_required()?;
     let places = Places::new(&parameters, body);
     let format = Format::of(head, operation, &mut parameters)?;
+    if parameters.has("transaction") && !matches!(format.media_type, JSON | EDN) {
+        let error = invalid(format!("{} has no place for the token of a transaction", format.media_type));
+        return Err(error.hint("use the format json or edn").with("field", "format"));
+    }
     Ok(Translated { request: translate(&mut parameters)?, format, places })
 }
 

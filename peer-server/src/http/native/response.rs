@@ -6,6 +6,8 @@ pub(super) mod rows;
 
 use annals_edn::Edn;
 use annals_transport::front_end::Response;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderName, HeaderValue};
 use uuid::Uuid;
 
@@ -45,6 +47,11 @@ pub(super) fn set_header(response: &mut Response, name: HeaderName, value: Strin
     if let Ok(value) = HeaderValue::try_from(value) {
         response.headers_mut().insert(name, value);
     }
+}
+
+/// The field with the token of a serializable transaction, if there is one.
+pub(super) fn transaction_field(token: &[u8]) -> Option<(&'static str, Edn)> {
+    (!token.is_empty()).then(|| ("transaction", Edn::string(URL_SAFE_NO_PAD.encode(token))))
 }
 
 /// A t, a count or an entity id.

@@ -13,7 +13,7 @@ use super::request::{Translated, messages, translated};
 use super::response::format::{Format, Syntax};
 use super::response::problem::TX_ID;
 use super::response::rows::Items;
-use super::response::{Basis, count, or_nil, uuid};
+use super::response::{Basis, count, or_nil, transaction_field, uuid};
 use crate::Result;
 use crate::api::Api;
 use crate::http::buffering::whole;
@@ -26,11 +26,16 @@ pub(super) async fn transact(api: &Api, mut exchange: Exchange, target: Target) 
     let id = idempotency_key(exchange.head())?.unwrap_or_else(Uuid::now_v7);
     let Target { operation, database, .. } = target;
     let Translated { request, format, places } = translated(&mut exchange, operation, move |parameters| {
+        let mut data = parameters.take("data", Argument::transaction)?;
+        if let Some(mut state) = messages::transaction(parameters)? {
+            state.writes.extend(data);
+            data = Some(v1::TransactionData { data: Some(v1::transaction_data::Data::Transaction(state)) });
+        }
         Ok(v1::TransactRequest {
             database,
             incarnation: messages::incarnation(parameters)?,
             tx_id: Bytes::copy_from_slice(id.as_bytes()),
-            data: parameters.take("data", Argument::transaction)?,
+            data,
             timeout_ms: messages::timeout_ms(parameters)?,
             omit_datoms: parameters.take("omit_datoms", Argument::boolean)?.unwrap_or_default(),
             ..v1::TransactRequest::default()
@@ -50,16 +55,19 @@ pub(super) async fn speculate(api: &Api, mut exchange: Exchange, target: Target)
     let Translated { request: (request, omit_datoms), format, places } =
         translated(&mut exchange, operation, move |parameters| {
             let mut database = messages::database(database, parameters)?;
-            database.speculated.extend(parameters.take("data", Argument::transaction)?);
+            let earlier =
+                database.transaction.as_mut().map_or(&mut database.speculated, |state| &mut state.writes);
+            earlier.extend(parameters.take("data", Argument::transaction)?);
             let timeout_ms = messages::timeout_ms(parameters)?;
             let request = v1::SpeculateRequest { database: Some(database), timeout_ms, answer_bytes: 0 };
             Ok((request, parameters.take("omit_datoms", Argument::boolean)?.unwrap_or_default()))
         })
         .await?;
     let response = api.speculate_whole(exchange.caller()?, request).await;
-    let mut report = response.map_err(|error| places.locate(error))?.reports.pop().unwrap_or_default();
+    let mut response = response.map_err(|error| places.locate(error))?;
+    let mut report = response.reports.pop().unwrap_or_default();
     report.datoms.take_if(|_| omit_datoms);
-    respond(format, report, Vec::new()).await
+    respond(format, report, transaction_field(&response.transaction_token).into_iter().collect()).await
 }
 
 pub(super) async fn status(api: &Api, mut exchange: Exchange, target: Target) -> Result<Response> {

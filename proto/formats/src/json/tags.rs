@@ -74,11 +74,12 @@ pub fn attribute_value(form: Edn) -> Result<Edn, Error> {
 /// # Errors
 /// If the form is not an identifier, and as [`value`].
 pub fn entity(form: Edn) -> Result<Edn, Error> {
-    let error = |what: &str| malformed(format!("{what} is not a valid entity identifier")).at(form.span);
     match &form.node {
-        Node::Str(text) if text.parse::<u64>().is_ok() => {
-            Err(error(&format!("the string {:?}", excerpt(text)))
-                .hint("write an id as a number, or as {\"#long\": \"…\"} if it is large"))
+        Node::Str(text) if text.parse::<u64>().is_ok() => replacing(&form, syntax::long(text)),
+        Node::Map(entries)
+            if let Some((_, id)) = entries.iter().find(|(key, _)| key.as_str() == Some("db/id")) =>
+        {
+            entity(id.clone())
         }
         Node::Str(_) => name(form),
         Node::Vector(_) => lookup_ref(form),
@@ -118,7 +119,9 @@ fn operation(parts: Vec<Edn>) -> Result<Vec<Edn>, Error> {
         operation.as_keyword().map(Keyword::as_str),
         Some("db/add" | "db/retract" | "db/cas" | "db.fn/cas")
     );
+    let is_patch = operation.as_keyword().is_some_and(|name| name.as_str() == "db/patch");
     let arguments = parts.enumerate().map(|(at, part)| match at {
+        1 if is_patch => in_entity(part),
         1 if has_attribute => name(part),
         _ => attribute_value(part),
     });

@@ -89,10 +89,7 @@ fn an_invalid_value_is_located() {
             (r##"{"#keyword": "a] [:b"}"##, "invalid keyword", r#""a] [:b""#),
         ],
     );
-    check(
-        json::entity,
-        &[(r#""17""#, "#long", r#""17""#), ("1.5", "a double", "1.5"), ("[1]", "lookup", "[1]")],
-    );
+    check(json::entity, &[("1.5", "a double", "1.5"), ("[1]", "lookup", "[1]")]);
     check(json::transaction_form, &[(r#""db/add""#, "an object or an array, not a string", r#""db/add""#)]);
 }
 

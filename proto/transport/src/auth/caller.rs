@@ -13,6 +13,7 @@ use super::principal::Principal;
 use super::rights::RowPolicy;
 use super::routes::{Access, Route, ScopeRule};
 use super::scope::{Scope, role_missing};
+use super::token_key::TokenKey;
 use super::{claims, forwarding};
 use crate::context::{RequestContext, RequestId};
 
@@ -117,6 +118,27 @@ impl Caller {
         let mut hash = [0; 16];
         hash.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
         hash
+    }
+
+    /// Like [`Caller::rights_hash`], but it also covers what the principal can write. `None` if it has no policy for
+    /// `database`. It does not depend on the route.
+    #[must_use]
+    pub fn policy_hash(&self, database: &str) -> Option<[u8; 16]> {
+        let policy = self.principal.policy(Role::Writer, database)?;
+        let write: Vec<String> = policy.write.iter().map(ToString::to_string).collect();
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&self.rights_hash(database));
+        write
+            .iter()
+            .chain(&policy.functions)
+            .for_each(|text| _ = hasher.update(text.as_bytes()).update(&[0]));
+        hasher.finalize().as_bytes().first_chunk().copied()
+    }
+
+    /// The key that seals this caller's tokens, if its server has a token secret.
+    #[must_use]
+    pub fn token_key(&self) -> Option<TokenKey> {
+        self.access.as_ref()?.token_secret().map(TokenKey::new)
     }
 
     /// The caller of a message that names `forwarded` as its caller, under the current rules. If that is empty, it is

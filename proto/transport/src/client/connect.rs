@@ -51,7 +51,8 @@ impl ConnectOptions {
             keepalive_interval: Duration::from_secs(2),
             keepalive_timeout: Duration::from_secs(5),
             stream_window_bytes: 1 << 20,
-            connection_window_bytes: 4 << 20,
+            // Unread streams must not use up the window of the others.
+            connection_window_bytes: 128 << 20,
         }
     }
 

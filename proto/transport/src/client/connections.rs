@@ -1,7 +1,7 @@
 //! A cache of channels by endpoint. Each is opened on first use and shared by all calls.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use annals_edn::Error;
@@ -14,6 +14,12 @@ use crate::tls::TlsIdentity;
 
 /// A younger channel is not replaced, so that calls that fail together open one new connection.
 const MIN_AGE: Duration = Duration::from_millis(250);
+/// The maximum number of long streams on one connection. A server allows 128 calls, so the rest is left for short ones.
+const MAX_STREAMS: usize = 96;
+
+/// The room of one stream on a connection. Dropping it releases the room.
+#[derive(Default)]
+pub struct StreamSlot(Option<Arc<Channel>>);
 
 /// Channels by endpoint.
 pub struct Connections {
@@ -25,9 +31,9 @@ pub struct Connections {
     open: Mutex<HashMap<String, Connection>>,
 }
 
-#[derive(Clone)]
 struct Connection {
-    channel: Channel,
+    /// The first serves all short calls. Each is shared with the slots of its streams.
+    channels: Vec<Arc<Channel>>,
     transactions: Transactions,
     created: Instant,
 }
@@ -55,7 +61,25 @@ impl Connections {
     /// # Errors
     /// [`Code::Config`](annals_edn::Code::Config) if the endpoint is invalid.
     pub fn to(&self, endpoint: &str) -> Result<Channel, Error> {
-        self.connection(endpoint).map(|connection| connection.channel)
+        self.with_connection(endpoint, |connection| Channel::clone(&connection.channels[0]))
+    }
+
+    /// A channel to `endpoint` with room for a long stream, which `slot` then holds. Another connection is opened if
+    /// there is none.
+    ///
+    /// # Errors
+    /// As [`Connections::to`].
+    pub fn for_stream(&self, endpoint: &str, slot: &mut StreamSlot) -> Result<Channel, Error> {
+        self.with_connection(endpoint, |Connection { channels, .. }| {
+            let at = channels
+                .iter()
+                .position(|channel| Arc::strong_count(channel) <= MAX_STREAMS)
+                .unwrap_or(channels.len());
+            if at == channels.len() {
+                channels.push(Arc::new(self.connect(endpoint)?));
+            }
+            Ok(Channel::clone(slot.0.insert(channels[at].clone())))
+        })?
     }
 
     /// A new channel to each IP address of `endpoint`, for a name that stands for several servers. They are not cached.
@@ -74,7 +98,7 @@ impl Connections {
     /// # Errors
     /// As [`Connections::to`].
     pub fn transactions(&self, endpoint: &str) -> Result<Transactions, Error> {
-        self.connection(endpoint).map(|connection| connection.transactions)
+        self.with_connection(endpoint, |connection| connection.transactions.clone())
     }
 
     /// Makes the next call to `endpoint` open a new connection, which may reach another server. Calls in flight
@@ -84,18 +108,26 @@ impl Connections {
         open.retain(|known, connection| known != endpoint || connection.created.elapsed() < MIN_AGE);
     }
 
-    fn connection(&self, endpoint: &str) -> Result<Connection, Error> {
+    fn with_connection<R>(
+        &self,
+        endpoint: &str,
+        take: impl FnOnce(&mut Connection) -> R,
+    ) -> Result<R, Error> {
         let mut open = self.open.lock().expect("no holder of the channels panics");
-        if let Some(connection) = open.get(endpoint) {
-            return Ok(connection.clone());
+        if let Some(connection) = open.get_mut(endpoint) {
+            return Ok(take(connection));
         }
-        let channel = match &self.pipe {
-            Some(pipe) => pipe.channel(),
-            None => connect_for(self.traffic, endpoint, &self.identity, &self.options)?,
-        };
+        let channel = self.connect(endpoint)?;
         let transactions = Transactions::over(channel.clone());
-        let connection = Connection { channel, transactions, created: Instant::now() };
-        open.insert(endpoint.to_owned(), connection.clone());
-        Ok(connection)
+        let connection =
+            Connection { channels: vec![Arc::new(channel)], transactions, created: Instant::now() };
+        Ok(take(open.entry(endpoint.to_owned()).or_insert(connection)))
+    }
+
+    fn connect(&self, endpoint: &str) -> Result<Channel, Error> {
+        match &self.pipe {
+            Some(pipe) => Ok(pipe.channel()),
+            None => connect_for(self.traffic, endpoint, &self.identity, &self.options),
+        }
     }
 }

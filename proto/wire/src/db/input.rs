@@ -11,7 +11,7 @@ use crate::rows::{Cell, Rows};
 use crate::v1;
 use crate::v1::entity_ref::Ref;
 use crate::v1::transaction_data::Data;
-use crate::value::{check_keyword, check_symbol, invalid, requested};
+use crate::value::{check_keyword, check_symbol, invalid, is_literal, requested};
 
 /// Converts transaction data to a form. The schema of `db` determines the types of untyped values.
 ///
@@ -22,11 +22,12 @@ pub fn tx_data(db: &Db, given: &v1::TransactionData) -> Result<Edn, Error> {
         Some(Data::Edn(text)) => read_one(text),
         Some(Data::Forms(forms)) => {
             let read = |(at, form)| requested(form).map_err(|error| error.with("form", at));
+            let resolver = Untyped::of(db).converting(!forms.values.iter().any(is_literal));
             let mut forms = forms.values.iter().enumerate().map(read).collect::<Result<Vec<Edn>, Error>>()?;
-            Untyped::of(db).in_forms(&mut forms)?;
+            resolver.in_forms(&mut forms)?;
             Ok(Edn::vector(forms))
         }
-        None => {
+        Some(Data::Transaction(_)) | None => {
             Err(Error::new(Code::InvalidArgument, "transaction data is missing or in an unsupported format")
                 .hint("set the edn or forms field of TransactionData"))
         }
@@ -43,12 +44,15 @@ pub fn entity(db: &Db, given: &v1::EntityRef) -> Result<Edn, Error> {
         Some(Ref::Id(id)) => {
             Err(Error::new(Code::InvalidEntityId, format!("{id} exceeds the maximum entity id")))
         }
+        Some(Ref::Ident(name)) if let Some(e) = Untyped::of(db).spelled_id(name) => {
+            Ok(Edn::long(e.as_long()))
+        }
         Some(Ref::Ident(name)) => check_keyword(name).map(|()| Edn::keyword(name.as_str())),
         Some(Ref::Lookup(v1::LookupRef { attribute, value })) => {
             check_keyword(attribute)?;
             let value = value.as_ref().ok_or_else(|| invalid("lookup ref", "missing value"))?;
             let mut parts = vec![Edn::keyword(attribute.as_str()), requested(value)?];
-            Untyped::of(db).in_lookup_ref(&mut parts)?;
+            Untyped::of(db).converting(!is_literal(value)).in_lookup_ref(&mut parts)?;
             Ok(Edn::vector(parts))
         }
         Some(Ref::Edn(text)) => read_one(text),
@@ -69,7 +73,7 @@ pub fn components(
 ) -> Result<Vec<Edn>, Error> {
     let read = |(at, value)| requested(value).map_err(|error| error.with("component", at + 1));
     let mut forms = given.iter().enumerate().map(read).collect::<Result<Vec<Edn>, Error>>()?;
-    Untyped::of(db).in_components(&mut forms, attribute, values)?;
+    Untyped::of(db).converting(!given.iter().any(is_literal)).in_components(&mut forms, attribute, values)?;
     Ok(forms)
 }
 

@@ -3,7 +3,8 @@
 //!
 //! The value of an attribute is converted to the attribute's type. An untyped string in the position of an attribute or
 //! an operation is a keyword, and one in the position of an entity is a tempid or an ident. Any other value gets its
-//! natural type. Forms are modified in place, in linear time.
+//! natural type. With [`Untyped::converting`], values of another type are converted too, where that is possible. Forms are
+//! modified in place, in linear time.
 //!
 //! Resolution reads only the schema and its idents, which no policy hides. It never reads a datom.
 
@@ -16,7 +17,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use annals_db::identify::{keyword, slot_types};
-use annals_db::{Attribute, Cardinality, Db, EntityId, ValueType};
+use annals_db::{Attribute, Cardinality, Db, EntityId, Partition, ValueType};
+use annals_edn::reader::parse_uuid;
 use annals_edn::{Code, Edn, Error, Keyword, Node};
 
 use crate::value::untyped::Literal;
@@ -32,13 +34,27 @@ pub struct Untyped<'a> {
     db: Option<&'a Db>,
     /// `None` where only existing entities can be named.
     tempids: Option<&'a Tempids>,
+    converts: bool,
 }
 
 impl<'a> Untyped<'a> {
     /// Uses the schema of `db`.
     #[must_use]
     pub fn of(db: impl Into<Option<&'a Db>>) -> Untyped<'a> {
-        Untyped { db: db.into(), tempids: None }
+        Untyped { db: db.into(), tempids: None, converts: false }
+    }
+
+    /// Sets whether a string or a number that has a type is converted to that of its attribute too. One that cannot be
+    /// converted stays as it is, so it matches nothing and cannot be written.
+    #[must_use]
+    pub fn converting(self, converts: bool) -> Untyped<'a> {
+        Untyped { converts, ..self }
+    }
+
+    /// A hint on how to write a value of type `ty` as a string.
+    #[must_use]
+    pub fn notation(ty: ValueType) -> &'static str {
+        scalars::notation(ty)
     }
 
     /// Whether a form contains an untyped value.
@@ -59,11 +75,11 @@ impl<'a> Untyped<'a> {
     /// # Errors
     /// See [`Untyped`]. The detail `form` is the index of the form.
     pub fn in_forms(self, forms: &mut [Edn]) -> Result<(), Error> {
-        if !forms.iter().any(Untyped::are_in) {
+        if !self.converts && !forms.iter().any(Untyped::are_in) {
             return Ok(());
         }
         let tempids = Tempids::of(self, forms);
-        let untyped = Untyped { db: self.db, tempids: Some(&tempids) };
+        let untyped = Untyped { tempids: Some(&tempids), ..self };
         let resolve = |form: &mut Edn| match &mut form.node {
             Node::Map(entries) => untyped.in_entity_map(entries),
             Node::Vector(parts) | Node::List(parts) => untyped.in_operation(parts),
@@ -83,6 +99,11 @@ impl<'a> Untyped<'a> {
         attribute: usize,
         values: &Range<usize>,
     ) -> Result<(), Error> {
+        if let Some(form) = forms.get_mut(attribute)
+            && let Some(ident) = self.spelled_ident(form)
+        {
+            form.node = Node::Keyword(ident);
+        }
         let attribute = forms.get(attribute).and_then(|form| self.attribute(form));
         forms.iter_mut().enumerate().try_for_each(|(at, form)| {
             let resolved = match values.contains(&at) {
@@ -102,8 +123,11 @@ impl<'a> Untyped<'a> {
             parts.iter_mut().for_each(without_schema);
             return Ok(());
         };
+        if let Some(ident) = self.spelled_ident(attribute) {
+            attribute.node = Node::Keyword(ident);
+        }
         to_keyword(attribute);
-        Untyped::of(self.db).in_one_value(self.attribute(attribute), value)
+        Untyped { tempids: None, ..self }.in_one_value(self.attribute(attribute), value)
     }
 
     /// Resolves one or more values of `attribute`, or a value without an attribute.
@@ -113,7 +137,7 @@ impl<'a> Untyped<'a> {
     pub fn in_value(self, attribute: Option<&Attribute>, form: &mut Edn) -> Result<(), Error> {
         let is_one = |items: &[Edn]| match attribute.and_then(|attribute| attribute.value_type) {
             Some(ValueType::Tuple) => !items.iter().all(|item| item.as_seq().is_some()),
-            Some(ValueType::Ref) => self.is_lookup_ref(items),
+            Some(ValueType::Ref) => self.is_lookup_ref(items) || self.spells_lookup_ref(items),
             _ => false,
         };
         match &mut form.node {
@@ -135,6 +159,13 @@ impl<'a> Untyped<'a> {
         }
         let Some((entity, rest)) = arguments.split_first_mut() else { return Ok(()) };
         self.in_entity(entity, operation == Operation::OnExistingEntity)?;
+        if let [Edn { node: Node::Map(patch), .. }] = rest {
+            patch
+                .iter_mut()
+                .filter(|(key, _)| Key::of(key) == Key::Id)
+                .try_for_each(|(_, id)| self.in_entity(id, true))?;
+            return self.in_entity_map(patch);
+        }
         let Some((attribute, values)) = rest.split_first_mut() else { return Ok(()) };
         Untyped::of(self.db).in_entity(attribute, true)?;
         let attribute = self.attribute(attribute);
@@ -175,6 +206,11 @@ impl<'a> Untyped<'a> {
                 }
                 Ok(())
             }
+            Node::Vector(parts) | Node::List(parts) if is_many && is_ref && self.spells_lookup_ref(parts) => {
+                self.in_lookup_ref(parts)?;
+                form.node = Node::Vector(vec![form.clone()]);
+                Ok(())
+            }
             Node::Vector(items) | Node::List(items) if is_many => {
                 items.iter_mut().try_for_each(|item| self.in_entry_item(attribute, item))
             }
@@ -208,6 +244,13 @@ impl<'a> Untyped<'a> {
             {
                 slots.iter_mut().zip(types).try_for_each(|(slot, ty)| self.in_slot(attribute, ty, slot))
             }
+            (_, given)
+                if self.converts
+                    && let Some(node) = scalars::converted(ty, given, self.tempids.is_none()) =>
+            {
+                *given = node;
+                Ok(())
+            }
             _ => scalars::resolve(Some((attribute, ty)), form),
         }
     }
@@ -215,7 +258,8 @@ impl<'a> Untyped<'a> {
     /// Resolves a form without an attribute. It can contain lookup refs, and maps whose keys are attributes.
     fn in_data(self, form: &mut Edn) -> Result<(), Error> {
         match &mut form.node {
-            Node::Map(entries) => self.in_entries(entries),
+            // A function may expect other types than those of the attributes that it uses as keys.
+            Node::Map(entries) => self.converting(false).in_entries(entries),
             Node::Vector(parts) | Node::List(parts) if self.is_lookup_ref(parts) => self.in_lookup_ref(parts),
             Node::Vector(items) | Node::List(items) | Node::Set(items) => {
                 items.iter_mut().try_for_each(|item| self.in_data(item))
@@ -226,6 +270,9 @@ impl<'a> Untyped<'a> {
 
     /// Resolves an entity identifier or a nested map.
     fn in_entity(self, form: &mut Edn, must_exist: bool) -> Result<(), Error> {
+        if self.converts {
+            self.convert_entity(form, must_exist)?;
+        }
         match Literal::of(&form.node) {
             Some(Literal::Text(text)) => {
                 self.check_unambiguous(text)?;
@@ -240,6 +287,62 @@ impl<'a> Untyped<'a> {
                 _ => scalars::resolve(None, form),
             },
         }
+    }
+
+    /// Accepts an entity as a response shows it, or as a URL has it: `{:db/id n}`, or an id or an ident as a string.
+    fn convert_entity(self, form: &mut Edn, must_exist: bool) -> Result<(), Error> {
+        if (must_exist || self.tempids.is_none())
+            && let Some(id) = form.get("db/id").or_else(|| form.get("db/ident"))
+        {
+            form.node = id.node.clone();
+        }
+        let ((Node::Str(text), _) | (_, Some(Literal::Text(text)))) = (&form.node, Literal::of(&form.node))
+        else {
+            return Ok(());
+        };
+        let may_be_tempid =
+            |tempids: &Tempids| tempids.contains(text) || (!must_exist && tempids.may_be_incomplete());
+        let is_allocated = |e: EntityId| self.db.is_some_and(|db| e.counter() < db.next_counter());
+        match (self.spelled_id(text), self.tempids.is_some_and(may_be_tempid)) {
+            (Some(e), true) if e.partition() == Partition::USER && is_allocated(e) => {
+                return Err(Error::new(
+                    Code::InvalidEntityId,
+                    format!("{text:?} could be a tempid or an entity id"),
+                )
+                .hint("pass the id of an existing entity as a number, or rename the tempid"));
+            }
+            // A small number in a reference is more likely a tempid that the transaction has failed to define.
+            (Some(e), false)
+                if must_exist || self.tempids.is_none() || e.partition() != Partition::EXPLICIT =>
+            {
+                form.node = Node::Long(e.as_long());
+            }
+            (None, false) if let Some(ident) = self.spelled_ident(form) => form.node = Node::Keyword(ident),
+            (None, false)
+                if must_exist
+                    && parse_uuid(text).is_some()
+                    && !self.is_ident(&Keyword::new(text.clone())) =>
+            {
+                return Err(Error::new(
+                    Code::NotAKeyword,
+                    format!("the UUID {text} does not identify an entity by itself"),
+                )
+                .hint("use a lookup ref, which consists of a unique attribute and the UUID"));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The entity id whose digits are `text`.
+    pub(super) fn spelled_id(self, text: &str) -> Option<EntityId> {
+        let e = EntityId::from_long(text.parse().ok()?)?;
+        (e.to_string() == text && !self.is_ident(&Keyword::new(text))).then_some(e)
+    }
+
+    /// The existing ident that a typed string names, if such strings are converted.
+    fn spelled_ident(self, form: &Edn) -> Option<Keyword> {
+        scalars::keyword(form.as_str().filter(|_| self.converts)?).filter(|ident| self.is_ident(ident))
     }
 
     /// Rejects a tempid that is also an ident. Either reading would silently write to the wrong entity for some
@@ -272,8 +375,19 @@ impl<'a> Untyped<'a> {
 
     /// Whether `items` are the keyword of a unique attribute and a value.
     fn is_lookup_ref(self, items: &[Edn]) -> bool {
-        let [first @ Edn { node: Node::Keyword(_), .. }, _] = items else { return false };
-        self.attribute(first).is_some_and(|attribute| attribute.unique.is_some())
+        matches!(items, [first @ Edn { node: Node::Keyword(_), .. }, _] if self.is_unique(first))
+    }
+
+    /// The same for an attribute that is given as a string.
+    fn spells_lookup_ref(self, items: &[Edn]) -> bool {
+        let [name @ Edn { node: Node::Str(text), .. }, _] = items else { return false };
+        // In a transaction, a string with a colon is an ident, and any other can be a tempid.
+        self.tempids.is_none_or(|tempids| !text.starts_with(':') && !tempids.contains(text))
+            && self.spelled_ident(name).is_some_and(|ident| self.is_unique(&Node::Keyword(ident).into()))
+    }
+
+    fn is_unique(self, attribute: &Edn) -> bool {
+        self.attribute(attribute).is_some_and(|attribute| attribute.unique.is_some())
     }
 
     /// The attribute that a form names by its ident or its id.
@@ -304,9 +418,14 @@ impl Operation {
     fn of(form: &Edn) -> Operation {
         match name(form).as_ref().map(Keyword::as_str) {
             Some("db/add") => Operation::Add,
-            Some("db/retract" | "db/cas" | "db.fn/cas" | "db/retractEntity" | "db.fn/retractEntity") => {
-                Operation::OnExistingEntity
-            }
+            Some(
+                "db/retract"
+                | "db/patch"
+                | "db/cas"
+                | "db.fn/cas"
+                | "db/retractEntity"
+                | "db.fn/retractEntity",
+            ) => Operation::OnExistingEntity,
             _ => Operation::StoredFunction,
         }
     }

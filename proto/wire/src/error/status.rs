@@ -18,7 +18,7 @@ const MESSAGE_HEADER_BYTES_MAX: usize = 1536;
 /// The gRPC code for an error code. It follows from the kind, except for a few codes that have their own status.
 #[must_use]
 pub fn grpc_code(code: Code) -> tonic::Code {
-    tonic::Code::from_i32(rpc_code(code) as i32)
+    tonic::Code::from_i32(rpc_code(code.kind(), code) as i32)
 }
 
 /// Converts an error to a status with details.

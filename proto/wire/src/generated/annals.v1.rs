@@ -4100,11 +4100,27 @@ pub struct DatabaseValue {
     /// reads that incarnation, including every transaction acknowledged before the call.
     #[prost(bytes = "bytes", tag = "9")]
     pub seen_incarnation: ::prost::bytes::Bytes,
+    /// Reads within a serializable transaction: from its snapshot, with its writes applied. It cannot be combined with
+    /// `exactly_t` or speculative transactions, and other read levels are ignored. All database values of a request must
+    /// have the same name and state. Subscriptions, Explain and DbStats do not support it.
+    #[prost(message, optional, tag = "10")]
+    pub transaction: ::core::option::Option<TransactionState>,
+}
+/// A serializable transaction in progress. See docs/design/serializable.md.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionState {
+    /// The `transaction_token` of the previous read, or empty before the first. A response without a token comes from a
+    /// server that does not support transactions, and must not be used.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub token: ::prost::bytes::Bytes,
+    /// The writes so far, at most 1,000. Each sees the effects of the earlier ones.
+    #[prost(message, repeated, tag = "2")]
+    pub writes: ::prost::alloc::vec::Vec<TransactionData>,
 }
 /// The data of one transaction.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactionData {
-    #[prost(oneof = "transaction_data::Data", tags = "1, 2")]
+    #[prost(oneof = "transaction_data::Data", tags = "1, 2, 3")]
     pub data: ::core::option::Option<transaction_data::Data>,
 }
 /// Nested message and enum types in `TransactionData`.
@@ -4118,6 +4134,10 @@ pub mod transaction_data {
         /// that start with an operation (a keyword). String values are never parsed as forms.
         #[prost(message, tag = "2")]
         Forms(super::ValueList),
+        /// Commits the writes of a serializable transaction together, or fails with TX_CONFLICT if anything that it has read
+        /// has changed. Not valid as a write or as a speculative transaction.
+        #[prost(message, tag = "3")]
+        Transaction(super::TransactionState),
     }
 }
 /// Identifies an entity.
@@ -4262,6 +4282,9 @@ pub struct ResultTrailer {
     /// of `ExplainResponse.data`.
     #[prost(string, tag = "4")]
     pub stats: ::prost::alloc::string::String,
+    /// The next `TransactionState.token`, if the read was part of a transaction.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub transaction_token: ::prost::bytes::Bytes,
 }
 /// Options common to all streamed results.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4697,6 +4720,10 @@ pub enum ErrorCode {
     AccessExists = 128,
     /// The operation needs a later cluster version, or a process is too old for the cluster version.
     ClusterVersion = 129,
+    /// A serializable transaction cannot continue, because something that it has read has changed.
+    TxConflict = 130,
+    /// The entity that the transaction patches does not exist.
+    EntityNotFound = 131,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4835,6 +4862,8 @@ impl ErrorCode {
             Self::AccessNotFound => "ERROR_CODE_ACCESS_NOT_FOUND",
             Self::AccessExists => "ERROR_CODE_ACCESS_EXISTS",
             Self::ClusterVersion => "ERROR_CODE_CLUSTER_VERSION",
+            Self::TxConflict => "ERROR_CODE_TX_CONFLICT",
+            Self::EntityNotFound => "ERROR_CODE_ENTITY_NOT_FOUND",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4970,6 +4999,8 @@ impl ErrorCode {
             "ERROR_CODE_ACCESS_NOT_FOUND" => Some(Self::AccessNotFound),
             "ERROR_CODE_ACCESS_EXISTS" => Some(Self::AccessExists),
             "ERROR_CODE_CLUSTER_VERSION" => Some(Self::ClusterVersion),
+            "ERROR_CODE_TX_CONFLICT" => Some(Self::TxConflict),
+            "ERROR_CODE_ENTITY_NOT_FOUND" => Some(Self::EntityNotFound),
             _ => None,
         }
     }
@@ -5769,6 +5800,9 @@ pub struct PullResponse {
     /// One map per entity, in request order, or nil if nothing is known about the entity.
     #[prost(message, repeated, tag = "3")]
     pub values: ::prost::alloc::vec::Vec<Value>,
+    /// The next `TransactionState.token`, if the read was part of a transaction.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub transaction_token: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SpeculateRequest {
@@ -5791,9 +5825,13 @@ pub struct SpeculateResponse {
     /// The basis t before the first speculative transaction.
     #[prost(uint64, tag = "2")]
     pub basis_t: u64,
-    /// One report per transaction. `lineage` is not set.
+    /// One report per transaction. `lineage` is not set. The writes of a serializable transaction have one report together,
+    /// with provisional ids.
     #[prost(message, repeated, tag = "3")]
     pub reports: ::prost::alloc::vec::Vec<TransactionReport>,
+    /// The next `TransactionState.token`, if the read was part of a transaction.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub transaction_token: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WithRequest {
@@ -5967,6 +6005,9 @@ pub struct EntityResponse {
     /// values is a set. A referenced entity is its ident if it has one, and `{:db/id n}` otherwise.
     #[prost(message, repeated, tag = "3")]
     pub values: ::prost::alloc::vec::Vec<Value>,
+    /// The next `TransactionState.token`, if the read was part of a transaction.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub transaction_token: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DbStatsRequest {

@@ -82,7 +82,7 @@ impl<'a> Literal<'a> {
     }
 
     /// The value if it has no attribute. `None` for an invalid decimal.
-    fn natural(self) -> Option<Node> {
+    pub(crate) fn natural(self) -> Option<Node> {
         match self {
             Literal::Number(x) => Some(natural_number(x)),
             Literal::Text(text) => Some(Node::Str(text.clone())),

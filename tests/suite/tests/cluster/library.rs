@@ -45,6 +45,15 @@ async fn the_program(target: &str) -> annalsdb::Result<()> {
     let note = Edn::vector(vec![Edn::keyword("note/title"), Edn::string("plan")]);
     assert_eq!(before.pull("[:note/stars]", &note).await?.to_string(), "{:note/stars 1}");
 
+    let increment = || {
+        client.run_transaction("notes", |tx| async move {
+            let stars = tx.query(STARS, &[Edn::string("plan")]).await?.as_long().unwrap_or_default();
+            tx.transact(&format!(r#"[{{:note/title "plan" :note/stars {}}}]"#, stars + 1))
+        })
+    };
+    tokio::try_join!(increment(), increment(), increment())?;
+    assert_eq!(client.db("notes").await?.query(STARS, &plan).await?, Edn::long(5), "{target}");
+
     // A value belongs to one database, and not to its name.
     client.delete_database("notes").await?;
     notes(&client, "notes", 5).await;

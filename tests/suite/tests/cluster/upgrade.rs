@@ -117,8 +117,23 @@ impl Cluster {
             for (key, name) in keys.iter() {
                 everywhere(&self.folder, &servers(&self.folder), key, Some(name)).await;
             }
+            self.assert_no_unchecked_commit().await;
             self.index();
             assert_eq!(load::rows(self.read(&token).await).await, rest, "after {}", SERVERS[at]);
+        }
+    }
+
+    /// A transaction whose read is outdated fails, whichever releases serve its steps.
+    async fn assert_no_unchecked_commit(&self) {
+        for client in [&self.folder.client_of(0), &self.folder.client_of(1), &self.folder.client().balanced()]
+        {
+            let run = client.run_transaction_within(DATABASE, std::time::Duration::ZERO, |tx| async move {
+                tx.query("[:find (count ?e) . :where [?e :db/doc]]", &[]).await?;
+                self.client.transact(DATABASE, r#"[{:db/doc "another"}]"#).await?;
+                tx.transact(r#"[{:db/doc "outdated"}]"#)
+            });
+            let error = run.await.expect_err("it is not committed");
+            assert!(matches!(error.code_info().name, "TX_CONFLICT" | "UNSUPPORTED"), "{error}");
         }
     }
 

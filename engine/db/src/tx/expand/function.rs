@@ -27,6 +27,7 @@ impl Expander<'_> {
         match (ident.as_str(), args) {
             ("db/add", _) => self.assertion(form, args, true),
             ("db/retract", _) => self.assertion(form, args, false),
+            ("db/patch", _) => self.patch(form, args),
             ("db/cas" | "db.fn/cas", [e, a, old, new]) => self.compare_and_swap(e, a, old, new),
             ("db/retractEntity" | "db.fn/retractEntity", [e]) => self.retract_entity(e),
             ("db/cas" | "db.fn/cas" | "db/retractEntity" | "db.fn/retractEntity", _) => {
@@ -155,6 +156,7 @@ impl Expander<'_> {
             return Ok(());
         }
         let Some(root) = self.existing(form)? else { return Ok(()) };
+        self.db.check_not_expired(root)?;
         self.caller.guard.map_or(Ok(()), |guard| guard.check_known(root))?;
         let mut seen = FxHashSet::default();
         let mut todo = vec![root];
@@ -219,7 +221,7 @@ impl Expander<'_> {
     }
 }
 
-fn is_composite(attribute: &Attribute) -> bool {
+pub(super) fn is_composite(attribute: &Attribute) -> bool {
     matches!(attribute.tuple, Some(TupleKind::Composite(_)))
 }
 

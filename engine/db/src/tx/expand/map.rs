@@ -59,7 +59,7 @@ impl<'a> Expander<'a> {
     }
 
     /// A list is multiple values if the attribute has cardinality many; a set always is.
-    fn forward(&mut self, subject: Subject, attribute: &'a Attribute, value: &Edn) -> Result<()> {
+    pub(super) fn forward(&mut self, subject: Subject, attribute: &'a Attribute, value: &Edn) -> Result<()> {
         match &value.node {
             Node::Set(values) => self.several(subject, attribute, values),
             Node::Vector(values) | Node::List(values) if attribute.cardinality == Cardinality::Many => {
@@ -179,7 +179,7 @@ fn identifier(entries: &[(Edn, Edn)]) -> Option<&Edn> {
     (id.node != Node::Nil).then_some(id)
 }
 
-fn is_key(form: &Edn, name: &str) -> bool {
+pub(super) fn is_key(form: &Edn, name: &str) -> bool {
     match &form.node {
         Node::Keyword(ident) => ident.as_str() == name,
         Node::Str(text) => text.strip_prefix(':') == Some(name),

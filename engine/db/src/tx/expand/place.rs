@@ -56,7 +56,10 @@ impl<'a> Expander<'a> {
     pub(super) fn reference(&mut self, form: &Edn) -> Result<Subject> {
         match &form.node {
             Node::Long(0..) if self.caller.guard.is_some() => self.entity(form),
-            Node::Long(n) if *n >= 0 => explicit(*n, form).map(Subject::Id),
+            Node::Long(n) if *n >= 0 => {
+                let e = explicit(*n, form)?;
+                self.db.check_not_expired(e).map(|()| Subject::Id(e))
+            }
             _ => self.named(form),
         }
     }

@@ -33,6 +33,11 @@ impl ReadPolicy {
         ReadPolicy { present, predicates, columns, checks_composites, known: Memo::default() }
     }
 
+    /// Whether a predicate takes this part of a datom.
+    pub(super) fn reads(&self, column: Columns) -> bool {
+        self.predicates.iter().any(|predicate| predicate.columns().has(column))
+    }
+
     fn keep_rows(&self, rows: &Batch) -> Result<Vec<bool>, Error> {
         self.any(rows.rows, |predicate| predicate.keep(States::of(&self.present), rows, OnFailure::Hide))
     }
@@ -40,7 +45,7 @@ impl ReadPolicy {
     /// Hides each composite that has a hidden member, whose value it would show.
     fn hide_composites(&self, rows: &Batch, keep: &mut [bool]) -> Result<(), Error> {
         let schema = self.present.schema();
-        let reads = |column| self.predicates.iter().any(|predicate| predicate.columns().has(column));
+
         let (mut members, mut owners) = (Vec::new(), Vec::new());
         for row in
             (0..rows.rows).filter(|row| keep[*row] && schema.composites().contains(&AttrId(rows.a[*row])))
@@ -52,11 +57,13 @@ impl ReadPolicy {
             };
             for (a, slot) in attributes.iter().zip(slots.iter()) {
                 // That a member is absent is hidden with its attribute.
-                let Some(v) = slot.clone().or((!reads(Columns::V)).then_some(Value::Boolean(false))) else {
+                let Some(v) = slot.clone().or((!self.reads(Columns::V)).then_some(Value::Boolean(false)))
+                else {
                     continue;
                 };
                 let e = EntityId(rows.e[row]);
-                let asserted = if reads(Columns::T) { self.present.holds(e, *a, &v.as_ref())? } else { None };
+                let asserted =
+                    if self.reads(Columns::T) { self.present.holds(e, *a, &v.as_ref())? } else { None };
                 members.push(Datom {
                     e,
                     a: *a,

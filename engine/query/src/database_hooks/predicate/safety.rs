@@ -37,8 +37,12 @@ pub(in crate::database_hooks) struct Reads {
     pub attributes: Vec<Option<AttrId>>,
     /// those of them that it reads of other entities than that of the datom
     pub of_others: Vec<Option<AttrId>>,
+    /// those of the latter that it reads of other entities than the transaction of the datom
+    pub of_unrelated: Vec<Option<AttrId>>,
     /// whether it holds names in variables, so that a rename can change its result
     pub names: bool,
+    /// whether it can read attributes that it does not name
+    pub is_open: bool,
 }
 
 impl Safety {

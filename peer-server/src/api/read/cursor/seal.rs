@@ -18,16 +18,15 @@
 //!   1 byte     length of the lead value, which follows; a token that expires is padded as if it were the longest
 //! ```
 //!
-//! Numbers are big-endian. The MAC is a keyed BLAKE3 hash, and also the nonce of the key stream, which is the extended
-//! output of another (the SIV construction). Encryption and padding hide the lead, because the choice of a lead depends
-//! on the plan and on batch boundaries, and so on hidden facts.
+//! Numbers are big-endian. Encryption and padding hide the lead, because the choice of a lead depends on the plan and on
+//! batch boundaries, and so on hidden facts.
 
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
 use annals_peer::db::{Incarnation, T};
 use annals_transport::Principal;
-use annals_transport::auth::AccessControl;
+use annals_transport::auth::{AccessControl, TokenKey};
 use annals_wire::error::RECONNECT;
 
 use super::token::{LEAD_BYTES, Lead, ORDER, TOKEN_BYTES, Token, damaged};
@@ -35,7 +34,6 @@ use crate::Result;
 
 const FORMAT: u8 = 3;
 const HEADER_BYTES: usize = 12;
-const MAC_BYTES: usize = 16;
 /// The size of a t, a row count or a time.
 const NUMBER_BYTES: usize = 6;
 
@@ -59,28 +57,16 @@ pub(crate) struct Terms {
 #[derive(Clone)]
 pub(crate) struct Seal {
     /// `None` until the cluster version is finalized.
-    secret: Option<Secret>,
+    secret: Option<TokenKey>,
     revision: u64,
     principal: Arc<str>,
     accepts_unsealed: bool,
 }
 
-#[derive(Clone)]
-struct Secret([u8; 32]);
-
-/// Separates the uses of the secret.
-#[derive(Clone, Copy)]
-enum Purpose {
-    Fingerprint,
-    Principal,
-    Mac,
-    KeyStream,
-}
-
 impl Seal {
     pub(crate) fn new(access: &AccessControl, principal: &Principal) -> Seal {
         // In this order, a secret is never paired with a later revision than that of its replacement.
-        let (revision, secret) = (access.revision(), access.token_secret().map(Secret));
+        let (revision, secret) = (access.revision(), access.token_secret().map(TokenKey::new));
         let accepts_unsealed = !principal.has_policy() && (principal.is_certificate() || secret.is_none());
         Seal { secret, revision, principal: principal.id().clone(), accepts_unsealed }
     }
@@ -97,13 +83,10 @@ impl Seal {
         bytes.extend([format, ORDER]);
         bytes.extend(secret.fingerprint());
         put(&mut bytes, self.revision);
-        bytes.extend([0; MAC_BYTES]);
+        bytes.extend([0; TokenKey::MAC_BYTES]);
         bytes.extend(secret.of_principal(&self.principal));
         append(&mut bytes);
-        let (header, rest) = bytes.split_at_mut(HEADER_BYTES);
-        let (mac, body) = rest.split_at_mut(MAC_BYTES);
-        mac.copy_from_slice(&secret.mac(header, body));
-        secret.apply_key_stream(mac, body);
+        secret.seal(&mut bytes, HEADER_BYTES);
         Some(bytes)
     }
 
@@ -139,8 +122,7 @@ impl Seal {
     fn decrypt(&self, bytes: &[u8]) -> Result<Vec<u8>> {
         let mut reader = Reader(bytes);
         let ([_, order], fingerprint, revision) = (reader.array()?, reader.array::<4>()?, reader.number()?);
-        let mac = reader.array::<MAC_BYTES>()?;
-        if bytes.len() > TOKEN_BYTES || order != ORDER {
+        if reader.0.len() < TokenKey::MAC_BYTES || bytes.len() > TOKEN_BYTES || order != ORDER {
             return Err(damaged());
         }
         let Some(secret) = self.secret.as_ref().filter(|secret| secret.fingerprint() == fingerprint) else {
@@ -148,12 +130,7 @@ impl Seal {
                 "the resume token was sealed with a secret that has been replaced, or by another cluster";
             return Err(if revision > self.revision { behind() } else { expired(rotated) });
         };
-        let mut body = reader.0.to_vec();
-        secret.apply_key_stream(&mac, &mut body);
-        // Comparing hashes takes constant time.
-        if blake3::hash(&secret.mac(&bytes[..HEADER_BYTES], &body)) != blake3::hash(&mac) {
-            return Err(damaged());
-        }
+        let body = secret.open(bytes, HEADER_BYTES).ok_or_else(damaged)?;
         if !body.starts_with(&secret.of_principal(&self.principal)) {
             return Err(Error::new(
                 Code::CursorMismatch,
@@ -162,41 +139,6 @@ impl Seal {
             .hint("use the credential that started the result, or send the request without a token"));
         }
         Ok(body)
-    }
-}
-
-impl Secret {
-    fn fingerprint(&self) -> [u8; 4] {
-        self.digest(Purpose::Fingerprint, &[])
-    }
-
-    fn of_principal(&self, id: &str) -> [u8; 8] {
-        self.digest(Purpose::Principal, &[id.as_bytes()])
-    }
-
-    fn mac(&self, header: &[u8], body: &[u8]) -> [u8; MAC_BYTES] {
-        self.digest(Purpose::Mac, &[header, body])
-    }
-
-    /// Encrypts or decrypts.
-    fn apply_key_stream(&self, nonce: &[u8], bytes: &mut [u8]) {
-        let mut hasher = blake3::Hasher::new_keyed(&self.0);
-        let mut stream = hasher.update(&[Purpose::KeyStream as u8]).update(nonce).finalize_xof();
-        let mut block = [0; blake3::BLOCK_LEN];
-        for part in bytes.chunks_mut(blake3::BLOCK_LEN) {
-            stream.fill(&mut block);
-            part.iter_mut().zip(block).for_each(|(byte, key)| *byte ^= key);
-        }
-    }
-
-    /// Only the last of `parts` may vary in length.
-    fn digest<const N: usize>(&self, purpose: Purpose, parts: &[&[u8]]) -> [u8; N] {
-        let mut hasher = blake3::Hasher::new_keyed(&self.0);
-        hasher.update(&[purpose as u8]);
-        for part in parts {
-            hasher.update(part);
-        }
-        *hasher.finalize().as_bytes().first_chunk().expect("at most 32 bytes are taken")
     }
 }
 

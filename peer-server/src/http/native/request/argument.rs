@@ -10,7 +10,7 @@ use annals_wire::v1;
 use annals_wire::v1::entity_ref::Ref;
 use annals_wire::v1::time_point::Point;
 use annals_wire::v1::transaction_data::Data;
-use annals_wire::value::from_edn;
+use annals_wire::value::{from_edn, literal};
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -128,7 +128,7 @@ impl<'a> Argument<'a> {
 
     /// A structured value. `from_json` interprets JSON for the position that the value is in.
     pub fn value(self, from_json: fn(Edn) -> Result<Edn>) -> Result<v1::Value> {
-        Ok(from_edn(&self.converted(from_json)?.form))
+        Ok(if self.source.is_edn { literal(&self.form) } else { from_edn(&self.converted(from_json)?.form) })
     }
 
     pub fn transaction(self) -> Result<v1::TransactionData> {

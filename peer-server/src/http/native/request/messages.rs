@@ -42,9 +42,31 @@ pub fn database(name: String, parameters: &mut Parameters<'_>) -> Result<v1::Dat
         read_level: Some(v1::ReadLevel { level: Some(level) }),
         speculated: parameters.take_list("with", Argument::transaction)?,
         with_instant_ms: parameters.take("with_instant", Argument::instant)?,
+        transaction: transaction(parameters)?,
         filters: parameters.take_list("filters", Argument::edn)?,
         ..v1::DatabaseValue::default()
     })
+}
+
+/// The state of the serializable transaction that the request is part of, if any.
+pub fn transaction(parameters: &mut Parameters<'_>) -> Result<Option<v1::TransactionState>> {
+    const HINT: &str = "set transaction to \"new\", or to its value in the previous response";
+    parameters.check_at_most_one(&["transaction", "page_rows"])?;
+    let token = parameters.take("transaction", |argument| match argument.form.as_str() {
+        Some("new") => Ok(Bytes::new()),
+        Some(text)
+            if let Ok(token) = URL_SAFE_NO_PAD.decode(text)
+                && !token.is_empty() =>
+        {
+            Ok(token.into())
+        }
+        _ => Err(argument.locate(invalid("transaction is not a transaction token").hint(HINT))),
+    })?;
+    if token.is_none() && parameters.has("writes") {
+        return Err(invalid("writes needs the parameter transaction").hint(HINT).with("field", "writes"));
+    }
+    let writes = parameters.take_list("writes", Argument::transaction)?;
+    Ok(token.map(|token| v1::TransactionState { token, writes }))
 }
 
 /// Empty for any incarnation.
@@ -59,9 +81,14 @@ pub fn timeout_ms(parameters: &mut Parameters<'_>) -> Result<u32> {
 
 pub fn query(name: String, parameters: &mut Parameters<'_>) -> Result<v1::QueryRequest> {
     let query = parameters.take("query", Argument::edn)?.unwrap_or_default();
-    let inputs = inputs(&query, parameters.take("inputs", Argument::items)?.unwrap_or_default())?;
-    let (database, options) = (Some(database(name, parameters)?), Some(options(parameters)?));
-    Ok(v1::QueryRequest { database, query, inputs, options, ..v1::QueryRequest::default() })
+    let mut inputs = inputs(&query, parameters.take("inputs", Argument::items)?.unwrap_or_default())?;
+    let (database, options) = (database(name, parameters)?, Some(options(parameters)?));
+    for input in &mut inputs {
+        if let Some(Given::Database(other)) = &mut input.input {
+            other.transaction.clone_from(&database.transaction);
+        }
+    }
+    Ok(v1::QueryRequest { database: Some(database), query, inputs, options, ..v1::QueryRequest::default() })
 }
 
 pub fn pull(name: String, parameters: &mut Parameters<'_>) -> Result<v1::PullRequest> {

@@ -12,7 +12,9 @@ use super::parameters::Parameters;
 pub const POSITION: [&str; 3] = ["bytes", "line", "column"];
 
 /// Parts of `v1` fields, and the parameters that they come from, in the order of replacement.
-const NAMES: [(&str, &str); 8] = [
+const NAMES: [(&str, &str); 10] = [
+    ("database.transaction.", ""),
+    ("data.transaction.", ""),
     ("database.", ""),
     ("speculated", "with"),
     ("data.forms.values", "data"),
@@ -88,8 +90,9 @@ impl Places {
 
     fn renamed(&self, field: &str) -> String {
         let field = NAMES.iter().fold(field.to_owned(), |field, (from, to)| field.replace(from, to));
-        // The data of `speculate` is the last of its speculative transactions.
-        let data = format!("with[{}]", self.origin("with").map_or(0, |with| with.items.len()));
+        // The data is the last of the speculative transactions, or of the writes.
+        let list = if self.origin("transaction").is_some() { "writes" } else { "with" };
+        let data = format!("{list}[{}]", self.origin(list).map_or(0, |origin| origin.items.len()));
         match field {
             _ if field == data && self.origin("data").is_some() => "data".to_owned(),
             _ if field == "entities[0]" && self.origin("entity").is_some() => "entity".to_owned(),

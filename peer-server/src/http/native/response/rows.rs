@@ -10,7 +10,7 @@ use annals_wire::v1::{ResultShape, ReturnKeyKind};
 use annals_wire::{Cell, Rows, v1};
 
 use super::format::{Format, Syntax};
-use super::{Basis, or_nil, problem, text_or_nil};
+use super::{Basis, or_nil, problem, text_or_nil, transaction_field};
 use crate::Result;
 use crate::api::read::cursor::log::RESYNC;
 use crate::api::read::stream::Event;
@@ -33,8 +33,8 @@ pub struct ResultEncoder {
     items: Items,
     /// What closes the result in its envelope, or `None` if it is a single item.
     close: Option<u8>,
-    /// For a page, the token of the next one, if there is one.
-    next: Option<Option<String>>,
+    /// The fields after the result, which have tokens.
+    last_fields: Vec<(&'static str, Edn)>,
     places: Arc<Places>,
     request_id: RequestId,
 }
@@ -100,12 +100,12 @@ impl ResultEncoder {
         }
         let framing = if format.media_type == NDJSON { Framing::Lines } else { Framing::Separated };
         let items = Items::of(syntax, framing, header);
-        ResultEncoder { format, start, items, close, next: None, places, request_id }
+        ResultEncoder { format, start, items, close, last_fields: Vec::new(), places, request_id }
     }
 
     /// Marks the result as a page, and sets the token of the next one.
     pub fn set_next(&mut self, next: Option<String>) {
-        self.next = Some(next);
+        self.last_fields.push(("next", or_nil(next.map(Edn::string))));
     }
 
     fn close_envelope(&mut self, out: &mut Vec<u8>) {
@@ -115,9 +115,9 @@ impl ResultEncoder {
             None if self.items.is_empty => syntax.plain(out, &Edn::nil()),
             None => {}
         }
-        if let Some(next) = self.next.take() {
-            syntax.field(out, "next");
-            syntax.plain(out, &or_nil(next.map(Edn::string)));
+        for (name, value) in self.last_fields.drain(..) {
+            syntax.field(out, name);
+            syntax.plain(out, &value);
         }
         out.extend_from_slice(b"}\n");
     }
@@ -126,6 +126,9 @@ impl ResultEncoder {
 impl Encoder for ResultEncoder {
     fn event(&mut self, event: Event, out: &mut Vec<u8>) -> Result<()> {
         out.append(&mut self.start);
+        if let Event::Trailer(trailer) = &event {
+            self.last_fields.extend(transaction_field(&trailer.transaction_token));
+        }
         let Event::Chunk(chunk) = event else { return Ok(()) };
         let rows = Rows::new(&chunk)?;
         match self.format.media_type {

@@ -217,7 +217,7 @@ impl Call {
         self.span.record_http(error, error.is_some_and(|error| status_of(error).is_server_error()));
         if let Some(counted) = &mut self.counted {
             let code = error.map(Error::code);
-            counted.end(code.map_or(tonic::Code::Ok, grpc_code), code);
+            counted.end(code.map_or(tonic::Code::Ok, grpc_code), error);
         }
     }
 
@@ -237,8 +237,7 @@ impl Call {
         let status = if code == "0" { None } else { Status::from_header_map(headers) };
         let error = status.as_ref().map(from_status);
         if let Some(counted) = &mut self.counted {
-            counted
-                .end(status.as_ref().map_or(tonic::Code::Ok, Status::code), error.as_ref().map(Error::code));
+            counted.end(status.as_ref().map_or(tonic::Code::Ok, Status::code), error.as_ref());
         }
         // The rejection that ends a stream of transactions has the id of its transaction.
         let has_id = |error: &Error| error.detail(REQUEST_ID).is_some();

@@ -36,6 +36,29 @@ pub(super) fn resolve(target: Option<(&Attribute, ValueType)>, form: &mut Edn) -
     Ok(())
 }
 
+/// A value of another type as one of type `ty`, if it is a number or the usual spelling of one. A key that is only looked
+/// up can also be an integer or a UUID that was stored as a string.
+pub(super) fn converted(ty: ValueType, node: &Node, is_key: bool) -> Option<Node> {
+    use ValueType::{BigDec, BigInt, Double, Float, Long, String};
+    let is_whole = |x: f64| x.fract() == 0.0 && x.abs() < 2_f64.powi(53);
+    match (ty, node) {
+        (String, Node::Long(n)) if is_key => Some(Node::Str(n.to_string().into())),
+        (String, Node::Uuid(_)) if is_key => Some(Node::Str(node.to_string().split('"').nth(1)?.into())),
+        (String, _) if is_key && let Some(natural) = Literal::of(node).and_then(Literal::natural) => {
+            converted(ty, &natural, is_key)
+        }
+        (String, _) => None,
+        (_, Node::Str(text)) => from_text(ty, text).ok(),
+        (Float | BigDec, Node::Double(x)) => Some(from_double(ty, *x)),
+        (Long | BigInt, Node::Double(x)) if is_whole(*x) => Some(from_double(ty, *x)),
+        (Double | Float | BigInt | BigDec, Node::Long(n)) => from_decimal(ty, &n.to_string()).ok(),
+        (Long | Double | Float | BigDec, Node::BigInt(n)) => from_decimal(ty, &n.to_string()).ok(),
+        (Double | Float, Node::BigDec(x)) => from_decimal(ty, &x.to_string()).ok(),
+        (Long | BigInt, Node::BigDec(x)) if x.is_integer() => from_decimal(ty, &x.to_string()).ok(),
+        _ => None,
+    }
+}
+
 fn for_attribute(attribute: &Attribute, cause: &Error) -> Error {
     let message = format!("invalid value for {}: {}", attribute.ident, cause.message());
     let error = Error::new(cause.code(), message).with("attribute", &attribute.ident);
@@ -141,14 +164,17 @@ fn parse_instant(text: &str) -> Option<i64> {
     instant::parse(text).or_else(|_| instant::parse(&text.to_ascii_uppercase().replacen(' ', "T", 1))).ok()
 }
 
-fn notation(ty: ValueType) -> &'static str {
+pub(super) fn notation(ty: ValueType) -> &'static str {
     match ty {
         ValueType::Boolean => "write true or false",
         ValueType::Keyword | ValueType::Symbol => "write a name without spaces, such as color/red",
         ValueType::Instant => "write an existing date or time, such as 2026-01-31 or 2026-01-31T12:00:00Z",
         ValueType::Uuid => "write 32 hexadecimal digits in groups of 8-4-4-4-12",
         ValueType::Bytes => "encode the bytes in base64",
-        ValueType::Long | ValueType::BigInt => "write digits with an optional sign, such as -42",
+        ValueType::String => "write a string",
+        ValueType::Long | ValueType::BigInt | ValueType::Ref => {
+            "write digits with an optional sign, such as -42"
+        }
         ValueType::Double | ValueType::Float => {
             "write a number such as 1.5 or 2e10, NaN, Infinity or -Infinity"
         }

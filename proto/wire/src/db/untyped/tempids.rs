@@ -29,7 +29,10 @@ impl Tempids {
                     tempids.calls_functions = true;
                     arguments.iter().for_each(|argument| tempids.add_nested(untyped, argument));
                 }
-                _ => {}
+                _ => {
+                    let patch = arguments.get(1).and_then(Edn::as_map).unwrap_or_default();
+                    patch.iter().for_each(|(_, value)| tempids.add_nested(untyped, value));
+                }
             }
         }
         tempids

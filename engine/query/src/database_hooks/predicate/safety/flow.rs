@@ -34,6 +34,8 @@ pub(super) struct Flow {
     pub results: Vec<CallResult>,
     /// whether a variable can hold the name of an entity
     pub reads_names: bool,
+    /// whether a nested query selects a part of the datom among others, as by a limit
+    has_ranking: bool,
     /// the calls that bind fixed variables, each after those that bind its arguments
     derivations: Vec<usize>,
 }
@@ -219,25 +221,33 @@ impl Flow {
     /// The facts that the predicate reads.
     pub(super) fn reads(&self, schema: &Schema) -> Reads {
         let mut reads = Reads { names: self.reads_names, ..Reads::default() };
+        reads.of_unrelated.extend(self.has_ranking.then_some(None));
         let named = |var: &VarId| match self.var(*var).literal.as_ref()?.value()? {
             Value::Keyword(ident) => schema.attribute_of(ident).map(|attribute| attribute.id),
             _ => None,
         };
         for atom in &self.atoms {
-            let (e, a) = match &atom.form {
-                Form::Pattern { terms, attribute } => (Some(terms[0]), attribute.as_ref().map(|a| a.id)),
+            let (e, attributes) = match &atom.form {
+                Form::Pattern { terms, attribute } => {
+                    (Some(terms[0]), vec![attribute.as_ref().map(|a| a.id)])
+                }
                 Form::Call { function, args, .. } => match function {
-                    Function::GetElse | Function::Missing => (Some(args[1]), named(&args[2])),
-                    Function::GetSome => (Some(args[1]), None),
+                    Function::GetElse | Function::Missing => (Some(args[1]), vec![named(&args[2])]),
+                    Function::GetSome => (Some(args[1]), args[2..].iter().map(named).collect()),
                     Function::Claim | Function::Principal | Function::Ident => continue,
-                    _ if function.reads() => (None, None),
+                    _ if function.reads() => (None, vec![None]),
                     _ => continue,
                 },
-                Form::Opaque(_) => (None, None),
+                Form::Opaque(_) => (None, vec![None]),
             };
-            if a != Some(attr::IDENT) {
+            // The body of a recursive rule or a nested query is among the atoms, apart from a pull, which can read names.
+            reads.is_open |=
+                attributes.contains(&None) && (self.reads_names || !matches!(atom.form, Form::Opaque(_)));
+            for a in attributes.into_iter().filter(|a| *a != Some(attr::IDENT)) {
                 reads.attributes.push(a);
-                reads.of_others.extend(e.is_none_or(|e| !self.parts.contains(&(Part::E, e))).then_some(a));
+                let is = |part| e.is_some_and(|e| self.parts.contains(&(part, e)));
+                reads.of_others.extend((!is(Part::E)).then_some(a));
+                reads.of_unrelated.extend((!is(Part::E) && !is(Part::Tx)).then_some(a));
             }
         }
         reads

@@ -3,7 +3,7 @@
 use super::*;
 
 fn seal(secret: Option<u8>, revision: u64, principal: &str) -> Seal {
-    let secret = secret.map(|byte| Secret([byte; 32]));
+    let secret = secret.map(|byte| TokenKey::new([byte; 32]));
     Seal { secret, revision, principal: principal.into(), accepts_unsealed: false }
 }
 

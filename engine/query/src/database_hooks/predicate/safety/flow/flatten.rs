@@ -313,6 +313,8 @@ impl Flattener<'_> {
                 Some(outer) => {
                     scope.vars.insert(element.var(), outer);
                     scope.returned.push(outer);
+                    self.flow.has_ranking |=
+                        omits_rows(query) && self.flow.parts.iter().any(|(_, var)| *var == outer);
                 }
                 None => computed.push(self.var(element.var(), &mut scope)),
             }
@@ -400,6 +402,11 @@ impl Flattener<'_> {
         self.flow.variables.push(variable);
         VarId(self.flow.variables.len() as u32 - 1)
     }
+}
+
+fn omits_rows(query: &Query) -> bool {
+    use crate::syntax::ast::FindShape::{Scalar, Tuple};
+    query.limit.is_some() || query.offset > 0 || matches!(query.find.shape, Scalar | Tuple)
 }
 
 fn result_is_scalar(query: &Query) -> bool {

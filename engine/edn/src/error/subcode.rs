@@ -1,0 +1,77 @@
+//! The error codes that are newer than [`Code`], which cannot grow because programs match it exhaustively.
+
+use super::{Code, Kind};
+
+/// A more specific cause than a [`Code`]. Outside the Rust API it is an ordinary error code, with its own kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Subcode {
+    /// Something that a serializable transaction has read has changed.
+    TransactionConflict,
+    /// The entity of a `:db/patch` does not exist.
+    EntityNotFound,
+}
+
+/// A code or a subcode, as users see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CodeInfo {
+    /// The stable name, in UPPER_SNAKE_CASE.
+    pub name: &'static str,
+    /// The kind.
+    pub kind: Kind,
+    /// A short description of the error.
+    pub meaning: &'static str,
+    /// Advice on how to resolve the error.
+    pub remedy: &'static str,
+}
+
+impl Subcode {
+    /// The detail of an error that holds the name of its subcode.
+    pub const DETAIL: &'static str = "code";
+    const ALL: [Subcode; 2] = [Subcode::TransactionConflict, Subcode::EntityNotFound];
+
+    /// Looks up a subcode by its stable name.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Subcode> {
+        Subcode::ALL.into_iter().find(|subcode| subcode.info().name == name)
+    }
+
+    /// The code that it refines.
+    #[must_use]
+    pub fn code(self) -> Code {
+        match self {
+            Subcode::TransactionConflict => Code::CasFailed,
+            Subcode::EntityNotFound => Code::NotAnEntity,
+        }
+    }
+
+    pub(super) fn info(self) -> CodeInfo {
+        match self {
+            Subcode::TransactionConflict => CodeInfo {
+                name: "TX_CONFLICT",
+                kind: Kind::Conflict,
+                meaning: "A serializable transaction cannot continue, because something that it has read has changed.",
+                remedy: "Run the transaction again from its first read, with a new id. The client libraries do this until \
+                         their timeout expires. If conflicts persist, read less data, or look it up by an indexed attribute.",
+            },
+            Subcode::EntityNotFound => CodeInfo {
+                name: "ENTITY_NOT_FOUND",
+                kind: Kind::NotFound,
+                meaning: "The entity that the transaction patches does not exist.",
+                remedy: "Check the identifier. To create the entity if it is missing, write an entity map instead.",
+            },
+        }
+    }
+}
+
+impl CodeInfo {
+    /// All codes, followed by all subcodes.
+    pub fn all() -> impl Iterator<Item = CodeInfo> {
+        Code::ALL.iter().copied().map(CodeInfo::of).chain(Subcode::ALL.map(Subcode::info))
+    }
+
+    pub(super) fn of(code: Code) -> CodeInfo {
+        CodeInfo { name: code.as_str(), kind: code.kind(), meaning: code.meaning(), remedy: code.remedy() }
+    }
+}

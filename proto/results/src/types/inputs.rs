@@ -1,0 +1,184 @@
+//! Converts the inputs of a query to the types of the attributes that they are used with.
+
+use annals_db::ValueType;
+use annals_db::identify::{entid, free_literal, show};
+use annals_edn::{Code, Edn, Error, Kind, Node};
+use annals_query::ast::{Binding, Input};
+use annals_query::{Argument, CheckedQuery};
+use annals_wire::db::Untyped;
+use annals_wire::value::without_schema;
+
+use super::uses::{By, Usage, Use, Uses, columns, database, elements};
+use crate::Result;
+
+/// Converts the values of one argument.
+struct Converter<'a> {
+    arguments: &'a [Argument],
+    /// Whether values that have a type are converted too.
+    is_structured: bool,
+}
+
+/// Resolves the untyped values among `arguments`, and converts all values of those at the indexes `structured`.
+pub(crate) fn convert(
+    checked: &CheckedQuery,
+    arguments: &mut [Argument],
+    structured: &[usize],
+) -> Result<()> {
+    let mut uses = None;
+    for (at, input) in checked.query.inputs.iter().enumerate().take(arguments.len()) {
+        let is_structured = structured.contains(&at);
+        if !matches!(&arguments[at], Argument::Form(form) if is_structured || Untyped::are_in(form)) {
+            continue;
+        }
+        let uses = uses.get_or_insert_with(|| Uses::of(checked, arguments));
+        let Argument::Form(form) = &mut arguments[at] else { continue };
+        let mut form = std::mem::replace(form, Edn::nil());
+        let converted = Converter { arguments, is_structured }.input(uses, (at, input), &mut form);
+        converted.map_err(|error| error.at(form.span))?;
+        // What the binding did not reach, such as the entries of a map.
+        without_schema(&mut form);
+        arguments[at] = Argument::Form(form);
+    }
+    Ok(())
+}
+
+impl Converter<'_> {
+    fn input(&self, uses: &mut Uses, (at, input): (usize, &Input), form: &mut Edn) -> Result<()> {
+        let vars =
+            match (input, &uses.relations.iter().filter(|(input, _)| *input == at).collect::<Vec<_>>()[..]) {
+                (Input::Binding(binding, _), _) => columns(binding, 0),
+                // With several patterns, a column can hold values of different attributes.
+                (_, [(_, columns)]) => columns.clone(),
+                _ => return self.value(&Usage::default(), form),
+            };
+        let columns: Vec<Usage> =
+            vars.into_iter().map(|var| var.map_or_else(Usage::default, |var| uses.of_var(var))).collect();
+        let row =
+            |row: &mut Edn| items(row).zip(&columns).try_for_each(|(item, usage)| self.value(usage, item));
+        match input {
+            Input::Binding(Binding::Blank | Binding::Scalar(_), _) => self.value(&columns[0], form),
+            Input::Binding(Binding::Collection(_), _) => {
+                items(form).try_for_each(|item| self.value(&columns[0], item))
+            }
+            Input::Binding(Binding::Tuple(_), _) => row(form),
+            _ => items(form).try_for_each(row),
+        }
+    }
+
+    /// A value that the query tests for, or that suits one of its uses, stays as it is. Any other gets the first type that
+    /// it can have.
+    fn value(&self, usage: &Usage, form: &mut Edn) -> Result<()> {
+        let Usage { uses, constants, .. } = usage;
+        if uses.is_empty() {
+            let source = self.arguments.iter().position(|argument| matches!(argument, Argument::Db(_)));
+            return self.resolver(source).in_value(None, form);
+        } else if !constants.is_empty() && constants.contains(&natural(form)) {
+            return Ok(());
+        }
+        // Numbers are ordered by value, so they keep their own type.
+        let is_only_ordered = uses.iter().all(|used| used.by == By::Order);
+        if is_only_ordered && form.as_seq().is_none() {
+            without_schema(form);
+        }
+        let suits = |used: &Use, form: &Edn| {
+            if is_only_ordered { is_comparable(used, form) } else { has_type(used, form) }
+        };
+        for used in uses {
+            if form.as_seq().is_some() || !uses.iter().any(|used| suits(used, form)) {
+                self.convert(used, usage.is_collection, form)?;
+            }
+        }
+        let values = if usage.is_collection { elements(form) } else { std::slice::from_ref(form) };
+        let mut ordered = uses.iter().filter(|used| used.by == By::Order && self.is_structured);
+        match ordered.clone().next() {
+            Some(first) if !ordered.any(|used| values.iter().all(|value| is_comparable(used, value))) => {
+                Err(not_comparable(first, form))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn convert(&self, used: &Use, is_collection: bool, form: &mut Edn) -> Result<()> {
+        match (used.by, used.ty()) {
+            // A number does not sort like its digits.
+            (By::Order, Some(ValueType::String)) => Ok(()),
+            // It can be a prefix.
+            (By::Order, Some(ValueType::Tuple)) if !is_collection => {
+                let slots = used
+                    .slots(self.arguments)
+                    .into_iter()
+                    .map(|slot| Usage { uses: vec![slot], ..Usage::default() });
+                items(form).zip(slots).try_for_each(|(item, slot)| self.value(&slot, item))
+            }
+            (_, Some(ValueType::Ref)) if is_collection && form.as_seq().or(form.as_set()).is_some() => {
+                items(form).try_for_each(|item| self.convert(used, false, item))
+            }
+            (by, ty) => {
+                self.resolver(used.source).in_value(Some(&used.attribute), form)?;
+                // Unlike a pattern, a function does not resolve an ident or a lookup ref.
+                let is_entity = self.is_structured && by != By::Pattern && ty == Some(ValueType::Ref);
+                match database(self.arguments, used.source).filter(|_| is_entity).map(|db| entid(db, form)) {
+                    Some(Ok(Some(e))) => form.node = Node::Long(e.as_long()),
+                    Some(Err(error)) if error.kind() != Kind::Incorrect => return Err(error),
+                    _ => {}
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn resolver(&self, source: Option<usize>) -> Untyped<'_> {
+        Untyped::of(database(self.arguments, source)).converting(self.is_structured)
+    }
+}
+
+fn has_type(used: &Use, form: &Edn) -> bool {
+    let is = |ty| {
+        used.ty().is_none_or(|expected| expected == ty || (expected, ty) == (ValueType::Ref, ValueType::Long))
+    };
+    // The type of a computed number is unknown.
+    used.by != By::Order
+        && if used.source.is_none() { is_comparable(used, form) } else { type_of(form).is_some_and(is) }
+}
+
+/// Nil often stands for an absent filter.
+fn is_comparable(used: &Use, form: &Edn) -> bool {
+    use ValueType::{BigDec, BigInt, Double, Float, Long, Ref, Tuple};
+    let is_number = |ty| matches!(ty, Long | Ref | BigInt | Float | Double | BigDec);
+    match (used.ty(), &form.node) {
+        (None, _) | (_, Node::Nil) | (Some(Tuple), Node::Vector(_) | Node::List(_)) => true,
+        (Some(expected), _) => {
+            type_of(form).is_some_and(|ty| ty == expected || (is_number(ty) && is_number(expected)))
+        }
+    }
+}
+
+fn natural(form: &Edn) -> Edn {
+    let mut form = form.clone();
+    without_schema(&mut form);
+    form
+}
+
+fn type_of(form: &Edn) -> Option<ValueType> {
+    free_literal(form).map(|value| value.value_type())
+}
+
+fn not_comparable(used: &Use, form: &Edn) -> Error {
+    let (value, ty) = (show(form), used.attribute.value_type.unwrap_or(ValueType::Long));
+    let (other, expected) = match used.source {
+        Some(_) => (format!("{}, whose type is {}", used.attribute.ident, ty.name()), ty.name()),
+        None if ty == ValueType::String => ("a string".to_owned(), "string"),
+        None => ("a number".to_owned(), "number"),
+    };
+    Error::new(Code::WrongTypeForAttribute, format!("{value} cannot be compared with {other}"))
+        .with("value", value)
+        .with("expected", expected)
+        .hint(Untyped::notation(ty))
+}
+
+fn items(form: &mut Edn) -> impl Iterator<Item = &mut Edn> {
+    match &mut form.node {
+        Node::Vector(items) | Node::List(items) | Node::Set(items) => items.iter_mut(),
+        _ => [].iter_mut(),
+    }
+}
