@@ -30,6 +30,7 @@ mod postgres;
 mod process;
 mod random;
 mod report;
+mod serializable;
 mod standalone;
 mod storage;
 mod store;
@@ -201,6 +202,8 @@ enum Suite {
     /// 10,000 active databases, compared with PostgreSQL schemas; --only selects among cpu, backup, neighbours,
     /// failover, writes and soak
     Tenants,
+    /// transactions that read and then write, compared with PostgreSQL's SERIALIZABLE
+    Serializable,
 }
 
 fn main() -> Result<()> {
@@ -229,8 +232,9 @@ fn run(run: &Run) -> Result<()> {
     let timing =
         Timing { warm_up: Duration::from_millis(run.warm_up), batch: Duration::from_millis(run.batch) };
     let work = run.work.clone().map_or_else(opponents::default_work_dir, Ok)?;
-    // The tenants suite starts its own baseline.
-    let needs_install = run.opponents && run.suites != [Suite::Tenants];
+    // These suites start their own baseline.
+    let needs_install = run.opponents
+        && !run.suites.iter().all(|suite| matches!(suite, Suite::Tenants | Suite::Serializable));
     let opponents = needs_install.then(|| install_opponents(run, &mut report, &work, timing)).transpose()?;
     let systems = opponents.as_ref().map(Opponents::systems).unwrap_or_default();
     let setup = Setup { options: &run.workload, timing, datoms: run.largest, work: &work, systems };
@@ -260,6 +264,7 @@ fn run(run: &Run) -> Result<()> {
                 group::group(&mut report, opponents.as_ref().and_then(Opponents::etcd).as_deref())?;
             }
             Suite::Operation => group::operation(&mut report, run.largest, run.before.as_deref())?,
+            Suite::Serializable => serializable::serializable(&mut report, run.opponents)?,
             Suite::Tenants => tenants::tenants(&mut report, &run.tenants, &run.live, run.opponents)?,
         }
         if let Some(opponents) = &opponents {

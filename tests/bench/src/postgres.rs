@@ -39,11 +39,23 @@ impl Postgres {
 
     /// Runs pgbench with `flags`, which are separated by spaces. Returns the runs of `script` per second.
     pub fn pgbench(&self, role: &str, script: &str, flags: &str) -> Result<f64> {
+        Ok(self.pgbench_with_retries(role, script, flags)?.0)
+    }
+
+    /// Like [`Postgres::pgbench`], and also returns the retries per run.
+    pub fn pgbench_with_retries(&self, role: &str, script: &str, flags: &str) -> Result<(f64, f64)> {
         let file = self.scratch.path().join("script.sql");
         std::fs::write(&file, format!("{script}\n"))?;
         let text = output(self.client("pgbench", role).args(flags.split(' ')).args(["-n", "-f"]).arg(&file))?;
-        let rate = text.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next());
-        Ok(rate.context("pgbench printed no rate")?.parse()?)
+        let number = |label| {
+            text.lines().find_map(|line| line.strip_prefix(label)?.split(' ').next()?.parse::<f64>().ok())
+        };
+        let counts =
+            number("total number of retries: ").zip(number("number of transactions actually processed: "));
+        Ok((
+            number("tps = ").context("pgbench printed no rate")?,
+            counts.map_or(0.0, |(retries, runs)| retries / runs),
+        ))
     }
 
     fn client(&self, program: &str, role: &str) -> Command {
