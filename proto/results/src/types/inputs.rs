@@ -133,9 +133,8 @@ impl Converter<'_> {
 }
 
 fn has_type(used: &Use, form: &Edn) -> bool {
-    let is = |ty| {
-        used.ty().is_none_or(|expected| expected == ty || (expected, ty) == (ValueType::Ref, ValueType::Long))
-    };
+    let is_integer = |ty| matches!(ty, ValueType::Long | ValueType::BigInt | ValueType::Ref);
+    let is = |ty| used.ty().is_none_or(|expected| expected == ty || (is_integer(expected) && is_integer(ty)));
     // The type of a computed number is unknown.
     used.by != By::Order
         && if used.source.is_none() { is_comparable(used, form) } else { type_of(form).is_some_and(is) }

@@ -55,6 +55,8 @@ pub(super) struct Uses {
     compared: Vec<([usize; 2], By)>,
     constants: Vec<(usize, Edn)>,
     collections: Vec<usize>,
+    /// The result and the default of each `get-else`.
+    defaults: Vec<(usize, usize)>,
     /// The values whose attribute is a variable: both variables, and the source.
     dynamic: Vec<([usize; 2], Option<usize>)>,
     /// Each tuple, and its elements.
@@ -77,6 +79,19 @@ impl Uses {
         );
         for given in &checked.given {
             uses.unite(given.given.0 as usize, given.resolved.0 as usize);
+        }
+        for (result, default) in std::mem::take(&mut uses.defaults) {
+            // A default that is only returned can have any type.
+            let class = root(&mut uses.parents, result);
+            if uses.constants.iter().any(|(var, _)| *var == default)
+                || uses
+                    .compared
+                    .iter()
+                    .flat_map(|(pair, _)| pair)
+                    .any(|var| root(&mut uses.parents, *var) == class)
+            {
+                uses.unite(result, default);
+            }
         }
         for ([value, attribute], source) in std::mem::take(&mut uses.dynamic).into_iter().take(MAX_DERIVED) {
             let mut names = uses.of_var(attribute).constants;

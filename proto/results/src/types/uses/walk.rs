@@ -131,7 +131,7 @@ impl Walk<'_> {
                 self.entity(term(1), source);
                 self.value_of(results[0], source, term(2));
                 let default = self.operand(term(3));
-                self.unite(results[0], default);
+                self.uses.defaults.extend(results[0].zip(default));
             }
             (Function::Missing | Function::GetSome, ..) => {
                 self.entity(term(1), source);
