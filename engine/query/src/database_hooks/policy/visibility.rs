@@ -61,7 +61,7 @@ impl<'a> Visibility<'a> {
         self.policies.restrict(db, db, self.read, self.actor)
     }
 
-    /// `None` if the predicates read the attribute of `datom` at most to resolve a lookup ref.
+    /// `None` if the predicates read the attribute of `datom` at most to resolve a lookup ref that is not in their text.
     #[must_use]
     pub fn influence(&self, datom: &Datom) -> Option<Influence> {
         let mut readers = self

@@ -141,6 +141,12 @@ async fn every_kind_of_predicate_conflicts_when_it_hides_what_was_read() {
     let cases = [
         (small, FIRST, raise, "data"),
         (small, logged, raise, "data"),
+        (
+            "[?e :row/n ?n] [(tuple :row/id ?n) ?other] [?e :row/next ?other]",
+            "[:find ?x . :where [(ground 10) ?x]]",
+            "[{:row/id 7}]",
+            "data",
+        ),
         ("[(get-some $ ?e :row/n) [_ ?n]] [(< ?n 15)]", FIRST, SET_SECOND, "ok"),
         ("[(entity $ ?e) ?m] [(get ?m :row/n) ?n] [(< ?n 15)]", FIRST, "[]", "data"),
         (

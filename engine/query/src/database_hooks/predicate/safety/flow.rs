@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
 use annals_db::schema::TupleKind;
-use annals_db::{Actor, Attribute, Schema, Value, ValueType};
+use annals_db::{Actor, AttrId, Attribute, Schema, Value, ValueType};
 use annals_edn::{Span, Symbol};
 
 use super::Reads;
@@ -250,7 +250,29 @@ impl Flow {
                 reads.of_unrelated.extend((!is(Part::E) && !is(Part::Tx)).then_some(a));
             }
         }
+        reads.attributes.extend(self.lookup_attributes(schema).map(Some));
         reads
+    }
+
+    /// The attributes of the lookup refs that the predicate has as literals, or builds.
+    fn lookup_attributes(&self, schema: &Schema) -> impl Iterator<Item = AttrId> {
+        let written = self.variables.iter().filter_map(|var| match var.literal.as_ref()?.value()? {
+            Value::Tuple(slots) => slots.first()?.as_ref(),
+            _ => None,
+        });
+        let built = self.atoms.iter().filter_map(|atom| match &atom.form {
+            Form::Call { function, args, .. } if matches!(function.name(), "tuple" | "vector") => {
+                self.var(*args.first()?).literal.as_ref()?.value()
+            }
+            _ => None,
+        });
+        written.chain(built).filter_map(|name| match name {
+            Value::Keyword(ident) => schema
+                .attribute_of(ident)
+                .filter(|attribute| attribute.unique.is_some())
+                .map(|attribute| attribute.id),
+            _ => None,
+        })
     }
 
     /// Removes the variables that a call only tests from its binding form.
