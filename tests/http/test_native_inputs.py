@@ -12,9 +12,10 @@ RULES = "[[(before ?a ?b) [(< ?a ?b)]] [(expired ?s ?now) [?s :s/at ?at] (before
 @pytest.fixture(scope="module")
 def sessions(server):
     types = {"user": "string", "at": "instant", "sum": "bigdec", "kind": "keyword", "n": "long", "state": "ref"}
-    schema = [attribute(f"s/{name}", of) for name, of in types.items()]
+    schema = [attribute(f"s/{name}", of, index=True) for name, of in (types | {"rate": "float"}).items()]
     schema += [attribute("s/id", "uuid", unique="db.unique/identity"), {"db/ident": "state/on"}]
     ann = {"s/id": ID, "s/user": "ann", "s/at": "2020-01-01", "s/sum": "4.50", "s/kind": "k/a", "s/state": "state/on"}
+    ann["s/rate"] = 0.1
     bob = {"s/user": "bob", "s/at": "2099-01-01", "s/sum": 120, "s/n": 7}
     return Database.create(server.web, schema, [attribute("s/key", "tuple", tupleAttrs=["s/id", "s/at"])], [ann, bob])
 
@@ -54,6 +55,9 @@ def users(sessions, binding, clauses, *inputs):
         ("?x", "[?s :s/kind ?k] [(name ?k) ?n] (or-join [?k ?n ?x] [(= ?k ?x)] [(= ?n ?x)])", ["a"]),
         ("?x", "[?s :s/id] [(inc ?s) ?n] [(!= ?n ?x)]", [False]),
         ("?x ?y", "[?s :s/at ?at] [(< ?at ?y)] [(< ?x ?y)]", ["2000-01-01", NOW]),
+        ("?x", "[?s :s/rate ?v] [(<= ?v ?x)]", [0.1]),
+        ("?x", "[?s :s/id] [?s :s/at ?at] (or-join [?at ?x] [(false? ?x)] [(> ?at ?x)])", [False]),
+        ("?x", "[?s :s/id] [?s :s/at ?at] (or-join [?at ?x] [(string? ?x)] [(> ?at ?x)])", ["any"]),
         ("?s", "", [["s/id", ID]]),
         ("?x", "[?s :s/state ?x]", ["state/on"]),
         ("?n ?skip", ":order-by ?u :desc :limit ?n :offset ?skip", [1, "1"]),
@@ -70,6 +74,13 @@ def test_the_plain_spelling_finds_the_right_rows(sessions, binding, clauses, inp
 def test_an_ordering_that_cannot_be_converted_is_rejected(sessions, name, value):
     error = problem(users(sessions, "?x", f"[?s :s/{name} ?v] [(< ?v ?x)]", value), 400, "WRONG_TYPE_FOR_ATTRIBUTE")
     assert error["place"]["field"] == "inputs[0]"
+
+
+def test_a_range_needs_ends_of_the_right_type(sessions):
+    assert len(sessions.read("datoms", index="avet", mode="range", components=["s/at", NOW])) == 1
+    problem(
+        sessions.post("datoms", index="avet", mode="range", components=["s/at", 5]), 400, "WRONG_TYPE_FOR_ATTRIBUTE"
+    )
 
 
 def test_every_value_of_a_response_is_an_input(sessions):

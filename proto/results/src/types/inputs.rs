@@ -79,6 +79,13 @@ impl Converter<'_> {
         let is_only_ordered = uses.iter().all(|used| used.by == By::Order);
         if is_only_ordered && form.as_seq().is_none() {
             without_schema(form);
+            // A response shows a float by its shortest digits, which are another number as a double.
+            if let (Node::Double(x), true) =
+                (&mut form.node, self.is_structured && uses[0].ty() == Some(ValueType::Float))
+                && (*x as f32).to_string() == x.to_string()
+            {
+                *x = f64::from(*x as f32);
+            }
         }
         let suits = |used: &Use, form: &Edn| {
             if is_only_ordered { is_comparable(used, form) } else { has_type(used, form) }

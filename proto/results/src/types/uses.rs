@@ -55,6 +55,8 @@ pub(super) struct Uses {
     compared: Vec<([usize; 2], By)>,
     constants: Vec<(usize, Edn)>,
     collections: Vec<usize>,
+    /// The variables whose type the query tests, so that their comparisons need no conversion.
+    type_tested: Vec<usize>,
     /// The result and the default of each `get-else`.
     defaults: Vec<(usize, usize)>,
     /// The values whose attribute is a variable: both variables, and the source.
@@ -119,7 +121,7 @@ impl Uses {
     }
 
     pub(super) fn of_var(&mut self, var: usize) -> Usage {
-        let Uses { parents, direct, compared, constants, collections, .. } = self;
+        let Uses { parents, direct, compared, constants, collections, type_tested, .. } = self;
         let class = root(parents, var);
         let mut related = vec![(By::Pattern, class)];
         let pairs: Vec<_> =
@@ -143,6 +145,9 @@ impl Uses {
                         .map(|(_, further)| (by, further)),
                 );
             }
+        }
+        if type_tested.iter().any(|var| root(parents, *var) == class) {
+            related.truncate(1);
         }
         related.sort_unstable();
         let mut usage = Usage {

@@ -107,6 +107,9 @@ impl<'a> Untyped<'a> {
         let attribute = forms.get(attribute).and_then(|form| self.attribute(form));
         forms.iter_mut().enumerate().try_for_each(|(at, form)| {
             let resolved = match values.contains(&at) {
+                true if self.converts && values.len() == 2 => {
+                    self.in_one_value(attribute, form).and_then(|()| scalars::check_bound(attribute, form))
+                }
                 true => self.in_one_value(attribute, form),
                 false => self.in_entity(form, true),
             };

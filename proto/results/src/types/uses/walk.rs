@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use annals_db::{Attribute, ValueType};
+use annals_edn::Edn;
 use annals_query::ast::{
     Arg, Binding, Call, Clause, FindElem, Input, Pattern, Query, RuleCall, SourceId, Term,
 };
@@ -19,11 +20,10 @@ static TEXT: LazyLock<Arc<Attribute>> = LazyLock::new(|| of_type("text", ValueTy
 const NUMERIC: [&str; 12] =
     ["abs", "bigdec", "count", "dec", "double", "inc", "inst-ms", ".getTime", "long", "mod", "quot", "rem"];
 /// The endings of the names of functions that take only strings.
-const TEXTUAL: [&str; 11] = [
+const TEXTUAL: [&str; 10] = [
     "-with?",
     "includes?",
     "-case",
-    "blank?",
     "trim",
     "re-find",
     "re-matches",
@@ -120,7 +120,8 @@ impl Walk<'_> {
         let (first, results) = (self.var(term(0)), columns(binding, self.first));
         let source =
             if let Some(Arg::Source(source)) = call.args.first() { *source } else { SourceId::CALLER };
-        match (call.function, call.function.name(), binding) {
+        let name = call.function.name();
+        match (call.function, name, binding) {
             (Function::Compare(_), ..) | (_, "compare", _) => self.compare(call, By::Order),
             (Function::Equal | Function::NotEqual, ..) => self.compare(call, By::Equality),
             (_, "contains?", _) => {
@@ -146,12 +147,22 @@ impl Walk<'_> {
                 self.uses.tuples.extend(first.map(|tuple| (tuple, results)))
             }
             (_, "name" | "namespace" | "str" | "subs" | "format", _) => self.note(results[0], None, &TEXT),
+            (_, "false?" | "true?", _) => {
+                self.uses.constants.extend(first.map(|var| (var, Edn::bool(name == "true?"))))
+            }
+            _ if name.ends_with("blank?") => {
+                self.uses.constants.extend(first.map(|var| (var, Edn::string(""))));
+                self.note(first, None, &TEXT);
+            }
+            (_, "string?" | "keyword?" | "boolean?" | "number?" | "int?" | "inst?" | "uuid?", _) => {
+                self.uses.type_tested.extend(first)
+            }
             (Function::Query, ..) => self.nested(call, results),
             (_, "identity" | "ground", _) => self.bind(first, binding, self.first),
-            (function, name, _) if matches!(function, Function::Arithmetic(_)) || NUMERIC.contains(&name) => {
+            (function, ..) if matches!(function, Function::Arithmetic(_)) || NUMERIC.contains(&name) => {
                 self.number(results[0])
             }
-            (_, name, _) if TEXTUAL.iter().any(|ending| name.ends_with(ending)) => {
+            _ if TEXTUAL.iter().any(|ending| name.ends_with(ending)) => {
                 call.args.iter().for_each(|arg| self.note(self.var(term_of(arg)), None, &TEXT));
                 self.note(
                     results[0].filter(|_| name.ends_with("-case") || name.ends_with("trim")),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_db::identify::show;
+use annals_db::identify::{free_literal, show};
 use annals_db::{Attribute, ValueType};
 use annals_edn::reader::parse_uuid;
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol, instant, is_name};
@@ -57,6 +57,28 @@ pub(super) fn converted(ty: ValueType, node: &Node, is_key: bool) -> Option<Node
         (Long | BigInt, Node::BigDec(x)) if x.is_integer() => from_decimal(ty, &x.to_string()).ok(),
         _ => None,
     }
+}
+
+/// Rejects an end of a range that cannot be compared with the values of `attribute`.
+pub(super) fn check_bound(attribute: Option<&Attribute>, form: &Edn) -> Result<(), Error> {
+    use ValueType::{BigDec, BigInt, Double, Float, Long, Ref, Tuple};
+    let is_number = |ty| matches!(ty, Long | BigInt | Float | Double | BigDec);
+    match (
+        attribute.and_then(|attribute| attribute.value_type),
+        free_literal(form).map(|value| value.value_type()),
+    ) {
+        (Some(Ref | Tuple) | None, _) | (_, None) => Ok(()),
+        (Some(ty), Some(given)) if ty == given || (is_number(ty) && is_number(given)) => Ok(()),
+        (Some(ty), _) => Err(wrong_type(ty, form)),
+    }
+}
+
+fn wrong_type(ty: ValueType, form: &Edn) -> Error {
+    let shown = show(form);
+    Error::new(Code::WrongTypeForAttribute, format!("expected {}, got {shown}", ty.name()))
+        .with("value", shown)
+        .with("expected", ty.name())
+        .hint(notation(ty))
 }
 
 fn for_attribute(attribute: &Attribute, cause: &Error) -> Error {
@@ -141,13 +163,7 @@ fn from_text(ty: ValueType, given: &str) -> Result<Node, Error> {
         }
         ValueType::String | ValueType::Ref | ValueType::Tuple => None,
     };
-    node.ok_or_else(|| {
-        let shown = show(&Edn::string(given));
-        Error::new(Code::WrongTypeForAttribute, format!("expected {}, got {shown}", ty.name()))
-            .with("value", shown)
-            .with("expected", ty.name())
-            .hint(notation(ty))
-    })
+    node.ok_or_else(|| wrong_type(ty, &Edn::string(given)))
 }
 
 fn non_finite(text: &str) -> Option<f64> {
