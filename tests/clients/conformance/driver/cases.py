@@ -1,8 +1,9 @@
 """Loads the cases of `suite/`, and translates the query cases of tests/conformance into the same steps."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import takewhile
 from pathlib import Path
 
@@ -16,6 +17,8 @@ from .session import Step, plain
 
 SUITE = Path(__file__).resolve().parents[1] / "suite"
 NATIVE_ARGUMENTS = {"keyword", "long", "instant", "uuid", "bigdec"}
+# These record how an input of the wrong type behaves in EDN. The server would convert a native one.
+MISTYPED_INPUTS = {"money/ranges", "query/attribute-variable", "reads/inputs-scalar", "team/inputs-used-twice"}
 
 
 @dataclass
@@ -125,7 +128,8 @@ def _recorded() -> Iterator[Case]:
                 continue
             replaced = {plain(number): result for number, result in case.get("annals", {"map": []})["map"]}
             expected = [replaced.get(number, result) for number, result in enumerate(case["expect"], 1)]
-            steps = [step for step in map(_translate, map(edn.fields, case["steps"]), expected) if step]
+            translate = partial(_translate, _as_text if case["id"] in MISTYPED_INPUTS else _argument)
+            steps = [step for step in map(translate, map(edn.fields, case["steps"]), expected) if step]
             options = plain(case.get("options", {"map": []}))
             if any(step["op"] != "transact" for step in steps):
                 schema_on_read = options.get("schema-flexibility") == "read"
@@ -133,7 +137,7 @@ def _recorded() -> Iterator[Case]:
                 yield Case(f"queries/{case['id']}", steps, created)
 
 
-def _translate(step: dict[str, Form], expected: Form) -> Step | None:
+def _translate(argument: Callable[[Form], Form], step: dict[str, Form], expected: Form) -> Step | None:
     outcome = {} if expected == compare.ANY else edn.fields(expected)
     checks: Step = {"or_error": not outcome, "ordered": step.get("ordered", False)}
     if "error" in outcome:
@@ -157,7 +161,7 @@ def _translate(step: dict[str, Form], expected: Form) -> Step | None:
             checks["expect"] = _rows(step["q"], outcome["result"])
             # A recorded nil is an empty result, or a scalar that is nil.
             checks["or_nil"] = outcome["result"] is None
-        return {"op": "query", "query": step["q"], "args": [_argument(x) for x in step.get("args", [])], **checks}
+        return {"op": "query", "query": step["q"], "args": [argument(x) for x in step.get("args", [])], **checks}
     if "pull" in step and "eid" in step:
         if "result" in outcome:
             checks["expect"] = outcome["result"]
