@@ -75,7 +75,7 @@ impl<'a> Sequence<'a> {
         let context = Context { functions: &self.functions, client_id: None, ..*self.context };
         let body = transact(&self.after, &context)?;
         self.check(&body)?;
-        // The retraction that ends an excised fact before it is asserted again is derived anew from the net effect.
+        // The retraction that ends an excised fact before it is asserted again is recomputed from the net effect.
         for datoms in body.datoms.chunk_by(|x, y| (x.e, x.a) == (y.e, y.a)) {
             let (retracted, added) = datoms.split_at(datoms.partition_point(|datom| !datom.added));
             let is_gone = |old: &&Datom| added.binary_search_by(|new| new.v.cmp_index(&old.v)).is_err();

@@ -328,7 +328,7 @@ impl<'a> Untyped<'a> {
             {
                 return Err(Error::new(
                     Code::NotAKeyword,
-                    format!("the UUID {text} does not identify an entity by itself"),
+                    format!("the UUID {text} is not a valid entity identifier"),
                 )
                 .hint("use a lookup ref, which consists of a unique attribute and the UUID"));
             }
