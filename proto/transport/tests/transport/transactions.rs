@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use annals_edn::Code;
 use annals_transport::Transactions;
 use annals_wire::{from_status, v1};
+use futures_util::FutureExt;
 use tokio::task::JoinSet;
 use tonic::Request;
 
@@ -49,13 +50,16 @@ async fn a_server_that_drains_answers_what_it_has_taken() {
     let service = Writer::default();
     let stand = service.clone().serve().await;
     let way = Transactions::over(stand.channel.clone());
-    let waiting = tokio::spawn(transact(way.clone(), "wait".to_owned()));
+    // It is queued by its first poll, so the server has it when it responds to the next one.
+    let mut waiting = Box::pin(transact(way.clone(), "wait".to_owned()));
+    assert_eq!((&mut waiting).now_or_never(), None);
     assert_eq!(transact(way.clone(), "3".to_owned()).await, Ok(3));
     service.draining.cancel();
     service.go.notify_one();
-    assert_eq!(waiting.await.unwrap(), Ok(0));
-    // The server takes no more: whoever asks again is told to do so elsewhere.
-    assert_eq!(transact(way, "4".to_owned()).await, Err(Code::Unreachable));
+    assert_eq!(waiting.await, Ok(0));
+    // The next one uses a call of its own if the shared call ends just before it is queued.
+    let late = transact(way, "4".to_owned()).await;
+    assert!(matches!(late, Err(Code::Unreachable | Code::Draining)), "{late:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -75,6 +75,10 @@ impl TransactService for Writer {
     async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
         *self.caller.lock().unwrap() = Caller::of(&request).ok();
         self.alone.fetch_add(1, Ordering::SeqCst);
+        if self.draining.is_cancelled() {
+            // In a real drain, the listener does this.
+            return Err(to_status(&Error::new(Code::Draining, "the server is draining")));
+        }
         self.clone().decide(request.into_inner()).await.map(Response::new)
     }
 
