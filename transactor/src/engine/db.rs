@@ -3,6 +3,7 @@
 mod batch;
 mod evaluation_memory;
 mod index_jobs;
+mod maintenance;
 mod rate_limiter;
 mod segment_store;
 mod store_marker;
@@ -29,6 +30,7 @@ use super::{Author, CommittedRequest, DatabaseSize, Decision, Engine, IndexJob, 
 use crate::config::Config;
 use crate::machine::{RootRef, Tx};
 use index_jobs::IndexJobs;
+use maintenance::Maintenance;
 use rate_limiter::RateLimiter;
 use store_marker::StoreMarker;
 
@@ -58,6 +60,7 @@ pub struct DbEngine {
     probe: Option<Probe>,
     rate_limiter: RateLimiter,
     index_jobs: IndexJobs,
+    maintenance: Maintenance,
     policies: Policies,
     function_timeout: Option<Duration>,
     /// The databases whose names this process has written to the store. Repeating that takes five requests.
@@ -65,7 +68,8 @@ pub struct DbEngine {
 }
 
 annals_db::thread_safe! {
-    DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, policies, function_timeout, named
+    DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, maintenance, policies,
+    function_timeout, named
 }
 
 impl Default for DbEngine {
@@ -79,6 +83,7 @@ impl Default for DbEngine {
             probe: None,
             rate_limiter: RateLimiter::default(),
             index_jobs: IndexJobs::default(),
+            maintenance: Maintenance::default(),
             policies: Policies::default(),
             named: Mutex::default(),
             function_timeout: None,
@@ -139,6 +144,7 @@ impl DbEngine {
         author: Option<&Author>,
         now_ms: i64,
     ) -> Result<Decision<Db>, Error> {
+        self.maintenance.poll(value);
         let _reservation =
             (request.tx_data.len() > SMALL_BYTES).then(|| self.reserve(request)).transpose()?;
         let evaluator =

@@ -21,6 +21,14 @@ impl Db {
         committed.layer.maintainer.attach(wake);
     }
 
+    /// The alternative to [`Db::attach_maintainer`] for a writer, which calls it before it evaluates each transaction.
+    /// If it returns true, [`Db::maintain`] must be called on this value, preferably on another thread. Reads then do
+    /// not merge or build anything large, and indexes that they never use are not sorted.
+    #[must_use]
+    pub fn poll_maintenance(&self) -> bool {
+        self.sources.committed().layer.maintainer.poll()
+    }
+
     /// Leaves the work to the readers of this value again, because the maintainer now serves another timeline.
     pub fn detach_maintainer(&self) {
         self.sources.committed().layer.maintainer.detach();

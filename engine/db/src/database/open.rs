@@ -62,12 +62,7 @@ impl Db {
         let indexed = Arc::new(IndexedState { incarnation: self.incarnation(), options, base: Some(base) });
         let adopted = self.regenerated(indexed, schemas);
         let (old, new) = (self.sources.committed(), adopted.sources.committed());
-        if old.layer.maintainer.is_attached() {
-            // Neither the remaining readers of the old generation nor the first of the new one have to sort.
-            old.layer.sort(old.end);
-            new.layer.sort(new.end);
-            old.layer.maintainer.move_to(&new.layer.maintainer);
-        }
+        new.layer.succeed(new.end, &old.layer, old.end);
         Ok(adopted)
     }
 

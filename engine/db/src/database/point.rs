@@ -43,10 +43,16 @@ impl Db {
             return Ok(values);
         }
         let mut found: SmallVec<[(Value, FactEvent); 4]> = SmallVec::new();
-        let key = Key { e: Some(e), a: Some(a), v: None };
-        self.visit(Index::Eavt, &window, &key, |row, marks| {
-            found.extend(marks.iter().map(|mark| (row.value(), *mark)));
-        })?;
+        let seek = SeekKey { e: Some(e.0), a: Some(a.0), v: None };
+        self.visit_novelty(Index::Aevt, &window, &seek, |row, mark| found.push((row.value(), mark)));
+        let is_new =
+            matches!(found[..], [(_, FactEvent { added: true, .. })]) && self.has_one_value(a, &window);
+        if self.base().is_some() && !is_new {
+            let range = Range::prefix(Index::Eavt, Key { e: Some(e), a: Some(a), v: None });
+            self.sources.visit_trees(&window, &range, |row, marks| {
+                found.extend(marks.iter().map(|mark| (row.value(), *mark)));
+            })?;
+        }
         if let [(value, mark)] = &found[..] {
             if mark.added && window.shows(mark.t) {
                 values.push((value.clone(), T(mark.t)));
@@ -61,6 +67,13 @@ impl Db {
         Ok(values)
     }
 
+    /// True if no entity has several values of `a` in `window`. In the past, the cardinality may have been different.
+    fn has_one_value(&self, a: AttrId, window: &Window) -> bool {
+        let is_present = window.lo == 0 && window.hi == self.basis().0;
+        is_present
+            && self.schema().attribute(a).is_some_and(|attribute| attribute.cardinality == Cardinality::One)
+    }
+
     /// Fast path for the current value of a cardinality-one attribute whose newest event is tracked in novelty. The
     /// cost does not depend on how many values it replaced. `None` is inconclusive.
     fn newest_value(&self, e: EntityId, a: AttrId, window: &Window) -> Option<(Value, T)> {
@@ -70,16 +83,14 @@ impl Db {
             .enumerate()
             .rev()
             .find_map(|(level, held)| Some((level, held.layer.newest(e, a)?)))?;
-        let present = window.lo == 0 && window.hi == self.basis().0;
-        let one = self.schema().attribute(a)?.cardinality == Cardinality::One;
         let held = &layers[level];
-        if !present || !one || at >= held.end {
+        if !self.has_one_value(a, window) || at >= held.end {
             return None;
         }
         let seek = SeekKey { e: Some(e.0), a: Some(a.0), v: None };
         let silent = |held: &LayerView| {
             let events = held.layer.events();
-            let levels = held.layer.sorted_runs(Index::Eavt, held.end);
+            let levels = held.layer.sorted_runs(Index::Aevt, held.end);
             levels.runs().all(|run| run.lower(events, &seek) == run.upper(events, &seek))
         };
         if !layers[level + 1..].iter().all(silent) {
@@ -153,7 +164,7 @@ impl Db {
         }
         let mut found = FactHistory::new();
         let seek = SeekKey { e: Some(e.0), a: Some(a.0), v: Some(*v) };
-        self.visit_novelty(Index::Eavt, &window, &seek, |_, mark| found.push(mark));
+        self.visit_novelty(Index::Aevt, &window, &seek, |_, mark| found.push(mark));
         if self.base().is_some() {
             let key = Key { e: Some(e), a: Some(a), v: Some(v.to_value()) };
             let range = Range::prefix(Index::Eavt, key);
@@ -293,22 +304,8 @@ impl Db {
         self.sources.avet_is_whole(a)
     }
 
-    /// Visits every row with the given prefix, in unspecified order.
-    fn visit(
-        &self,
-        index: Index,
-        window: &Window,
-        key: &Key,
-        mut visit: impl FnMut(TreeRow<'_>, &[FactEvent]),
-    ) -> Result<()> {
-        self.visit_novelty(index, window, &SeekKey::of(key), |row, mark| visit(row, &[mark]));
-        if self.base().is_some() {
-            self.sources
-                .visit_trees(window, &Range::prefix(index, key.clone()), |row, marks| visit(row, marks))?;
-        }
-        Ok(())
-    }
-
+    /// Visits every event with the given prefix, in unspecified order. For an entity and an attribute, AEVT is better
+    /// than EAVT: its key filters are more selective, and the writer's queries need it sorted anyway.
     fn visit_novelty(
         &self,
         index: Index,

@@ -14,18 +14,23 @@ pub(crate) fn search(rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize
 
 /// Like [`search`], but probes near the start first. O(log distance).
 pub(crate) fn gallop(rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize {
-    leap::<2>(rows, before)
+    leap::<2>(1, rows, before)
+}
+
+/// Like [`gallop`], for a target that is expected at about this distance, which must not be 0.
+pub(crate) fn gallop_by(distance: usize, rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize {
+    leap::<2>(distance, rows, before)
 }
 
 /// Like [`gallop`], with longer strides: efficient both for one key in many rows and for many keys in few rows.
 pub(crate) fn seek(rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize {
-    leap::<8>(rows, before)
+    leap::<8>(1, rows, before)
 }
 
 /// Exponential search: multiplies the step by `STRIDE` each time, then binary-searches the last step.
 #[inline]
-fn leap<const STRIDE: usize>(rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize {
-    let (mut low, mut step) = (rows.start, 1);
+fn leap<const STRIDE: usize>(mut step: usize, rows: Rows<usize>, before: impl Fn(usize) -> bool) -> usize {
+    let mut low = rows.start;
     while low + step <= rows.end && before(low + step - 1) {
         low += step;
         step *= STRIDE;

@@ -127,7 +127,7 @@ impl Layer {
         self.published.store(end, Ordering::Release);
         *tip = body.t.0;
         drop(tip);
-        if self.maintainer.is_attached() {
+        if self.maintainer.is_attached() && !self.maintainer.is_polled() {
             self.limit_unsorted(start, end);
         }
         Some(end)
@@ -141,10 +141,17 @@ impl Layer {
                 // In two steps, so that readers have nothing to sort meanwhile, which would discard this work.
                 self.extend(sorted, start);
                 self.extend(sorted, end);
-                if sorted.run_count() > MAX_RUNS {
-                    sorted.merge(&self.events);
-                }
+                self.limit_runs(sorted);
             }
+        }
+    }
+
+    fn limit_runs(&self, sorted: &LayerIndex) {
+        if sorted.run_count() > MAX_RUNS {
+            sorted.merge_newest(&self.events);
+        }
+        if sorted.run_count() > MAX_RUNS {
+            sorted.merge(&self.events);
         }
     }
 
@@ -169,9 +176,33 @@ impl Layer {
 
     /// Sorts the events below `end`, merges runs and builds requested columns.
     pub(crate) fn maintain(&self, end: u32) {
-        self.sort(end);
+        self.maintainer.start_work();
+        if self.maintainer.is_polled() {
+            // The writer sorts what it reads. This limits that work for an index that it reads rarely.
+            let is_due = |sorted: &&LayerIndex| {
+                sorted.is_used.load(Ordering::Relaxed)
+                    && sorted.unsorted(end) > self.tuning.tail * self.tuning.ratio
+            };
+            self.sorted.iter().filter(is_due).for_each(|sorted| _ = sorted.extend(&self.events, end, true));
+        } else {
+            self.sort(end);
+        }
         self.sorted.iter().for_each(|sorted| sorted.merge(&self.events));
         self.sorted.iter().for_each(|sorted| sorted.build_requested_columns(&self.events));
+    }
+
+    /// Takes over the maintainer of the previous generation.
+    pub(crate) fn succeed(&self, end: u32, previous: &Layer, previous_end: u32) {
+        if previous.maintainer.is_polled() {
+            for (new, old) in self.sorted.iter().zip(&previous.sorted) {
+                new.is_used.store(old.is_used.load(Ordering::Relaxed), Ordering::Relaxed);
+            }
+        } else if previous.maintainer.is_attached() {
+            // Neither the remaining readers of the old generation nor the first of the new one have to sort.
+            previous.sort(previous_end);
+            self.sort(end);
+            previous.maintainer.move_to(&self.maintainer);
+        }
     }
 
     fn tip(&self) -> MutexGuard<'_, u64> {
@@ -197,6 +228,11 @@ impl Layer {
         loop {
             match sorted.covering(needed) {
                 Some(runs) => return runs,
+                None if self.maintainer.is_polled() => {
+                    sorted.is_used.store(true, Ordering::Relaxed);
+                    self.extend(sorted, needed);
+                    self.limit_runs(sorted);
+                }
                 None if self.maintainer.is_attached() => self.extend(sorted, needed),
                 None => sorted.extend_and_merge(&self.events, needed, self.published.load(Ordering::Acquire)),
             }

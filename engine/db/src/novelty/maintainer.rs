@@ -1,7 +1,7 @@
 //! The link from a layer to the background thread that merges its runs and builds its columns and folds.
 //!
 //! While a maintainer is attached, readers request that work instead of doing it. The thread belongs to the owner of
-//! the timeline, which calls `Db::maintain` when it is woken.
+//! the timeline, which calls `Db::maintain` when it is woken. An owner that is also the reader polls instead.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,11 +16,31 @@ pub(crate) struct Maintainer {
     wake: OnceLock<Wake>,
     /// the maintainer has stopped or moved to a newer generation; this is final
     detached: AtomicBool,
+    polled: AtomicBool,
+    /// there is work that has not started
+    requested: AtomicBool,
+    /// a poll has reported that work
+    reported: AtomicBool,
 }
 
 impl Maintainer {
     pub(crate) fn is_attached(&self) -> bool {
-        self.wake.get().is_some() && !self.detached.load(Ordering::Relaxed)
+        self.is_polled() || (self.wake.get().is_some() && !self.detached.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn is_polled(&self) -> bool {
+        self.polled.load(Ordering::Relaxed)
+    }
+
+    /// True once for all requests until the work starts. Always false if there is a maintainer to wake.
+    pub(crate) fn poll(&self) -> bool {
+        self.polled.store(self.wake.get().is_none(), Ordering::Relaxed);
+        self.requested.load(Ordering::SeqCst) && !self.reported.swap(true, Ordering::SeqCst)
+    }
+
+    pub(crate) fn start_work(&self) {
+        self.requested.store(false, Ordering::SeqCst);
+        self.reported.store(false, Ordering::SeqCst);
     }
 
     /// Attaches a maintainer, unless the layer has had one.
@@ -43,7 +63,9 @@ impl Maintainer {
 
     /// Signals that there is work to do.
     pub(crate) fn wake(&self) {
-        if self.wake.get().is_some_and(|wake| !wake()) {
+        if self.is_polled() {
+            self.requested.store(true, Ordering::SeqCst);
+        } else if self.wake.get().is_some_and(|wake| !wake()) {
             self.detach();
         }
     }

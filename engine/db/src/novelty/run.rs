@@ -28,6 +28,8 @@ use crate::datoms::order::Index;
 pub(crate) struct SortedRun {
     pub(crate) index: Index,
     pub(crate) positions: Box<[u32]>,
+    /// [`RETRACTION`] and [`CANCELLED`] for each row, so that merging and counting need not read the arena
+    marks: Box<[u8]>,
     /// every event is an assertion, and no `[e a v]` occurs twice
     pub(crate) plain: bool,
     /// the number of events that it represents; more than its length only in a net run
@@ -36,8 +38,8 @@ pub(crate) struct SortedRun {
     net: Option<Arc<SortedRun>>,
     keys: Arc<KeyFilter>,
     retracted: u32,
-    /// for each block of [`BLOCK`] rows, and for the end; empty in short runs
-    retractions: Box<[BlockRetractions]>,
+    /// their number before each block of [`BLOCK`] rows, and before the end; empty in short runs
+    retractions: Box<[u32]>,
     /// the least and greatest t of the events that it represents, relative to the layer's base
     pub(crate) t_min: u32,
     pub(crate) t_max: u32,
@@ -46,13 +48,10 @@ pub(crate) struct SortedRun {
     attributes: OnceLock<Box<[AttributeRows]>>,
 }
 
-/// The retractions in and before one block.
-#[derive(Clone, Copy, Debug)]
-struct BlockRetractions {
-    before: u32,
-    /// one bit per row
-    rows: u32,
-}
+/// Marks an event that is a retraction.
+const RETRACTION: u8 = 1;
+/// Marks an event that is not in the net run.
+const CANCELLED: u8 = 2;
 
 /// The rows of one attribute, and their columns.
 #[derive(Debug)]
@@ -284,19 +283,22 @@ impl SortedRun {
     }
 
     /// Counts the retractions in rows `start..end`. O(1) in a long run.
-    pub(crate) fn retracted(&self, events: &Events, start: usize, end: usize) -> usize {
+    pub(crate) fn retracted(&self, start: usize, end: usize) -> usize {
         if self.retracted == 0 || start >= end {
             return 0;
         }
         if self.retractions.is_empty() {
-            return self.positions[start..end].iter().filter(|&&at| !events[at as usize].added()).count();
+            return count_retractions(&self.marks[start..end]) as usize;
         }
         let before = |row: usize| {
-            let block = self.retractions[row / BLOCK];
-            block.before + (block.rows & ((1 << (row % BLOCK)) - 1)).count_ones()
+            self.retractions[row / BLOCK] + count_retractions(&self.marks[row - row % BLOCK..row])
         };
         (before(end) - before(start)) as usize
     }
+}
+
+fn count_retractions(marks: &[u8]) -> u32 {
+    marks.iter().map(|marks| u32::from(marks & RETRACTION)).sum()
 }
 
 /// The total order of an index.

@@ -7,6 +7,7 @@
 //! Both steps work on a snapshot and publish the result atomically. Extending replaces only the tail and merging only
 //! sealed runs, so neither waits for the other.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::{ArcSwap, Guard};
@@ -63,11 +64,22 @@ pub(crate) struct LayerIndex {
     levels: ArcSwap<SortedRuns>,
     /// held while sealed runs are merged
     merging: Mutex<()>,
+    /// how many of the oldest runs that merge has; held while newer ones are merged next to it
+    claimed: Mutex<usize>,
+    /// a reader has needed this index, in this generation or an earlier one
+    pub(super) is_used: AtomicBool,
 }
 
 impl LayerIndex {
     pub(crate) fn new(index: Index, tuning: Tuning) -> LayerIndex {
-        LayerIndex { index, tuning, levels: ArcSwap::default(), merging: Mutex::new(()) }
+        LayerIndex {
+            index,
+            tuning,
+            levels: ArcSwap::default(),
+            merging: Mutex::new(()),
+            claimed: Mutex::new(0),
+            is_used: AtomicBool::new(false),
+        }
     }
 
     /// Runs that cover at least the events below `needed`, if those have been sorted.
@@ -155,7 +167,31 @@ impl LayerIndex {
     }
 
     fn merge_locked(&self, _merging: &MutexGuard<'_, ()>, events: &Events, inherits_columns: bool) {
-        let sealed: Runs = self.levels.load().runs().filter(|run| self.level(run) > 0).cloned().collect();
+        let mut claimed = self.claimed();
+        let sealed = self.sealed();
+        *claimed = sealed.len();
+        drop(claimed);
+        let merged = self.merged(events, &sealed, inherits_columns);
+        let mut claimed = self.claimed();
+        self.replace(&sealed, &merged, 0);
+        *claimed = 0;
+    }
+
+    /// Merges the short runs that were sealed last, without waiting for a longer merge.
+    pub(crate) fn merge_newest(&self, events: &Events) {
+        let claimed = self.claimed();
+        let sealed = self.sealed();
+        let free = &sealed[..sealed.len() - *claimed];
+        let short = &free[..free.iter().take_while(|run| self.level(run) <= LEVELS / 2).count()];
+        self.replace(short, &self.merged(events, short, false), sealed.len() - short.len());
+    }
+
+    fn sealed(&self) -> Runs {
+        self.levels.load().runs().filter(|run| self.level(run) > 0).cloned().collect()
+    }
+
+    /// The events of `sealed` in at most one run per level.
+    fn merged(&self, events: &Events, sealed: &[Arc<SortedRun>], inherits_columns: bool) -> Runs {
         // Each merged run, with the range of `sealed` that it replaces.
         let mut merged: Vec<(Arc<SortedRun>, std::ops::Range<usize>)> = Vec::new();
         for (at, run) in sealed.iter().enumerate().rev() {
@@ -167,15 +203,21 @@ impl LayerIndex {
             }
             merged.push((run, inputs));
         }
-        if merged.len() == sealed.len() {
-            return;
-        }
         for (run, inputs) in merged.iter().filter(|(_, inputs)| inherits_columns && inputs.len() > 1) {
             sealed[inputs.clone()].iter().for_each(|input| run.inherit_columns(events, input));
         }
+        merged.into_iter().rev().map(|(run, _)| run).collect()
+    }
+
+    /// Publishes `merged` in place of `sealed`, which are followed by this many `older` runs.
+    fn replace(&self, sealed: &[Arc<SortedRun>], merged: &Runs, older: usize) {
+        if merged.len() == sealed.len() {
+            return;
+        }
         self.levels.rcu(|now| {
-            let newer = &now.runs[..now.runs.len() - sealed.len()];
-            let runs = newer.iter().chain(merged.iter().rev().map(|(run, _)| run)).cloned().collect();
+            let (newer, older) = now.runs.split_at(now.runs.len() - older);
+            let runs =
+                newer[..newer.len() - sealed.len()].iter().chain(merged).chain(older).cloned().collect();
             Arc::new(SortedRuns { runs, upto: now.upto, earlier: now.earlier.clone() })
         });
     }
@@ -191,6 +233,10 @@ impl LayerIndex {
     fn level(&self, run: &SortedRun) -> usize {
         let rooms = std::iter::successors(Some(self.tuning.tail), |room| room.checked_mul(self.tuning.ratio));
         rooms.take(LEVELS).take_while(|room| *room < run.len()).count()
+    }
+
+    fn claimed(&self) -> MutexGuard<'_, usize> {
+        self.claimed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, ()> {

@@ -92,7 +92,7 @@ fn count_run(part: &RunCursor) -> i64 {
     let rows = part.end - part.at;
     let shown = |run: &SortedRun| part.span.covers(run);
     if shown(&part.run) {
-        let retracted = part.run.retracted(part.layer.events(), part.at, part.end);
+        let retracted = part.run.retracted(part.at, part.end);
         return rows as i64 - 2 * retracted as i64;
     }
     let sign = |event: &crate::novelty::Event| if event.added() { 1 } else { -1 };

@@ -1,12 +1,14 @@
 //! Creates runs by sorting events or by merging two runs, each together with its net run.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
 
-use super::{BLOCK, BlockRetractions, SortedRun, UNFENCED, fence, whole_order};
-use crate::datoms::gallop::gallop;
+use super::{BLOCK, CANCELLED, RETRACTION, SortedRun, UNFENCED, count_retractions, fence, whole_order};
+use crate::datoms::gallop::{gallop, gallop_by};
 use crate::datoms::order::Index;
 use crate::novelty::Events;
 use crate::novelty::key_filter::{KeyFilter, KeyHash};
@@ -24,58 +26,46 @@ struct Extent {
     keys: Arc<KeyFilter>,
 }
 
-/// Positions in index order.
-struct SortedPositions {
+/// Positions in index order, with their marks.
+struct Rows {
     positions: Vec<u32>,
-    /// ascending rows that have a neighbour with the same `[e a v]`
-    repeats: Vec<usize>,
-    retracted: u32,
+    marks: Vec<u8>,
 }
 
 impl SortedRun {
     /// Sorts `positions`.
     pub(crate) fn sorted(events: &Events, index: Index, positions: Vec<u32>) -> SortedRun {
         let (mut keyed, mut keys) = (Vec::with_capacity(positions.len()), KeyFilter::new(positions.len()));
-        let (mut t_min, mut t_max, mut retracted) = (u32::MAX, 0, 0);
+        let (mut t_min, mut t_max) = (u32::MAX, 0);
         for at in by_attribute(events, index, positions) {
             let event = &events[at as usize];
-            keyed.push((fence(index, event), at));
+            keyed.push((fence(index, event), at, if event.added() { 0 } else { RETRACTION }));
             keys.insert(KeyHash::of_event(index, event));
             (t_min, t_max) = (t_min.min(event.t), t_max.max(event.t));
-            retracted += u32::from(!event.added());
         }
         sort_keyed(events, index, &mut keyed);
         let is_repeat = |&row: &usize| {
             let (x, y) = (keyed[row - 1], keyed[row]);
             x.0 == y.0 && events[x.1 as usize].same_fact(&events[y.1 as usize])
         };
-        let repeats = (1..keyed.len()).filter(is_repeat).collect();
-        let all =
-            SortedPositions { positions: keyed.iter().map(|(_, at)| *at).collect(), repeats, retracted };
-        let extent = Extent { index, events: keyed.len(), t_min, t_max, keys: Arc::new(keys) };
-        let net = all.netted(events).map(|net| extent.run(events, net, None));
-        extent.run(events, all, net)
+        let (positions, marks) = keyed.iter().map(|(_, at, mark)| (*at, *mark)).unzip();
+        let mut rows = Rows { positions, marks };
+        (1..keyed.len()).filter(is_repeat).fold(0, |done, row| rows.cancel_around(events, row, done));
+        Extent { index, events: keyed.len(), t_min, t_max, keys: Arc::new(keys) }.run(events, rows)
     }
 
-    /// Merges two runs whose events are consecutive in the arena.
+    /// Merges two runs whose events are consecutive in the arena. It reads few events of the longer run, because each
+    /// is a cache miss.
     pub(crate) fn merged(events: &Events, x: &SortedRun, y: &SortedRun) -> SortedRun {
+        let (large, small) = if x.len() >= y.len() { (x, y) } else { (y, x) };
         let extent = Extent {
             index: x.index,
             events: x.events + y.events,
             t_min: x.t_min.min(y.t_min),
             t_max: x.t_max.max(y.t_max),
-            keys: Arc::new(merged_keys(events, x, y)),
+            keys: Arc::new(merged_keys(events, large, small)),
         };
-        let all = SortedPositions::merged(events, x, y);
-        let net = match (x.net.as_deref(), y.net.as_deref()) {
-            (None, None) => all.netted(events),
-            (x_net, y_net) => {
-                let both = SortedPositions::merged(events, x_net.unwrap_or(x), y_net.unwrap_or(y));
-                Some(both.netted(events).unwrap_or(both))
-            }
-        };
-        let net = net.map(|net| extent.run(events, net, None));
-        extent.run(events, all, net)
+        extent.run(events, Rows::merged(events, large, small))
     }
 }
 
@@ -93,8 +83,8 @@ fn by_attribute(events: &Events, index: Index, positions: Vec<u32>) -> Vec<u32> 
 }
 
 /// Sorts positions with their fences. Only events with equal fences are read from the arena.
-fn sort_keyed(events: &Events, index: Index, keyed: &mut [((u64, u64), u32)]) {
-    if keyed.is_sorted_by_key(|(fence, _)| fence.0) {
+fn sort_keyed(events: &Events, index: Index, keyed: &mut [((u64, u64), u32, u8)]) {
+    if keyed.is_sorted_by_key(|(fence, ..)| fence.0) {
         keyed.chunk_by_mut(|x, y| x.0.0 == y.0.0).for_each(<[_]>::sort_unstable);
     } else {
         keyed.sort_unstable();
@@ -105,86 +95,114 @@ fn sort_keyed(events: &Events, index: Index, keyed: &mut [((u64, u64), u32)]) {
 }
 
 /// The keys of both runs. The filter of the larger run is reused until it is full.
-fn merged_keys(events: &Events, x: &SortedRun, y: &SortedRun) -> KeyFilter {
-    let (large, small) = if x.len() >= y.len() { (x, y) } else { (y, x) };
+fn merged_keys(events: &Events, large: &SortedRun, small: &SortedRun) -> KeyFilter {
     let rows = large.len() + small.len();
     let (mut keys, missing) = match large.keys.has_room(rows) {
         true => (KeyFilter::clone(&large.keys), &[][..]),
         false => (KeyFilter::new(rows + MAX_FILTER_HEADROOM.min(rows * 3)), &large.positions[..]),
     };
-    for &at in missing.iter().chain(&small.positions) {
-        keys.insert(KeyHash::of_event(x.index, &events[at as usize]));
+    for positions in [missing, &small.positions] {
+        let insert = |at: u32| keys.insert(KeyHash::of_event(large.index, &events[at as usize]));
+        // Most runs have all events of a part of the arena, which is much faster to read in its own order.
+        match positions.iter().copied().min().zip(positions.iter().copied().max()) {
+            Some((first, last)) if (last - first) as usize + 1 == positions.len() => {
+                (first..=last).for_each(insert)
+            }
+            _ => positions.iter().copied().for_each(insert),
+        }
     }
     keys
 }
 
-impl SortedPositions {
-    /// Merges the rows of two runs. Only the facts that both have are reported as repeats.
-    fn merged(events: &Events, x: &SortedRun, y: &SortedRun) -> SortedPositions {
-        let (large, small) = if x.len() >= y.len() { (x, y) } else { (y, x) };
-        let (mut positions, mut repeats) = (Vec::with_capacity(large.len() + small.len()), Vec::new());
-        let mut from = 0;
-        for &at in &small.positions {
+impl Rows {
+    fn merged(events: &Events, large: &SortedRun, small: &SortedRun) -> Rows {
+        let length = large.len() + small.len();
+        let mut rows = Rows { positions: Vec::with_capacity(length), marks: Vec::with_capacity(length) };
+        let of_large = |row: usize| &events[large.positions[row] as usize];
+        let (mut from, mut repeats, mean_gap) = (0, Vec::new(), length / small.len().max(1));
+        for (&at, &mark) in small.positions.iter().zip(&small.marks) {
             let event = &events[at as usize];
-            let to = gallop(from..large.len(), |row| {
-                let other = &events[large.positions[row] as usize];
-                whole_order(large.index, other, event) == Ordering::Less
-            });
-            positions.extend_from_slice(&large.positions[from..to]);
-            let near = &large.positions[to.saturating_sub(1)..large.len().min(to + 1)];
-            if near.iter().any(|&other| events[other as usize].same_fact(event)) {
-                repeats.push(positions.len());
+            let is_before = |row| whole_order(large.index, of_large(row), event) == Ordering::Less;
+            if from < large.len() && is_before(from) {
+                let to = gallop_by(mean_gap, from + 1..large.len(), is_before);
+                rows.extend(large, from..to);
+                from = to;
             }
-            positions.push(at);
-            from = to;
+            let mut near = from.saturating_sub(1)..large.len().min(from + 1);
+            if mark & CANCELLED == 0 && near.any(|row| of_large(row).same_fact(event)) {
+                repeats.push(rows.positions.len());
+            }
+            rows.positions.push(at);
+            rows.marks.push(mark);
         }
-        positions.extend_from_slice(&large.positions[from..]);
-        SortedPositions { positions, repeats, retracted: x.retracted + y.retracted }
+        rows.extend(large, from..large.len());
+        repeats.into_iter().fold(0, |done, row| rows.cancel_around(events, row, done));
+        rows
     }
 
-    /// These positions without the events of repeated facts that cancel each other; `None` if there are no such events.
-    fn netted(&self, events: &Events) -> Option<SortedPositions> {
+    fn extend(&mut self, run: &SortedRun, rows: Range<usize>) {
+        self.positions.extend_from_slice(&run.positions[rows.clone()]);
+        self.marks.extend_from_slice(&run.marks[rows]);
+    }
+
+    /// Marks the events of the fact in `row` that cancel each other, unless it is before `done`. Returns the new `done`.
+    fn cancel_around(&mut self, events: &Events, row: usize, done: usize) -> usize {
+        if row < done {
+            return done;
+        }
         let event = |row: usize| &events[self.positions[row] as usize];
-        let (mut positions, mut retracted, mut done) = (Vec::new(), self.retracted, 0);
-        for &row in &self.repeats {
-            if row < done {
-                continue;
-            }
-            let is_other = |other: &usize| !event(*other).same_fact(event(row));
-            let start = (done..row).rev().find(is_other).map_or(done, |other| other + 1);
-            let end = (row + 1..self.positions.len()).find(is_other).unwrap_or(self.positions.len());
-            positions.extend_from_slice(&self.positions[done..start]);
-            let kept = net_rows(start..end, &event);
-            for row in start..end {
-                if kept.contains(&Some(row)) {
-                    positions.push(self.positions[row]);
-                } else {
-                    retracted -= u32::from(!event(row).added());
-                }
-            }
-            done = end;
+        let is_same = |other: usize| event(other).same_fact(event(row));
+        let start = row - gallop(0..row - done, |back| is_same(row - 1 - back));
+        let end = gallop(row + 1..self.positions.len(), is_same);
+        let open: SmallVec<[usize; 4]> =
+            (start..end).filter(|row| self.marks[*row] & CANCELLED == 0).collect();
+        let kept = net_rows(0..open.len(), &|at| event(open[at]));
+        for (_, row) in open.iter().enumerate().filter(|(at, _)| !kept.contains(&Some(*at))) {
+            self.marks[*row] |= CANCELLED;
         }
-        if positions.len() == done {
-            return None;
+        end
+    }
+
+    fn count(&self, mark: u8) -> usize {
+        // Sums of bytes are vectorized.
+        let of_block = |block: &[u8]| block.iter().map(|marks| u8::from(marks & mark != 0)).sum::<u8>();
+        self.marks.chunks(128).map(|block| usize::from(of_block(block))).sum()
+    }
+
+    /// The rows that are not cancelled; `None` if that is all of them.
+    fn net(&self) -> Option<Rows> {
+        let length = Some(self.marks.len() - self.count(CANCELLED)).filter(|net| *net < self.marks.len())?;
+        let (mut net, mut row) = (Rows { positions: vec![0; length], marks: vec![0; length] }, 0);
+        // A cancelled row is overwritten, because a branch on it would be unpredictable.
+        for (&at, &mark) in self.positions.iter().zip(&self.marks) {
+            if row < length {
+                (net.positions[row], net.marks[row]) = (at, mark);
+            }
+            row += usize::from(mark & CANCELLED == 0);
         }
-        positions.extend_from_slice(&self.positions[done..]);
-        Some(SortedPositions { positions, repeats: Vec::new(), retracted })
+        Some(net)
     }
 }
 
 impl Extent {
-    fn run(&self, events: &Events, rows: SortedPositions, net: Option<SortedRun>) -> SortedRun {
-        let SortedPositions { positions, retracted, .. } = rows;
+    fn run(&self, events: &Events, rows: Rows) -> SortedRun {
+        let (net, retracted) = (rows.net().map(|net| self.run(events, net)), rows.count(RETRACTION) as u32);
         let (mut fences, mut retractions) = (Vec::new(), Vec::new());
-        if positions.len() > UNFENCED {
-            fences.extend(positions.chunks(BLOCK).map(|block| fence(self.index, &events[block[0] as usize])));
+        if rows.positions.len() > UNFENCED {
+            let blocks = rows.positions.chunks(BLOCK);
+            fences.extend(blocks.map(|block| fence(self.index, &events[block[0] as usize])));
         }
-        if positions.len() > UNFENCED && retracted > 0 {
-            retractions = retractions_by_block(events, &positions);
+        if retracted > 0 && rows.positions.len() > UNFENCED {
+            retractions.push(0);
+            retractions.extend(rows.marks.chunks(BLOCK).scan(0, |before, block| {
+                *before += count_retractions(block);
+                Some(*before)
+            }));
         }
         SortedRun {
             index: self.index,
-            positions: positions.into(),
+            positions: rows.positions.into(),
+            marks: rows.marks.into(),
             // Of two assertions of one fact, the net run would have only one.
             plain: retracted == 0 && net.is_none(),
             events: self.events,
@@ -198,17 +216,4 @@ impl Extent {
             attributes: OnceLock::new(),
         }
     }
-}
-
-/// One entry per block, and one for the end.
-fn retractions_by_block(events: &Events, positions: &[u32]) -> Vec<BlockRetractions> {
-    let mut before = 0;
-    let of_block = |block: &[u32]| {
-        let is_retraction = |at: &u32| u32::from(!events[*at as usize].added());
-        let rows = block.iter().rev().fold(0, |rows, at| (rows << 1) | is_retraction(at));
-        let block = BlockRetractions { before, rows };
-        before += rows.count_ones();
-        block
-    };
-    positions.chunks(BLOCK).chain([&[][..]]).map(of_block).collect()
 }

@@ -100,6 +100,6 @@ fn retractions_are_counted_by_their_sums() {
         let (x, y) = (scatter(i) % ROWS, scatter(i + 9) % ROWS);
         let (start, end) = (x.min(y) as usize, x.max(y) as usize);
         let counted = run.positions[start..end].iter().filter(|&&at| !events[at as usize].added()).count();
-        assert_eq!(run.retracted(&events, start, end), counted);
+        assert_eq!(run.retracted(start, end), counted);
     }
 }
