@@ -119,22 +119,22 @@ impl Forward {
             return Err(to_status(&error));
         }
         let (mut backoff, mut attempt_timeout) = (BACKOFF, ATTEMPT_TIMEOUT);
-        let mut last = to_status(&Error::new(Code::Unreachable, "no transactor answered"));
-        let (mut maybe_applied, mut unknown) = (false, None);
+        let (mut maybe_applied, mut unknown, mut latest) = (false, None, None);
         loop {
             let timeout = attempt_timeout.pause();
             for endpoint in self.peer.with_leader() {
                 let now = Instant::now();
                 let left = deadline.saturating_duration_since(now);
                 if left.is_zero() {
-                    return Err(unknown.unwrap_or(last));
+                    let silence = || to_status(&Error::new(Code::Unreachable, "no transactor answered"));
+                    return Err(unknown.or(latest).unwrap_or_else(silence));
                 }
                 let mut request = Request::new(message.clone());
                 request.set_timeout(left);
                 let connection = connect(&endpoint).map_err(|error| to_status(&error))?;
                 let response =
                     self.contact.wait(call(connection, request), Some(now + timeout.min(left))).await;
-                last = match response {
+                let last = match response {
                     Some(Ok(answer)) => {
                         self.contact.responded();
                         return Ok(answer.into_inner());
@@ -155,6 +155,7 @@ impl Forward {
                         break;
                     }
                 }
+                latest = Some(last);
             }
             if self.contact.is_cut_off() {
                 return Err(to_status(&contact::cut_off(maybe_applied)));

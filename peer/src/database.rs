@@ -130,6 +130,9 @@ impl Database {
     /// # Errors
     /// `BASIS_NOT_REACHED` if `timeout` expires first.
     pub async fn reached(&self, t: u64, timeout: Duration) -> Result<Db> {
+        if *self.basis.borrow() >= t {
+            return Ok(self.db());
+        }
         let mut basis = self.basis.subscribe();
         let polling = async {
             match &self.poll {

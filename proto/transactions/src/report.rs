@@ -1,9 +1,9 @@
 //! Committed transactions, and their reports to clients.
 
-use std::collections::HashMap;
+use std::cell::OnceCell;
 use std::sync::Arc;
 
-use annals_db::{AttrId, Db, EntityId, Incarnation, Lineage, TxBody};
+use annals_db::{Db, EntityId, Incarnation, Lineage, TxBody};
 use annals_edn::Error;
 use annals_query::policy::Policies;
 use annals_wire::db::{datoms_of, incarnation_to_wire};
@@ -111,23 +111,12 @@ pub fn report_as(
     report(value, &Receipt { body: readable.encode().into(), lineage: None, ..*receipt }, datoms)
 }
 
-/// A transaction's datoms as columns.
+/// A transaction's datoms as columns. Attributes have the names of that time, so that a resend gets the same report.
 fn datom_chunk(value: &Db, body: &Bytes) -> Result<v1::Chunk, Error> {
-    let body = TxBody::decode(body)?;
-    let names = names_at(value, &body)?;
-    Ok(datoms_of(&body, |a| names.get(&a).cloned().unwrap_or_default()))
-}
-
-/// Returns the attribute names as of the transaction, so that a resend gets the same report as the original.
-fn names_at(value: &Db, body: &TxBody) -> Result<HashMap<AttrId, String>, Error> {
-    let mut names = HashMap::new();
-    for datom in &body.datoms {
-        if names.contains_key(&datom.a) {
-            continue;
-        }
-        let e = datom.a.entity();
-        let name = value.ident_at(e, body.t)?;
-        names.insert(datom.a, name.map_or_else(|| e.to_string(), |ident| ident.as_str().to_owned()));
-    }
-    Ok(names)
+    let (body, failure) = (TxBody::decode(body)?, OnceCell::new());
+    let chunk = datoms_of(&body, |a| {
+        let ident = value.ident_at(a.entity(), body.t).map_err(|error| failure.set(error));
+        ident.ok().flatten().map_or_else(|| a.entity().to_string(), |ident| ident.as_str().to_owned())
+    });
+    failure.into_inner().map_or(Ok(chunk), Err)
 }

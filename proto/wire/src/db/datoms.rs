@@ -1,6 +1,6 @@
 //! Encodes datoms as a chunk with the columns e, a, v, tx and added, where a is the attribute's ident.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use annals_db::bootstrap::attr;
 use annals_db::{AttrId, Column, DatomRef, EntityId, T, TxBody, ValueRef};
@@ -17,6 +17,7 @@ pub fn datoms_of(body: &TxBody, ident: impl Fn(AttrId) -> String) -> v1::Chunk {
     let (e, v) = (EntityId::of_tx(body.t), ValueRef::Instant(body.instant));
     let instant = DatomRef { e, a: attr::TX_INSTANT, v, t: body.t, added: true };
     let mut chunk = DatomChunk::new();
+    chunk.reserve(body.datoms.len() + 1);
     chunk.push(instant, |_| "db/txInstant".to_owned());
     body.datoms.iter().for_each(|datom| chunk.push(datom.as_ref(), &ident));
     chunk.finish()
@@ -31,7 +32,7 @@ pub struct DatomChunk {
     e: Vec<u64>,
     a: Vec<u32>,
     idents: Vec<String>,
-    codes: HashMap<AttrId, u32>,
+    codes: BTreeMap<AttrId, u32>,
     v: Option<Column>,
     tx: Vec<u64>,
     added: Vec<bool>,
@@ -55,6 +56,13 @@ impl DatomChunk {
     #[must_use]
     pub fn in_format(self, format: u32) -> Self {
         Self { format, ..self }
+    }
+
+    fn reserve(&mut self, rows: usize) {
+        self.e.reserve(rows);
+        self.a.reserve(rows);
+        self.tx.reserve(rows);
+        self.added.reserve(rows);
     }
 
     /// Appends a datom. `ident` is called to get the name of its attribute if the chunk does not have it yet.

@@ -2,18 +2,24 @@
 //!
 //! The reservation is then [`Held`] by the call. In a stream, it lasts until the next message is requested.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use annals_wire::footprint::MessageType;
 use annals_wire::to_status;
 use axum::BoxError;
-use axum::body::{Body, BodyDataStream};
-use axum::middleware::{Next, from_fn};
+use axum::body::{Body, BodyDataStream, HttpBody};
+use axum::routing::Route;
+use axum::routing::future::RouteFuture;
 use bytes::{Bytes, BytesMut};
+use futures_util::future::{BoxFuture, Either};
 use futures_util::{TryStreamExt, stream};
-use http::Request;
+use http::{Request, Response};
 use tokio::task::spawn_blocking;
 use tonic::service::Routes;
+use tower::Service;
+use tower::layer::layer_fn;
 
 use super::{Held, RequestMemory, Reservation, holding};
 use crate::auth::Caller;
@@ -45,19 +51,41 @@ struct Messages {
 /// Makes the services that `routes` has so far reserve `memory` for their request messages.
 #[must_use]
 pub fn reserving(routes: Routes, memory: &'static RequestMemory) -> Routes {
-    let serve = move |request: Request<Body>, next: Next| async move {
-        let of = MessageType::of_method(request.uri().path()).filter(|_| !is_batch_of_node(&request));
-        let Some(of) = of else { return next.run(request).await };
-        let request = request.map(|body| {
-            let (body, held) = (body.into_data_stream(), Held::current());
-            let messages =
-                Messages { body, unread: Bytes::new(), length: 0, of, memory, decoding: None, held };
-            Body::from_stream(stream::try_unfold(messages, Messages::next))
-        });
-        next.run(request).await
-    };
-    let layer = from_fn(move |request: Request<Body>, next: Next| holding(serve(request, next)));
-    routes.into_axum_router().layer(layer).into()
+    routes.into_axum_router().layer(layer_fn(move |inner| Reserving { inner, memory })).into()
+}
+
+#[derive(Clone)]
+struct Reserving {
+    inner: Route,
+    memory: &'static RequestMemory,
+}
+
+impl Service<Request<Body>> for Reserving {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Either<RouteFuture<Infallible>, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let is_small = request.size_hint().upper().is_some_and(|bytes| bytes <= SMALL_BYTES as u64);
+        let path = (!is_small && !is_batch_of_node(&request)).then(|| request.uri().path());
+        let Some(of) = path.and_then(MessageType::of_method) else {
+            return Either::Left(self.inner.call(request));
+        };
+        let Reserving { mut inner, memory } = self.clone();
+        Either::Right(Box::pin(holding(async move {
+            let request = request.map(|body| {
+                let (body, held) = (body.into_data_stream(), Held::current());
+                let messages =
+                    Messages { body, unread: Bytes::new(), length: 0, of, memory, decoding: None, held };
+                Body::from_stream(stream::try_unfold(messages, Messages::next))
+            });
+            inner.call(request).await
+        })))
+    }
 }
 
 /// Delaying or rejecting a peer server's batch would affect unrelated callers. The peer server bounds its size, and
