@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"annals.example/annals/internal/pb"
 )
 
 // silenceLimit is how long an endless stream may be silent. The server sends something every 10 seconds.
@@ -27,6 +29,7 @@ type call struct {
 	method  string
 	sources texts
 	timeout time.Duration
+	short   proto.Message // the request, if the next attempt may use a shared stream
 
 	at           int         // the endpoint of the current attempt
 	deadline     time.Time   // of the current wait
@@ -52,22 +55,34 @@ func (p *pool) call(ctx context.Context, timeout time.Duration, method string, s
 // unary sends an idempotent request until it gets a response or a permanent error.
 func (c *call) unary(request, response proto.Message) error {
 	c.startWait()
-	ctx, cancel := context.WithDeadline(c.ctx, c.deadline)
-	defer cancel()
+	switch request.(type) {
+	case *pb.TransactRequest, *pb.PullRequest, *pb.EntityRequest:
+		c.short = request
+	}
 	for {
-		authorized, err := c.authorize(ctx)
+		authorized, err := c.authorize(c.ctx)
 		if err != nil {
 			return err
 		}
-		var server peer.Peer
-		err = c.pool.endpoints[c.at].Invoke(authorized, c.method, request, response, grpc.Peer(&server))
+		sent, err := c.invoke(authorized, request, response)
 		if err == nil {
 			return nil
 		}
-		if err := c.retry(err, server.Addr != nil); err != nil {
+		if err := c.retry(err, sent); err != nil {
 			return err
 		}
 	}
+}
+
+func (c *call) invoke(ctx context.Context, request, response proto.Message) (sent bool, err error) {
+	if ended := c.multiplex(ctx); ended != nil {
+		return true, ended.RecvMsg(response)
+	}
+	ctx, cancel := context.WithDeadline(ctx, c.deadline)
+	defer cancel()
+	var server peer.Peer
+	err = c.pool.endpoints[c.at].Invoke(ctx, c.method, request, response, grpc.Peer(&server))
+	return server.Addr != nil, err
 }
 
 // receive reads stream messages into response until done returns true. Whenever there is no stream, it opens one and
@@ -173,12 +188,16 @@ func (c *call) authorize(ctx context.Context) (context.Context, error) {
 }
 
 func (c *call) attempt(ctx context.Context, start func(grpc.ClientStream) error, response proto.Message, done func() bool) (err error) {
-	if c.stream == nil {
+	if ended := c.multiplex(ctx); ended != nil {
+		c.stream = ended
+	} else if c.stream == nil {
 		c.responded = false
 		ctx, c.cancel = context.WithCancel(ctx)
 	}
 	// The stream has no deadline of its own, because time in the caller's loop does not count.
-	defer time.AfterFunc(time.Until(c.deadline), c.cancel).Stop()
+	if c.cancel != nil {
+		defer time.AfterFunc(time.Until(c.deadline), c.cancel).Stop()
+	}
 	if c.stream == nil {
 		sends := c.method == "/annals.v1."+transactStream || c.method == "/annals.v1."+liveMethod
 		streams := &grpc.StreamDesc{ServerStreams: true, ClientStreams: sends}

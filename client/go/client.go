@@ -39,6 +39,7 @@ type settings struct {
 	accessKey func(Profile) (keySource, error)
 	timeout   time.Duration
 	level     ReadLevel
+	separate  bool
 }
 
 // WithProfile connects to explicit endpoints with explicit files or PEM text.
@@ -85,6 +86,7 @@ func Connect(ctx context.Context, options ...Option) (*Client, error) {
 	if err != nil {
 		return nil, newError(KindIncorrect, Config, "invalid profile: %w", err)
 	}
+	pool.multiplexes = !s.separate
 	return &Client{pool: pool, timeout: s.timeout, level: s.level, seen: map[string]basis{}}, nil
 }
 

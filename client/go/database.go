@@ -15,11 +15,12 @@ import (
 // A Database is a view of one database. It is immutable: methods such as [Database.AsOf] return another view.
 // Every read includes at least what its [Client] has already written or read.
 type Database struct {
-	client  *Client
-	name    string
-	timeout time.Duration
-	level   ReadLevel
-	tokens  []basis // from AtLeast; not verified
+	client     *Client
+	name       string
+	timeout    time.Duration
+	level      ReadLevel
+	omitDatoms bool
+	tokens     []basis // from AtLeast; not verified
 
 	asOf, since *pb.TimePoint
 	history     bool

@@ -156,7 +156,7 @@ func (p *pipeline) start(stream grpc.ClientStream) error {
 		outbox <- unanswered.transaction
 	}
 	p.outbox = outbox
-	start := &pb.TransactStreamStart{Database: p.db.name, AnswerBytes: maxMessageBytes}
+	start := &pb.TransactStreamStart{Database: p.db.name, OmitDatoms: p.db.omitDatoms, AnswerBytes: maxMessageBytes}
 	request, done := &pb.TransactStreamRequest{Request: &pb.TransactStreamRequest_Start{Start: start}}, stream.Context().Done()
 	go func() {
 		// The receiver sees why sending failed.

@@ -33,12 +33,16 @@ type pool struct {
 	endpoints []*endpoint
 	accessKey keySource // nil for a certificate or no credential
 	turn      atomic.Uint32
+
+	multiplexes  bool
+	shortQueries shortQueries
 }
 
 type endpoint struct {
 	*grpc.ClientConn // for unary calls, and the first lane
 	dial             func() (*grpc.ClientConn, error)
 	failedAt         atomic.Pointer[time.Time]
+	multiplexer      multiplexer
 
 	mutex sync.Mutex
 	lanes []*lane

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"annals.example/annals/internal/pb"
 )
@@ -31,6 +32,8 @@ type Rows struct {
 	header  *pb.ResultHeader
 	err     error
 	chunks  []*pb.Chunk // received but not decoded; only in a transaction
+	record  queryRecord
+	bytes   int // received on a separate stream, until they are too many for a short query
 
 	columns    []column
 	next, size int // the current row of columns is next-1
@@ -57,6 +60,9 @@ func (db *Database) readRows(ctx context.Context, build func(*pb.ReadLevel) (row
 			return receipt{}, err
 		}
 		*r = Rows{call: db.call(ctx, "QueryService/Read", request.sources), request: request.message, options: request.options}
+		if r.record = db.client.pool.shortQueries.find(r.request.GetQuery()); r.record.isShort() {
+			r.call.short = r.request
+		}
 		if db.tx != nil {
 			return r.fetchAll()
 		}
@@ -67,7 +73,7 @@ func (db *Database) readRows(ctx context.Context, build func(*pb.ReadLevel) (row
 	})
 	if r.err != nil {
 		r.Close()
-	} else if r.call != nil {
+	} else if r.call != nil && r.call.lane != nil {
 		// An abandoned result must not keep its share of a connection.
 		r.cleanup = &streamCleanup{r.call}
 		runtime.SetFinalizer(r.cleanup, func(c *streamCleanup) { c.call.close() })
@@ -114,9 +120,16 @@ func (r *Rows) accept(response *pb.ReadResponse) bool {
 	if header := response.GetHeader(); header != nil {
 		r.header = header
 	}
-	if response.GetTrailer() == nil {
+	if r.call.lane != nil && r.bytes <= maxShortQueryBytes {
+		if r.bytes += proto.Size(response); r.bytes > maxShortQueryBytes {
+			r.record.set(false)
+		}
+	}
+	trailer := response.GetTrailer()
+	if trailer == nil {
 		return false
 	}
+	r.record.set(r.bytes <= maxShortQueryBytes && trailer.ElapsedUs <= uint64(maxShortQueryTime.Microseconds()))
 	// Read the status too: cancelling would reset the stream, and servers limit the rate of resets.
 	_ = r.call.stream.RecvMsg(&pb.ReadResponse{})
 	return true

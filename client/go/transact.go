@@ -32,6 +32,14 @@ type speculation struct {
 	instantMillis int64
 }
 
+// WithoutDatoms returns the same view, except that the reports of Transact, RunTransaction and Pipeline have no Datoms.
+// That saves the servers and the client the work of encoding and decoding them.
+func (db *Database) WithoutDatoms() *Database {
+	view := *db
+	view.omitDatoms = true
+	return &view
+}
+
 // Transact commits the forms as one transaction. A form is an [Entity], a tagged struct, or an operation such as
 // [Add]. A single argument may also be a slice of forms, or [EDN] text.
 //
@@ -56,7 +64,7 @@ func (db *Database) TransactWithID(ctx context.Context, id uuid.UUID, forms ...a
 }
 
 func (db *Database) commit(call *call, id uuid.UUID, data *pb.TransactionData) (*Report, error) {
-	request := &pb.TransactRequest{Database: db.name, TxId: id[:], Data: data, AnswerBytes: maxMessageBytes}
+	request := &pb.TransactRequest{Database: db.name, TxId: id[:], Data: data, OmitDatoms: db.omitDatoms, AnswerBytes: maxMessageBytes}
 	var response pb.TransactResponse
 	if err := call.unary(request, &response); err != nil {
 		return nil, call.outcome(err, id)

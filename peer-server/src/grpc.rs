@@ -14,6 +14,7 @@ pub(crate) mod transact;
 use std::sync::Arc;
 
 use annals_transport::process::memory::{limit, reserving};
+use annals_transport::server::with_multiplexing;
 use annals_transport::{Backlog, Caller, Routes};
 use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::activity_service_server::ActivityServiceServer;
@@ -69,7 +70,7 @@ pub fn routes(api: Arc<Api>) -> Routes {
         .add_service(databases)
         .add_service(ActivityServiceServer::new(service.clone()))
         .add_service(AdminServiceServer::new(service));
-    reserving(routes, &REQUESTS)
+    reserving(with_multiplexing(routes), &REQUESTS)
 }
 
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {

@@ -51,7 +51,7 @@ use port::Port;
 use registry::{Capacity, Registry};
 
 pub use buffered_requests::{Backlog, BufferedRequests};
-pub use connection::RemoteAddr;
+pub use connection::{RemoteAddr, with_multiplexing};
 pub use in_process::serve_in_process;
 pub use limits::Limits;
 pub use middleware::deadline::{Deadline, timed};

@@ -1,5 +1,7 @@
 //! Runs jobs on worker threads once the scheduler admits them, and records how they end.
 
+mod threads;
+
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,6 +14,7 @@ use annals_transport::telemetry::metrics::{Counter, Durations};
 use tokio::sync::oneshot;
 use tracing::field::Empty;
 
+use self::threads::Threads;
 use super::cursor::Producer;
 use super::stream::{ChunkSender, Delivery, Events, RowLimit, out_of_time, worker_lost};
 use crate::Result;
@@ -30,6 +33,7 @@ struct Shared {
     scheduler: Arc<Scheduler>,
     activity: Activity,
     tally: Tally,
+    threads: Threads,
 }
 
 /// The workers' metrics.
@@ -58,7 +62,12 @@ impl Workers {
     /// Workers for the jobs that `scheduler` admits.
     #[must_use]
     pub fn scheduled_by(scheduler: Scheduler, activity: Activity) -> Workers {
-        Workers(Arc::new(Shared { scheduler: Arc::new(scheduler), activity, tally: Tally::default() }))
+        Workers(Arc::new(Shared {
+            scheduler: Arc::new(scheduler),
+            activity,
+            tally: Tally::default(),
+            threads: Threads::default(),
+        }))
     }
 
     /// The queued and running jobs.
@@ -138,7 +147,7 @@ impl Workers {
         let mut slot = admitted.inspect_err(|error| self.activity().record(&job, Some(error)))?;
         let (workers, context, (sender, receiver)) =
             (self.clone(), RequestContext::current(), oneshot::channel());
-        tokio::task::spawn_blocking(move || {
+        self.0.threads.run(move || {
             context.in_scope(|| trace_reads(&read_span(&job), || work(&workers, &job, &mut slot, sender)));
         });
         let left = deadline.saturating_duration_since(Instant::now()) + GRACE;

@@ -10,6 +10,9 @@ use super::identity::Role::{self, Admin, Node, Reader, Writer};
 /// The path of the Prometheus metrics.
 pub const METRICS_PATH: &str = "/metrics";
 
+/// The path of the method that carries other calls.
+pub(crate) const MULTIPLEX_PATH: &str = "/annals.v1.MultiplexService/Multiplex";
+
 /// The path of the method that changes the access rules.
 pub(super) const UPDATE_ACCESS_PATH: &str = "/annals.v1.AccessService/UpdateAccess";
 
@@ -113,6 +116,8 @@ pub const ROUTES: &[Route] = &[
     grpc("/annals.v1.TransactService/TransactMany", Needs(Writer), Databases, Bounded),
     grpc("/annals.v1.TransactService/TransactStream", Needs(Writer), Databases, Bounded),
     grpc("/annals.v1.TransactService/TxStatus", Needs(Reader), Databases, Bounded),
+    // Each call on this stream is also checked against its own row.
+    grpc(MULTIPLEX_PATH, Needs(Reader), Databases, Bounded),
     // Live queries. A transaction on a live stream is authorized with `Caller::as_writer`.
     grpc("/annals.v1.LiveService/Live", Needs(Reader), Databases, Unbounded),
     grpc("/annals.v1.LiveService/Follow", Needs(Reader), Databases, Unbounded),

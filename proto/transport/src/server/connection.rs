@@ -2,9 +2,10 @@
 //!
 //! [`socket`] limits how long a write may block, and [`idle`] how long HTTP/1 waits for a request. [`request`] and
 //! [`response`] charge the buffers of each call to the connection, and detect requests that stall and streams that are
-//! reset in a loop. [`websocket`] takes over after an upgrade.
+//! reset in a loop. [`websocket`] takes over after an upgrade, and [`multiplex`] makes calls from the messages of a stream.
 
 mod idle;
+mod multiplex;
 mod request;
 mod response;
 mod socket;
@@ -28,6 +29,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -38,6 +40,7 @@ use super::cutoffs::Reason;
 use super::port::{Port, reject};
 use super::registry::{Slot, Usage};
 use crate::auth::identity::Principal;
+use crate::auth::routes::MULTIPLEX_PATH;
 use crate::front_end::Listener;
 use crate::server::middleware::Middleware;
 use crate::server::middleware::stalled_streams::StreamMonitor;
@@ -45,6 +48,7 @@ use crate::tls::BULK_PROTOCOL;
 use crate::tls::certificate::{Facts, serial_number};
 pub(super) use idle::IdleTimeouts;
 use idle::{HeaderTimer, until_request};
+pub use multiplex::with_multiplexing;
 use request::{Call, RequestBody};
 use response::{Progress, Responding, ResponseBody};
 use socket::{Socket, Stream};
@@ -188,6 +192,7 @@ async fn serve(established: Established, usage: Arc<Usage>, peer: SocketAddr, sh
         peer: RemoteAddr(peer),
         monitor: monitor.clone(),
         usage: usage.clone(),
+        multiplexed: Arc::new(Semaphore::new(shared.limits.streams_per_connection as usize)),
     };
     let io = TokioIo::new(socket);
     // It is boxed, so that a WebSocket does not hold its memory.
@@ -290,6 +295,7 @@ fn http1(shared: &Shared, listener: Listener, usage: &Arc<Usage>) -> http1::Buil
 }
 
 /// The calls of one connection.
+#[derive(Clone)]
 struct Calls {
     shared: Arc<Shared>,
     listener: Listener,
@@ -300,6 +306,8 @@ struct Calls {
     peer: RemoteAddr,
     monitor: Arc<StreamMonitor>,
     usage: Arc<Usage>,
+    /// Limits the running calls of all its multiplexed streams.
+    multiplexed: Arc<Semaphore>,
     /// Set once a front end has accepted a WebSocket.
     upgrade: Arc<Mutex<Option<Upgrade>>>,
 }
@@ -351,6 +359,10 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
             request.headers_mut().remove(UPGRADE);
         }
         self.describe(request.extensions_mut());
+        if request.uri().path() == MULTIPLEX_PATH {
+            let origin = multiplex::Origin::new(self.clone(), request.headers());
+            request.extensions_mut().insert(origin);
+        }
         let Shared { limits, middleware, .. } = &*self.shared;
         let call = Call::begin(self.usage.clone(), &request);
         let upgrade = request.extensions_mut().remove::<OnUpgrade>().map(|io| (io, call.clone()));

@@ -27,7 +27,7 @@ const LEAST: [(&str, &str); 5] = [
          QueryService/IndexPull QueryService/Entity QueryService/DbStats TransactService/TxStatus \
          DatabaseService/ListDatabases DatabaseService/Basis DatabaseService/Sync AdminService/Status \
          ActivityService/ListQueries ActivityService/CancelQuery ActivityService/QueryStats \
-         LiveService/Live LiveService/Follow LiveService/ExplainSubscription",
+         LiveService/Live LiveService/Follow LiveService/ExplainSubscription MultiplexService/Multiplex",
     ),
     ("writer", "TransactService/Transact TransactService/TransactMany TransactService/TransactStream"),
     (

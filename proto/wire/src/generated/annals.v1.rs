@@ -8102,6 +8102,359 @@ pub mod live_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MultiplexRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub calls: ::prost::alloc::vec::Vec<MultiplexedCall>,
+    /// The numbers of calls to cancel. Those that are still running get no outcome.
+    #[prost(uint64, repeated, tag = "2")]
+    pub cancelled: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MultiplexedCall {
+    /// A number chosen by the client, which no other running call of this stream has.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The path of a method of QueryService, or "/annals.v1.TransactService/Transact".
+    #[prost(string, tag = "2")]
+    pub method: ::prost::alloc::string::String,
+    /// The encoded request.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub request: ::prost::bytes::Bytes,
+    /// The time until its deadline in milliseconds, or 0 for none.
+    #[prost(uint32, tag = "4")]
+    pub timeout_ms: u32,
+    /// Its W3C trace context, if it has one.
+    #[prost(string, tag = "5")]
+    pub traceparent: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MultiplexResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<MultiplexedOutcome>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MultiplexedOutcome {
+    /// The number of the call.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The encoded responses, in order.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub responses: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// If the call failed, the encoded google.rpc.Status that it would have in `grpc-status-details-bin`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub status: ::prost::bytes::Bytes,
+    /// If true, there is no result, and the call must be repeated outside the stream. It may have taken effect. This is
+    /// the outcome of other methods, of responses above 128 KiB, and beyond 128 running calls on a connection.
+    #[prost(bool, tag = "4")]
+    pub send_separately: bool,
+}
+/// Generated client implementations.
+#[cfg(feature = "grpc")]
+pub mod multiplex_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Saves a busy client the HTTP/2 overhead of each call, which is most of the cost of a point read.
+    #[derive(Debug, Clone)]
+    pub struct MultiplexServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> MultiplexServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MultiplexServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MultiplexServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Runs independent calls, each exactly as if it had been sent separately with the credential of this one. Outcomes
+        /// are returned as they become known, in any order. A request message must not exceed 256 KiB.
+        ///
+        /// The first response is empty and is sent at once. A client that waits for it knows that the server and all proxies
+        /// support the stream. Replace the stream every few seconds, so that load stays balanced. If it ends with OK, the
+        /// calls without an outcome have not started. If it ends in another way, they may have taken effect.
+        pub async fn multiplex(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::MultiplexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::MultiplexResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.MultiplexService/Multiplex",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.MultiplexService", "Multiplex"));
+            self.inner.streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+#[cfg(feature = "grpc")]
+pub mod multiplex_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MultiplexServiceServer.
+    #[async_trait]
+    pub trait MultiplexService: std::marker::Send + std::marker::Sync + 'static {
+        /// Runs independent calls, each exactly as if it had been sent separately with the credential of this one. Outcomes
+        /// are returned as they become known, in any order. A request message must not exceed 256 KiB.
+        ///
+        /// The first response is empty and is sent at once. A client that waits for it knows that the server and all proxies
+        /// support the stream. Replace the stream every few seconds, so that load stays balanced. If it ends with OK, the
+        /// calls without an outcome have not started. If it ends in another way, they may have taken effect.
+        async fn multiplex(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::MultiplexRequest>>,
+        ) -> std::result::Result<tonic::Response<BoxStream<super::MultiplexResponse>>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+    }
+    /// Saves a busy client the HTTP/2 overhead of each call, which is most of the cost of a point read.
+    #[derive(Debug)]
+    pub struct MultiplexServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MultiplexServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MultiplexServiceServer<T>
+    where
+        T: MultiplexService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/annals.v1.MultiplexService/Multiplex" => {
+                    #[allow(non_camel_case_types)]
+                    struct MultiplexSvc<T: MultiplexService>(pub Arc<T>);
+                    impl<
+                        T: MultiplexService,
+                    > tonic::server::StreamingService<super::MultiplexRequest>
+                    for MultiplexSvc<T> {
+                        type Response = super::MultiplexResponse;
+                        type ResponseStream = BoxStream<super::MultiplexResponse>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::MultiplexRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MultiplexService>::multiplex(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MultiplexSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MultiplexServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "annals.v1.MultiplexService";
+    impl<T> tonic::server::NamedService for MultiplexServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftVote {
     #[prost(uint64, tag = "1")]

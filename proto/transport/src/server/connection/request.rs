@@ -35,7 +35,7 @@ const SMALL_MESSAGE_BYTES: usize = 64 << 10;
 /// The retry delay for a message that is rejected for lack of buffer space.
 const RETRY_DELAY_MS: u64 = 200;
 /// The size of the prefix of a gRPC message: a compression flag and a 32-bit length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 /// The only method whose client may pause between messages before the response has begun.
 const UPLOAD_PATH: &str = "/annals.v1.SegmentService/Keep";
 /// How much of an unread body is discarded. That also ends after a pause of [`DISCARD_PAUSE`], or the stall timeout.

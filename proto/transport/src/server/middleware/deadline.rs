@@ -13,7 +13,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use axum::Router;
 use axum::body::Body;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, HeaderName, Request, Response};
 use pin_project_lite::pin_project;
 use tokio::time::{Instant, Sleep};
 
@@ -24,7 +24,7 @@ use super::stalled_streams::StreamMonitor;
 use crate::auth::routes::{Lifetime, Protocol, Route};
 use crate::server::health::{CallGuard, Readiness, State};
 
-const TIMEOUT_HEADER: &str = "grpc-timeout";
+pub(crate) const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// The time by which a call must complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //! records its outcome in the span, the metrics and the audit log.
 //!
 //! It converts the error that ends a call to the call's protocol, whichever layer produced it, and adds the request id,
-//! also after a gRPC stream has begun. A call that carries many transactions has no span, because each of them has its
+//! also after a gRPC stream has begun. A call that carries many requests has no span, because each of them has its
 //! own. It has an audit record only if it fails as a whole.
 
 use std::convert::Infallible;
@@ -27,7 +27,7 @@ use super::body::CallBody;
 use super::count::{CallMetrics, Counted};
 use super::routing::Routed;
 use crate::auth::identity::Principal;
-use crate::auth::routes::Lifetime;
+use crate::auth::routes::{Lifetime, MULTIPLEX_PATH};
 use crate::context::{TRACEPARENT_HEADER, TraceParent};
 use crate::front_end::{HttpCall, cause, status_of};
 use crate::server::RemoteAddr;
@@ -73,7 +73,8 @@ impl Trace {
     pub(super) fn call(&self, mut routed: Routed) -> Tracing {
         let (request, route, http) = (&routed.request, routed.target.route(), routed.http.clone());
         let counted = route.and_then(|route| self.call_metrics.begin(route));
-        let is_shared = route.is_some_and(|route| SharedCall::is_path(route.path));
+        let is_shared =
+            route.is_some_and(|route| SharedCall::is_path(route.path) || route.path == MULTIPLEX_PATH);
         let principal = request.extensions().get::<Arc<Principal>>();
         let record = self.audit.is_on().then(|| {
             let address = request.extensions().get::<RemoteAddr>().map(|address| address.0);

@@ -1,0 +1,168 @@
+package annals
+
+import (
+	"context"
+	"hash/maphash"
+	"io"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	spb "google.golang.org/genproto/googleapis/rpc/status"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"annals.example/annals/internal/pb"
+)
+
+const (
+	busyCalls          = 32              // this many short calls within sharedLifetime open a shared stream
+	sharedLifetime     = 2 * time.Second // a stream takes calls for this long, so that load stays balanced
+	unsupportedPause   = time.Minute     // until an older server is asked again
+	maxSharedBytes     = 16 << 10        // of one request
+	maxShortQueryBytes = 64 << 10
+	maxShortQueryTime  = 2 * time.Millisecond // a slower query is worth balancing separately
+)
+
+// WithoutMultiplexing makes every call a separate gRPC call, for a proxy that routes or limits calls by method. By
+// default, a busy client sends its short reads and small transactions on one stream per endpoint.
+func WithoutMultiplexing() Option {
+	return func(s *settings) { s.separate = true }
+}
+
+// A multiplexer decides when the calls to one endpoint share a stream. No call waits for one to open.
+type multiplexer struct {
+	mutex  sync.Mutex
+	stream *sharedStream // the latest one
+	calls  int           // in the current period
+	until  time.Time     // the end of that period
+}
+
+// sharedStream returns the stream for calls with this authorization header, or nil.
+func (e *endpoint) sharedStream(authorization string) *sharedStream {
+	m, now := &e.multiplexer, time.Now()
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	if now.After(m.until) {
+		m.calls, m.until = 0, now.Add(sharedLifetime)
+	}
+	if m.calls++; m.calls == busyCalls {
+		m.stream, m.until = newSharedStream(authorization), now.Add(sharedLifetime)
+		go m.run(m.stream, e.ClientConn)
+	}
+	if m.stream == nil || m.stream.authorization != authorization {
+		return nil
+	}
+	return m.stream
+}
+
+func (m *multiplexer) run(stream *sharedStream, connection *grpc.ClientConn) {
+	if status.Code(stream.run(connection)) == codes.Unimplemented {
+		m.mutex.Lock()
+		defer m.mutex.Unlock()
+		m.calls, m.until = busyCalls, time.Now().Add(unsupportedPause)
+	}
+}
+
+// multiplex makes the first attempt of a short call on a shared stream. It returns nil if a separate call is needed.
+func (c *call) multiplex(ctx context.Context) *replay {
+	request := c.short
+	if c.short = nil; request == nil || !c.pool.multiplexes || ctx.Err() != nil {
+		return nil
+	}
+	message, authorization := &pb.MultiplexedCall{Method: c.method}, ""
+	headers, _ := metadata.FromOutgoingContext(ctx)
+	for name, values := range headers {
+		switch {
+		case name == "authorization" && len(values) == 1:
+			authorization = values[0]
+		case name == "traceparent" && len(values) == 1 && len(values[0]) < 100:
+			message.Traceparent = values[0]
+		case name != "tracestate": // a proxy may need it
+			return nil
+		}
+	}
+	stream, left := c.pool.endpoints[c.at].sharedStream(authorization), time.Until(c.deadline)
+	if stream == nil || left <= 0 {
+		return nil
+	}
+	var err error
+	if message.Request, err = proto.Marshal(request); err != nil || len(message.Request) > maxSharedBytes {
+		return nil
+	}
+	if _, isStream := request.(*pb.ReadRequest); !isStream {
+		message.TimeoutMs = uint32(min(left.Milliseconds()+1, math.MaxUint32))
+	}
+	outcome, err := stream.call(ctx, left, message)
+	switch {
+	case err != nil:
+		return &replay{err: status.FromContextError(err).Err()}
+	case outcome == nil:
+		return nil
+	case outcome.SendSeparately:
+		c.maybeApplied = true
+		return nil
+	case len(outcome.Status) == 0:
+		return &replay{responses: outcome.Responses, err: io.EOF}
+	}
+	var failure spb.Status
+	if proto.Unmarshal(outcome.Status, &failure) != nil || failure.Code == 0 {
+		failure.Code, failure.Message = int32(codes.Internal), "the response is malformed"
+	}
+	if code := codes.Code(failure.Code); code == codes.Unavailable || code == codes.ResourceExhausted {
+		stream.retire() // a balancer may know a better server
+	}
+	return &replay{responses: outcome.Responses, err: status.ErrorProto(&failure)}
+}
+
+// A replay is the receiving side of a call that has ended.
+type replay struct {
+	grpc.ClientStream
+	responses [][]byte
+	err       error
+}
+
+func (r *replay) RecvMsg(message any) error {
+	if len(r.responses) == 0 {
+		return r.err
+	}
+	next := r.responses[0]
+	r.responses = r.responses[1:]
+	return proto.Unmarshal(next, message.(proto.Message))
+}
+
+// shortQueries has hashes of the queries whose latest run was fast and had a small result.
+type shortQueries [1024]atomic.Uint64
+
+var querySeed = maphash.MakeSeed()
+
+// A queryRecord is the place of one query in shortQueries. The zero value is never short.
+type queryRecord struct {
+	slot *atomic.Uint64
+	hash uint64
+}
+
+func (s *shortQueries) find(query *pb.QueryRequest) queryRecord {
+	if query == nil {
+		return queryRecord{}
+	}
+	hash := maphash.String(querySeed, query.Query)
+	return queryRecord{&s[hash%uint64(len(s))], hash}
+}
+
+func (r queryRecord) isShort() bool { return r.slot != nil && r.slot.Load() == r.hash }
+
+func (r queryRecord) set(isShort bool) {
+	if r.slot == nil || isShort == r.isShort() {
+		return
+	}
+	if isShort {
+		r.slot.Store(r.hash)
+	} else {
+		r.slot.Store(0)
+	}
+}
