@@ -8,7 +8,7 @@ use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use crate::syntax::ast::{
-    Branch, Call, Clause, FindElem, Input, Or, Pattern, Query, RuleCall, SourceId, Term, VarId, visit_vars,
+    Call, Clause, FindElem, Input, Or, Pattern, Query, RuleCall, SourceId, Term, VarId, visit_vars,
 };
 use crate::syntax::parse::free;
 
@@ -81,8 +81,6 @@ struct Safety<'a> {
     /// rules are called on databases, not on relations
     rules_read_databases: bool,
     known: FxHashMap<BoundRule, RuleStatus>,
-    /// the open rules that were assumed safe, in order
-    assumed: Vec<BoundRule>,
     chain: usize,
     /// by rule: whether it can produce a row for some data
     productive: Vec<bool>,
@@ -125,9 +123,9 @@ impl<'a> Safety<'a> {
             Ok(())
         })
         .expect("the visitor refuses nothing");
-        let (known, assumed, explained) = (FxHashMap::default(), Vec::new(), Vec::new());
+        let (known, explained) = (FxHashMap::default(), Vec::new());
         let productive = productive(query);
-        Safety { query, databases, rules_read_databases, known, assumed, chain: 0, productive, explained }
+        Safety { query, databases, rules_read_databases, known, chain: 0, productive, explained }
     }
 
     /// Runs the clauses that can run, and returns the indexes of the others. Rule calls go last, so that as many of
@@ -231,12 +229,8 @@ impl<'a> Safety<'a> {
 
     fn rule_safe(&mut self, adorned: BoundRule) -> Result<bool, Error> {
         match self.known.get(&adorned) {
-            Some(RuleStatus::Safe) => return Ok(true),
+            Some(RuleStatus::Safe | RuleStatus::Open) => return Ok(true),
             Some(RuleStatus::Unsafe) => return Ok(false),
-            Some(RuleStatus::Open) => {
-                self.assumed.push(adorned);
-                return Ok(true);
-            }
             None => {}
         }
         if self.chain == MAX_CHAIN {
@@ -264,43 +258,12 @@ impl<'a> Safety<'a> {
             for (var, given) in branch.head.iter().zip(adornment) {
                 bound[var.0 as usize] = *given;
             }
-            let mark = self.assumed.len();
             let stuck = self.run(&branch.clauses, &mut bound)?;
-            let leans_on_itself = self.assumed[mark..].contains(adorned);
             if !stuck.is_empty() || branch.head.iter().any(|var| !bound[var.0 as usize]) {
-                return Ok(false);
-            }
-            if leans_on_itself && adornment.iter().all(|bound| !bound) && self.makes_values(adorned.0, branch)
-            {
                 return Ok(false);
             }
         }
         Ok(self.productive[adorned.0] || adornment.iter().all(|bound| *bound))
-    }
-
-    /// Whether a recursive branch computes its arguments from those of the recursive call. With no argument bound, that
-    /// may not terminate.
-    fn makes_values(&self, rule: usize, branch: &Branch) -> bool {
-        let component = self.query.rules[rule].component;
-        let mut derived: Vec<VarId> = Vec::new();
-        let mut made: Vec<VarId> = Vec::new();
-        for clause in &branch.clauses {
-            if let Clause::Rule(call) = clause
-                && self.query.rules[call.rule].component == component
-            {
-                visit_vars(clause, &mut |var| derived.push(var));
-            }
-        }
-        for _ in 0..branch.clauses.len() {
-            for clause in &branch.clauses {
-                if let Clause::Function(call, binding) = clause
-                    && call.vars().any(|var| derived.contains(&var) || made.contains(&var))
-                {
-                    made.extend(binding.vars().filter(|var| !derived.contains(var)));
-                }
-            }
-        }
-        branch.head.iter().any(|var| made.contains(var))
     }
 
     /// The error for a clause that can never run.

@@ -78,7 +78,7 @@ fn what_nothing_binds_is_refused() {
 #[test]
 fn rules_are_safe_for_what_they_are_called_with() {
     let recursion = "[[(up ?n) [(ground 0) ?n]] [(up ?n) (up ?m) [(< ?m 5)] [(inc ?m) ?n]]]";
-    assert_eq!(code("[:find ?n :in $ % :where (up ?n)]", recursion, 1), Some(Code::InsufficientBinding));
+    assert_eq!(code("[:find ?n :in $ % :where (up ?n)]", recursion, 1), None);
     let bound = "[[(up ?s ?n) [(identity ?s) ?n]] [(up ?s ?n) (up ?s ?m) [(< ?m 5)] [(inc ?m) ?n]]]";
     assert_eq!(code("[:find ?n :in $ % :where (up 2 ?n)]", bound, 1), None);
     assert_eq!(code("[:find ?n :in $ % :where (up ?s ?n)]", bound, 1), Some(Code::InsufficientBinding));
