@@ -273,6 +273,8 @@ pub(crate) struct TableNode {
     pub pred: usize,
     /// which rows are read
     pub part: TableDelta,
+    /// the arguments that must all be bound for a read to match few rows; set when the component is planned
+    pub keys: Vec<VarId>,
     /// no variable occurs twice
     pub args: Vec<VarId>,
     /// its clause

@@ -469,7 +469,13 @@ impl Lowering<'_> {
         {
             let pred = members.iter().position(|member| *member == call.rule);
             let pred = pred.expect("a component lists its own rules");
-            out.push(Node::Table(TableNode { pred, part: TableDelta::Whole, args, origin }));
+            out.push(Node::Table(TableNode {
+                pred,
+                part: TableDelta::Whole,
+                args,
+                keys: Vec::new(),
+                origin,
+            }));
             return Ok(());
         }
         let (program, goal) = self.program(call.rule, source)?;

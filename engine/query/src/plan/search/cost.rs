@@ -65,6 +65,8 @@ const EDGE_TEST: f64 = 80.0;
 const LONG_LIST: f64 = 6.0;
 /// The least selectivity of a pattern whose entity and value are both bound. Such variables are rarely independent.
 const CORRELATED: f64 = 0.01;
+/// The assumed number of values of a key of a rule's table. A join without that key pairs each row with all of them.
+const TABLE_KEY_VALUES: f64 = 1_000.0;
 /// Opening the range of one row.
 const RANGE_KEY: f64 = 1_000.0;
 /// The assumed selectivity of a range with one bound from the row, and with two.
@@ -147,16 +149,18 @@ impl Pricing<'_, '_> {
             Node::Not(not) => plain(0.5, 300.0 * not.body.len() as f64),
             Node::Or(or) => vec![self.or(or, before, most)?],
             Node::Rule(rule) => {
-                let joins = rule.args.iter().any(|var| bound.has(*var));
+                let joins = rule.is_narrowed(|var| bound.has(var));
                 if joins { plain(50.0, 20_000.0) } else { plain(100_000.0, 1e7) }
             }
             Node::Table(table) => {
                 let joins = table.args.iter().any(|var| bound.has(*var));
+                let missing = table.keys.iter().filter(|var| !bound.has(**var)).count();
+                let probe = 60.0 * TABLE_KEY_VALUES.powi(missing.min(4) as i32);
                 match (table.part, joins) {
                     (TableDelta::Delta, true) => plain(1.0, 40.0),
                     (TableDelta::Delta, false) => plain(10.0, 100.0),
-                    (_, true) => plain(5.0, 60.0),
-                    (_, false) => plain(10_000.0, 1e6),
+                    (_, true) => plain(5.0, probe),
+                    (_, false) => plain(10_000.0, probe.max(1e6)),
                 }
             }
         })
