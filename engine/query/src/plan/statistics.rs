@@ -159,6 +159,11 @@ impl<'a> Statistics<'a> {
         self.fixed.constant(var)
     }
 
+    /// The value of an integer literal in a recursive rule. Such a rule sees no inputs, so it is the same in every run.
+    pub(crate) fn rule_literal(&self, var: VarId) -> Option<i64> {
+        if let Value::Long(number) = self.fixed(var)?.value()? { Some(*number) } else { None }
+    }
+
     /// True when the fixed variable can bound a scan of the attribute's values.
     pub(crate) fn bounds_values(&self, source: SourceId, attribute: &Attribute, var: VarId) -> bool {
         match self.rounded(Statistic::IsBound(source, attribute.id, var)) {

@@ -5,9 +5,10 @@
 //! pipelines: the build side of a hash join, the body of a `not`, the branches of an `or` and the rules of a fixpoint.
 //!
 //! Reading order: [`build`] (steps from an order of nodes), [`intersections`] (cyclic patterns), [`seeded`] (nested bodies), [`unread`] (columns that an aggregate ignores), [`distinctness`]
-//! (proofs that rows are distinct), and [`magic_sets`] and [`tail_recursion`] (recursive rules).
+//! (proofs that rows are distinct), and [`magic_sets`], [`counters`] and [`tail_recursion`] (recursive rules).
 
 mod build;
+mod counters;
 mod distinctness;
 mod intersections;
 mod magic_sets;

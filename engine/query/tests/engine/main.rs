@@ -3,6 +3,7 @@
 mod beyond;
 mod business;
 mod cancel;
+mod depths;
 mod differential;
 mod disk;
 mod equal;

@@ -433,7 +433,10 @@ impl Search<'_, '_> {
         {
             return Ok(StepKind::Closure(Arc::new(self.closure(closure, &rule.args, &bound)?)));
         }
-        let program = Arc::new(self.fixpoint(&rule.program, rule.goal, &bound)?);
+        let rewrites = self.dice.as_mut().is_none_or(|dice| dice.roll(2) == 0);
+        let forward = rewrites.then(|| self.counting_forward(rule, &bound, at.rows * self.batches)).flatten();
+        let program =
+            Arc::new(self.fixpoint(forward.as_ref().unwrap_or(&rule.program), rule.goal, &bound)?);
         Ok(StepKind::Fixpoint(Arc::new(FixpointStep { program, args: rule.args.clone(), bound })))
     }
 

@@ -13,7 +13,9 @@ use std::collections::VecDeque;
 
 use annals_edn::Error;
 
+use super::counters::binder;
 use super::{FixpointPlan, FixpointRule};
+use crate::functions::Function;
 use crate::plan::logical::TableDelta;
 use crate::plan::logical::{ClauseId, Conjunction, Node, RuleBranch, RuleComponent, TableNode};
 use crate::plan::search::{Search, Seeds};
@@ -30,6 +32,14 @@ struct AdornedRule {
     answers: usize,
     /// its demand table, if any argument is bound
     demand: Option<usize>,
+}
+
+impl AdornedRule {
+    /// The bound ones among `args`, without counters, which have few values.
+    fn keys(&self, program: &RuleComponent, args: &[VarId]) -> Vec<VarId> {
+        let is_key = |at: &usize| self.bound[*at] && !program.preds[self.pred].is_counter(*at);
+        (0..args.len()).filter(is_key).map(|at| args[at]).collect()
+    }
 }
 
 /// The tables, allocated on first use.
@@ -113,14 +123,19 @@ impl Search<'_, '_> {
             head.iter().zip(&rule.bound).filter(|(_, bound)| **bound).map(|(v, _)| *v).collect();
         let mut known: VarSet = keys.iter().copied().collect();
         known.join(&self.fixed);
-        let read = |table, args, origin| {
-            Node::Table(TableNode { pred: table, part: TableDelta::Whole, args, origin })
+        let read = |table, args, keys, origin| {
+            Node::Table(TableNode { pred: table, part: TableDelta::Whole, args, keys, origin })
         };
-        let mut done: Conjunction =
-            demand.map(|table| read(table, keys.clone(), ClauseId::NONE)).into_iter().collect();
-        let mut left: Vec<&Node> = body.iter().collect();
+        let demanded = demand.map(|table| read(table, keys, rule.keys(program, head), ClauseId::NONE));
+        let mut done: Conjunction = demanded.into_iter().collect();
+        // A call that repeats the demand comes first. Binding more of its arguments would only add tables.
+        let counters = demand.and_then(|_| self.repeated_demand(program, rule, branch));
+        let (mut left, mut deferred): (Vec<&Node>, Vec<&Node>) = body
+            .iter()
+            .partition(|node| counters.as_ref().is_none_or(|counters| calls_or_counts(node, counters)));
         loop {
             absorb(&mut left, &mut known, &mut done, demand.is_none());
+            left.append(&mut deferred);
             let Some(at) = next_call(&left, &known) else { break };
             let Node::Table(call) = left.remove(at) else { break };
             let callee = &program.preds[call.pred];
@@ -132,11 +147,36 @@ impl Search<'_, '_> {
                 let head = args.map(|(arg, _)| *arg).collect();
                 drafts.push(RuleDraft { table: wanted, head, body: done.clone() });
             }
-            done.push(read(called.answers, call.args.clone(), call.origin));
+            done.push(read(called.answers, call.args.clone(), called.keys(program, &call.args), call.origin));
             known.extend(call.args.iter().copied());
         }
         done.extend(left.into_iter().cloned());
         drafts.push(RuleDraft { table: rule.answers, head: head.clone(), body: done });
+    }
+
+    /// If the only recursive call of a branch passes on each bound argument unchanged or counted towards a limit: the
+    /// variables of those counters.
+    fn repeated_demand(
+        &self,
+        program: &RuleComponent,
+        rule: &AdornedRule,
+        RuleBranch { head, body }: &RuleBranch,
+    ) -> Option<VarSet> {
+        let mut calls = body.iter().filter(|node| matches!(node, Node::Table(_)));
+        let (Some(Node::Table(call)), None) = (calls.next(), calls.next()) else { return None };
+        let args = (call.pred == rule.pred).then_some(&call.args)?;
+        let mut counters = VarSet::default();
+        for at in (0..head.len()).filter(|at| rule.bound[*at] && head[*at] != args[*at]) {
+            // A depth that is computed from the answer of the call only filters that answer.
+            let is_result =
+                |node| binder(node, head[at]).is_some_and(|call| call.vars().any(|var| var == args[at]));
+            if body.iter().any(is_result) && !program.preds[rule.pred].required[at] {
+                continue;
+            }
+            self.limited_stride(body, head[at], args[at], |var| self.fixed.has(var))?;
+            counters.extend([head[at], args[at]]);
+        }
+        Some(counters)
     }
 
     /// Plans a draft once for each table that it reads.
@@ -183,6 +223,15 @@ pub(crate) fn absorb(left: &mut Vec<&Node>, known: &mut VarSet, done: &mut Conju
         let node = left.remove(at);
         known.join(&node.vars());
         done.push(node.clone());
+    }
+}
+
+/// True for a recursive call, and for a node that computes or compares one of `counters`.
+fn calls_or_counts(node: &Node, counters: &VarSet) -> bool {
+    match node {
+        Node::Filter(call) => matches!(call.function, Function::Compare(_)) && node.vars().meets(counters),
+        Node::Bind(_, binding) => binding.vars().any(|var| counters.has(var)),
+        _ => matches!(node, Node::Table(_)),
     }
 }
 

@@ -133,5 +133,11 @@ fn split(args: &[VarId], mask: &[bool]) -> (Vec<VarId>, Vec<VarId>) {
 }
 
 fn read(table: usize, args: Vec<VarId>) -> Node {
-    Node::Table(TableNode { pred: table, part: TableDelta::Whole, args, origin: ClauseId::NONE })
+    Node::Table(TableNode {
+        pred: table,
+        part: TableDelta::Whole,
+        args,
+        keys: Vec::new(),
+        origin: ClauseId::NONE,
+    })
 }
