@@ -37,6 +37,12 @@ pub trait Restriction: Send + Sync {
     /// # Errors
     /// As [`Restriction::keep`].
     fn keep_entity(&self, e: u64) -> Result<bool>;
+
+    /// True if entities are visible because of their value of this attribute, such as their tenant. This is a hint for
+    /// the planner, and must not depend on any facts.
+    fn selects_by(&self, _: AttrId) -> bool {
+        false
+    }
 }
 
 /// True for the datoms that no restriction hides, because clients need them: idents, entity specs, the definitions of
@@ -148,5 +154,9 @@ impl Restriction for Both {
 
     fn keep_entity(&self, e: u64) -> Result<bool> {
         Ok(self.0.keep_entity(e)? && self.1.keep_entity(e)?)
+    }
+
+    fn selects_by(&self, a: AttrId) -> bool {
+        self.0.selects_by(a) || self.1.selects_by(a)
     }
 }

@@ -53,6 +53,15 @@ impl Db {
         if self.is_restricted() { self.assumed_count(range) } else { self.sources.count_closely(range) }
     }
 
+    /// Returns the value in which a planner can sample the visible entities with one value of `a`. It keeps the
+    /// restriction, has no view or filters, and is not recorded. `None` unless `a` is in AVET and the restriction
+    /// selects entities by it.
+    #[must_use]
+    pub fn for_sampling_by(&self, a: AttrId) -> Option<Db> {
+        let applies = self.restriction.as_ref()?.selects_by(a) && self.avet_is_whole(a);
+        applies.then(|| Db { recorder: None, ..self.present() })
+    }
+
     /// The estimate of a restricted value, from the shape of `range` and not from its entities and values.
     fn assumed_count(&self, range: &Range) -> Result<u64> {
         let has_entity = range.common(|key| key.e.as_ref()).is_some();

@@ -17,7 +17,7 @@ pub(super) mod shared;
 use std::sync::Arc;
 
 use annals_db::schema::Fingerprint;
-use annals_db::{Actor, Batch, Columns, Db, Function, Value};
+use annals_db::{Actor, AttrId, Batch, Columns, Db, Function, Value};
 use annals_edn::{Edn, Error, Kind};
 use smallvec::SmallVec;
 
@@ -336,6 +336,11 @@ impl BoundPredicate {
     /// The parts of a datom that the result depends on.
     pub(super) fn columns(&self) -> Columns {
         self.predicate.call.columns
+    }
+
+    /// True if the predicate compares `a` of an entity with an argument, or follows it to another entity.
+    pub(super) fn selects_by(&self, a: AttrId) -> bool {
+        self.predicate.shape.as_ref().is_some_and(|shape| shape.root.selects_by(a))
     }
 
     /// For each row, whether it satisfies the predicate. At least [`BoundPredicate::columns`] must be filled.

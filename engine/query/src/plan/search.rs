@@ -20,7 +20,7 @@ use annals_db::CompactSort;
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
-use super::logical::{Fixed, LogicalPlan, Node};
+use super::logical::{AttributeTerm, DataPattern, Fixed, LogicalPlan, Node};
 use super::result_order::{WantedOrder, has_no_ties};
 use super::statistics::Statistics;
 use super::steps::{BuiltPipeline, Page, Pipeline, Plan};
@@ -43,6 +43,8 @@ const WORTH_IT: f64 = 1_000.0;
 /// The numbers of distinct keys for which a semi-join is costed.
 const FEW_VALUES: f64 = 16.0;
 const MANY_VALUES: f64 = 2048.0;
+/// Under a policy, a page scan may pass at most this many hidden rows per row of the complete plan.
+const HIDDEN_PER_ROW: f64 = 128.0;
 
 /// The state of a plan search.
 pub(crate) struct Search<'s, 'a> {
@@ -175,6 +177,11 @@ pub(crate) fn plan(
         Some(wanted) => search.pages(&logic.main, &bounds, out, wanted, &complete)?,
         None => Vec::new(),
     };
+    if let Some(page) = orders.first()
+        && search.may_skip_too_many(&nodes, page, &complete)?
+    {
+        orders.remove(0);
+    }
     orders.push(complete);
     let built = orders.iter().map(|order| search.emit(&nodes, &bounds, order, &seeds, out));
     let built = built.collect::<Result<Vec<BuiltPipeline>, Error>>()?;
@@ -219,6 +226,26 @@ impl Search<'_, '_> {
         // With seed rows, including those of groups, a second search would multiply the work at each level.
         let (nodes, order) = self.order(input, seeds.unit)?;
         Ok(self.emit(&nodes, &bounds, &order, &seeds, out)?.pipeline)
+    }
+
+    /// True if `page` scans a restricted attribute that is far larger than what `complete` reads. Hidden rows must not
+    /// count towards the fallback, so the scan could pass all of them.
+    fn may_skip_too_many(
+        &mut self,
+        nodes: &[Node],
+        page: &JoinOrder,
+        complete: &JoinOrder,
+    ) -> Result<bool, Error> {
+        let scan = page.picks.iter().find(|pick| pick.page_rows.is_some()).map(|pick| &nodes[pick.node]);
+        let (Some((PageMethod::Scan, _)), Some(Node::Data(pattern))) = (page.page, scan) else {
+            return Ok(false);
+        };
+        let DataPattern { source, a: AttributeTerm::Known(a), .. } = pattern else { return Ok(false) };
+        if pattern.vars().any(|var| self.fixed.has(var)) || !self.statistics.is_restricted(*source) {
+            return Ok(false);
+        }
+        let rows = complete.picks.iter().map(|pick| pick.rows).fold(1.0, f64::max);
+        Ok(self.statistics.attribute(*source, a)? > rows * HIDDEN_PER_ROW)
     }
 
     /// The best order, and the nodes that it refers to. With `may_group`, these can include semi-join groups.

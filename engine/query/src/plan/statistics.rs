@@ -1,14 +1,16 @@
 //! Cardinality estimates for patterns. Index ranges are counted in O(log n), from at most two leaves. The numbers of
 //! distinct entities and values of an attribute come from the root's statistics and from evenly spaced samples of
 //! novelty. For an attribute that is not in AVET, the selectivity of a value or range is estimated from a sample
-//! ([`value_sample`]).
+//! ([`value_sample`]). Under a read policy, only visible facts are sampled ([`tenant_sample`]).
 //!
 //! Every counted range is recorded. The next run of the query counts these ranges again, and is replanned only if a
 //! count has changed by an order of magnitude. A plan that several databases share is based on [`rounded`] statistics.
 
 pub(crate) mod rounded;
+mod tenant_sample;
 pub(crate) mod value_sample;
 
+use std::cell::OnceCell;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -19,6 +21,7 @@ use smallvec::SmallVec;
 
 use super::logical::{AttributeTerm, DataPattern, Node};
 use super::statistics::rounded::{Rounding, Statistic};
+use super::statistics::tenant_sample::TenantSample;
 use super::statistics::value_sample::ValueSample;
 use crate::batches::frame::DataFrame;
 use crate::sources::QuerySources;
@@ -70,10 +73,18 @@ pub(crate) fn magnitude(rows: f64) -> u8 {
     ((rows + 1.0).log2() / 2.0) as u8
 }
 
+/// The number of rows that represents a magnitude. It is at least one.
+fn middle(magnitude: u8) -> f64 {
+    2.0_f64.powi(2 * i32::from(magnitude) + 1) - 1.0
+}
+
 /// The statistics of one run's sources and constants.
 pub(crate) struct Statistics<'a> {
     sources: &'a QuerySources<'a>,
     fixed: &'a DataFrame,
+    /// the top-level nodes of the query
+    main: &'a [Node],
+    tenants: OnceCell<Result<Vec<TenantSample>, Error>>,
     counts: FxHashMap<CountKey, f64>,
     asked: Vec<CountKey>,
     /// the row count of each input; zero if it has no rows or is not known yet
@@ -110,10 +121,12 @@ pub(crate) struct PlanningCosts {
 
 impl<'a> Statistics<'a> {
     /// Creates statistics for `sources`, with `fixed` as the values of the fixed variables.
-    pub(crate) fn new(sources: &'a QuerySources<'a>, fixed: &'a DataFrame) -> Self {
+    pub(crate) fn new(sources: &'a QuerySources<'a>, fixed: &'a DataFrame, main: &'a [Node]) -> Self {
         Statistics {
             sources,
             fixed,
+            main,
+            tenants: OnceCell::new(),
             counts: FxHashMap::default(),
             asked: Vec::new(),
             inputs: SmallVec::new(),
@@ -126,8 +139,8 @@ impl<'a> Statistics<'a> {
     }
 
     /// The counted ranges in request order, and the samples that some were estimated from.
-    pub(crate) fn counted(self) -> PlanningCosts {
-        PlanningCosts { ranges: self.asked, value_samples: self.value_samples }
+    pub(crate) fn counted(&self) -> PlanningCosts {
+        PlanningCosts { ranges: self.asked.clone(), value_samples: self.value_samples.clone() }
     }
 
     /// The database of a source.
@@ -138,6 +151,14 @@ impl<'a> Statistics<'a> {
     /// True if the reads of a database are recorded.
     pub(crate) fn are_recorded(&self) -> bool {
         self.sources.are_recorded()
+    }
+
+    /// True if a read policy hides datoms of `source`.
+    pub(crate) fn is_restricted(&self, source: SourceId) -> bool {
+        match self.rounded(Statistic::IsRestricted(source)) {
+            Some(is_restricted) => is_restricted > 1.0,
+            None => self.db(source).is_some_and(Db::is_restricted),
+        }
     }
 
     /// Rows of a relation.
@@ -368,7 +389,9 @@ impl<'a> Statistics<'a> {
             (None, None) => Range::all(Index::Eavt),
         };
         let count = if key.has_parameter() { db.count_closely(&range)? } else { db.count(&range)? } as f64;
-        Ok(attribute.map_or(count, |a| self.share(db, &a, key, count)))
+        let Some(a) = attribute else { return Ok(count) };
+        let count = self.share(db, &a, key, count);
+        if db.is_restricted() && key.by_value() { self.under_policy(db, &a, key, count) } else { Ok(count) }
     }
 
     /// The fast path for counting the datoms with one value. Every run pays this cost to validate its plan.

@@ -130,10 +130,10 @@ impl PlanCache {
     pub(crate) fn insert(
         &self,
         plan: &ShapedPlan,
-        counted: PlanningCosts,
+        statistics: &Statistics<'_>,
         bound: &BoundArguments<'_>,
     ) -> Result<(), Error> {
-        let PlanningCosts { ranges, value_samples } = counted;
+        let PlanningCosts { ranges, value_samples } = statistics.counted();
         let mut plans = CachedPlans::clone(&self.plans.load());
         let known: FxHashSet<&CountKey> = plans.asked.iter().collect();
         let new: Vec<CountKey> = ranges.into_iter().filter(|key| !known.contains(key)).collect();
@@ -151,8 +151,7 @@ impl PlanCache {
         for (attribute, value_sample) in value_samples {
             plans.value_samples.entry(attribute).or_insert(value_sample);
         }
-        let statistics = Statistics::new(&bound.sources, &bound.fixed);
-        let key = self.key(&plans, &statistics, bound)?;
+        let key = self.key(&plans, statistics, bound)?;
         plans.known.insert(key, plan.clone());
         plans.bytes = size_of_val(plans.asked.as_slice())
             + plans.value_samples.values().map(|sample| sample.bytes()).sum::<usize>()

@@ -154,7 +154,7 @@ impl Prepared {
             return Ok((plan, true));
         }
         let plan = self.search(bound, &mut statistics, None)?;
-        cache.insert(&plan, statistics.counted(), bound)?;
+        cache.insert(&plan, &statistics, bound)?;
         Ok((plan, false))
     }
 
@@ -177,8 +177,8 @@ impl Prepared {
         Ok(Some(plan))
     }
 
-    fn statistics<'a>(&self, bound: &'a BoundArguments<'_>) -> Statistics<'a> {
-        let mut statistics = Statistics::new(&bound.sources, &bound.fixed);
+    fn statistics<'a>(&'a self, bound: &'a BoundArguments<'_>) -> Statistics<'a> {
+        let mut statistics = Statistics::new(&bound.sources, &bound.fixed, &self.logic_of(bound).main);
         statistics.inputs =
             bound.inputs.iter().map(|rows| rows.as_ref().map_or(0, |rows| rows.rows)).collect();
         statistics.loose = self.shapes.iter().any(ArgumentShape::is_loose);

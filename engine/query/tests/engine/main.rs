@@ -26,6 +26,7 @@ mod plans;
 mod policies;
 mod policy_feed;
 mod policy_model;
+mod policy_plans;
 mod policy_safety;
 mod random;
 mod refusals;

@@ -45,6 +45,10 @@ impl Restriction for OwnWrites {
         }
     }
 
+    fn selects_by(&self, a: AttrId) -> bool {
+        self.committed.selects_by(a)
+    }
+
     fn keep(&self, rows: &Batch) -> Result<Vec<bool>, Error> {
         let has_values = self.columns().has(Columns::V);
         let refers = |row| has_values && matches!(rows.v.get(row), ValueRef::Ref(e) if self.is_new(e.0));

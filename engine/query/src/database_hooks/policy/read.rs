@@ -104,6 +104,10 @@ impl Restriction for ReadPolicy {
         self.columns
     }
 
+    fn selects_by(&self, a: AttrId) -> bool {
+        self.predicates.iter().any(|predicate| predicate.selects_by(a))
+    }
+
     fn keep(&self, rows: &Batch) -> Result<Vec<bool>, Error> {
         if self.columns == Columns::E {
             return self.keep_entities(&rows.e);

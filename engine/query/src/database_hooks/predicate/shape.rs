@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
-use annals_db::{Attribute, Schema, ValueType};
+use annals_db::{AttrId, Attribute, Schema, ValueType};
 use rustc_hash::FxHashMap;
 
 use super::call::Part;
@@ -81,6 +81,19 @@ struct Recognizer<'a> {
     /// the last variable number
     vars: u32,
     steps: usize,
+}
+
+impl Condition {
+    /// True if the datom's entity can pass because its value of `a` is an input or leads to an entity that passes.
+    pub(super) fn selects_by(&self, a: AttrId) -> bool {
+        match self {
+            Condition::All(parts) | Condition::Any(parts) => parts.iter().any(|part| part.selects_by(a)),
+            Condition::Part(Part::E, inner) => inner.selects_by(a),
+            Condition::Has(attribute, Constant::Input(_)) => attribute.id == a,
+            Condition::Forward(attribute, _) => attribute.id == a && attribute.is_ref(),
+            _ => false,
+        }
+    }
 }
 
 impl Shape {

@@ -12,7 +12,7 @@ use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
 use super::value_sample::ValueSample;
-use super::{CountKey, Statistics, ValueSamples, magnitude};
+use super::{CountKey, Statistics, ValueSamples, magnitude, middle};
 use crate::syntax::ast::SourceId;
 use crate::values::variable::VarId;
 
@@ -36,6 +36,8 @@ pub(crate) enum Statistic {
     Relation(SourceId),
     /// magnitude 1 if the fixed variable can bound a scan of the attribute, and 0 otherwise
     IsBound(SourceId, AttrId, VarId),
+    /// magnitude 1 if the database has a read policy, and 0 otherwise
+    IsRestricted(SourceId),
 }
 
 /// What the planner has learned.
@@ -72,7 +74,7 @@ impl Statistics<'_> {
         let rounding = self.rounding.as_ref()?;
         let found = self.magnitude_of(&statistic);
         rounding.seen.borrow_mut().insert(statistic, found);
-        Some(2.0_f64.powi(2 * i32::from(found.unwrap_or(0)) + 1) - 1.0)
+        Some(middle(found.unwrap_or(0)))
     }
 
     fn compute(&self, statistic: &Statistic, is_point: bool) -> Result<u8, Error> {
@@ -88,6 +90,7 @@ impl Statistics<'_> {
             Statistic::Values(source, a) => of(source, &|db| distinct_values(db, *a)),
             Statistic::Input(input) => magnitude(self.exact_input_rows(*input)),
             Statistic::Relation(source) => magnitude(self.sources.rows(*source)),
+            Statistic::IsRestricted(source) => u8::from(self.db(*source).is_some_and(Db::is_restricted)),
             Statistic::IsBound(source, a, var) => {
                 let attribute = self.db(*source).and_then(|db| db.schema().attribute(*a));
                 u8::from(attribute.is_some_and(|attribute| self.is_bound(*source, attribute, *var)))
