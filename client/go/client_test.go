@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -182,4 +183,35 @@ func TestReadTokensWorkAtEveryLevel(t *testing.T) {
 		pulled := must(annals.One[annals.Entity](view.Query(ctx, `[:find (pull ?i [:db/id]) :where [?i :item/code "B"]]`)))
 		equal(t, view.Entity(ctx, pulled, new(item)), nil)
 	}
+}
+
+func TestConcurrentCallersOnASharedStreamGetTheirOwnResults(t *testing.T) {
+	db := shop(t)
+	var callers sync.WaitGroup
+	for caller := range 8 {
+		callers.Add(1)
+		go func() {
+			defer callers.Done()
+			for round, shared := 0, 0; shared < 5; round++ {
+				code := fmt.Sprint(caller, "-", round)
+				report := must(db.Transact(ctx, annals.Entity{"db/id": "new", "item/code": code}))
+				var pulled item
+				equal(t, db.Pull(ctx, "[:item/code]", report.TempIDs["new"], &pulled), nil)
+				equal(t, pulled.Code, code)
+				equal(t, round < 10_000, true)
+				shared += int(min(annals.MultiplexedCalls(db), 1))
+			}
+		}()
+	}
+	callers.Wait()
+	// The last result is too large for the stream.
+	for _, rows := range []int{1, 2, 0, 3, 100_000} {
+		numbers := must(annals.Collect[int](db.Query(ctx, "[:find ?i :in $ ?n :where [(range ?n) [?i ...]]]", rows)))
+		equal(t, len(numbers), rows)
+	}
+}
+
+func TestReportsCanOmitTheirDatoms(t *testing.T) {
+	report := must(shop(t).WithoutDatoms().Transact(ctx, annals.Entity{"db/id": "new", "item/code": "new"}))
+	equal(t, []int{len(report.Datoms), len(report.TempIDs)}, []int{0, 1})
 }

@@ -23,6 +23,9 @@ type annalsSession struct {
 func openAnnals(s schema) system {
 	client := must(annals.Connect(ctx))
 	db := client.Database(s.name)
+	if *noDatoms {
+		db = db.WithoutDatoms()
+	}
 	if !slices.Contains(must(client.ListDatabases(ctx)), s.name) {
 		must(client.CreateDatabase(ctx, s.name))
 		must(db.Transact(ctx, annals.EDN(must(definitions.ReadFile("schemas/"+s.name+".edn")))))

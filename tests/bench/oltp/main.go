@@ -22,6 +22,7 @@ var (
 	systems  = flag.String("systems", "annals,postgres", "the `names` of the systems")
 	duration = flag.Duration("duration", 30*time.Second, "the time for each workload, system and number of clients")
 	rounds   = flag.Int("rounds", 3, "the number of turns in which the systems use that time")
+	noDatoms = flag.Bool("without-datoms", false, "omit the datoms from the reports of Annals")
 	profile  = flag.String("cpuprofile", "", "write a CPU profile of this program to the `file`")
 )
 

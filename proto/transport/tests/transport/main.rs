@@ -14,6 +14,7 @@ mod health;
 mod jwt;
 mod metrics_page;
 mod misbehaving;
+mod multiplex;
 mod old_paths;
 mod raw;
 mod roles;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use annals_edn::Error;
+use annals_transport::server::with_multiplexing;
 use annals_transport::{
     Authority, Channel, ConnectOptions, Deadline, Handle, Identity, Limits, Metrics, Principal, Role, Routes,
     Server, State, TlsFiles, TlsIdentity, connect,
@@ -62,7 +63,7 @@ impl Stand {
         let dropped_work = Arc::new(AtomicUsize::new(0));
         let service = Echo { dropped_work: dropped_work.clone() };
         let service = QueryServiceServer::new(service).max_decoding_message_size(message_bytes);
-        let handle = server.serve_on_threads(Routes::new(service), 1).unwrap();
+        let handle = server.serve_on_threads(with_multiplexing(Routes::new(service)), 1).unwrap();
         handle.readiness().set(State::Ready).await;
         Self { folder, authority, handle, identity, metrics, dropped_work }
     }

@@ -9,7 +9,9 @@ use annals_client::{Bearer, Client, Code};
 use annals_suite::harness::Folder;
 use annals_transport::Role::{Admin, Node, Reader, Writer};
 use annals_transport::{Channel, Identity, Role, TlsFiles, TlsIdentity, Transactions};
+use annals_wire::error::decode_status;
 use annals_wire::v1::access_change::Change;
+use annals_wire::v1::multiplex_service_client::MultiplexServiceClient;
 use annals_wire::{Message, from_status, method_names, v1};
 use tonic::Request;
 
@@ -123,6 +125,11 @@ async fn on_database(channel: &Channel, bearer: Option<&Bearer>, database: &str)
     };
     let many = transact_many(channel, bearer, database).await;
     outcomes.push(("TransactService/TransactMany", Named(Writer), many));
+    outcomes.push((
+        "MultiplexService/Multiplex",
+        Named(Writer),
+        multiplexed(channel, bearer, database).await,
+    ));
     outcomes
 }
 
@@ -170,6 +177,26 @@ async fn transact_many(channel: &Channel, bearer: Option<&Bearer>, database: &st
     let message = v1::TransactRequest { database: database.into(), ..Default::default() };
     let outcome = Transactions::over(channel.clone()).transact(request(bearer, message)).await;
     outcome.err().map(|status| from_status(&status).code())
+}
+
+/// Sends a transaction on a stream that any reader may open.
+async fn multiplexed(channel: &Channel, bearer: Option<&Bearer>, database: &str) -> Option<Code> {
+    let message = v1::TransactRequest { database: database.into(), ..Default::default() };
+    let method = "/annals.v1.TransactService/Transact".to_owned();
+    let calls =
+        vec![v1::MultiplexedCall { method, request: message.encode_to_vec().into(), ..Default::default() }];
+    let requests = request(bearer, v1::MultiplexRequest { calls, cancelled: Vec::new() });
+    let mut client = MultiplexServiceClient::new(channel.clone());
+    let status = match client.multiplex(requests.map(tokio_stream::once)).await {
+        Ok(mut responses) => loop {
+            let response = responses.get_mut().message().await.expect("a response");
+            if let Some(outcome) = response.expect("an outcome").outcomes.pop() {
+                break decode_status(outcome.status);
+            }
+        },
+        Err(status) => status,
+    };
+    Some(from_status(&status).code())
 }
 
 fn request<M: Message>(bearer: Option<&Bearer>, message: M) -> Request<M> {

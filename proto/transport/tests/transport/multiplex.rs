@@ -1,0 +1,132 @@
+//! Calls that share a stream.
+
+use std::sync::atomic::Ordering;
+
+use annals_edn::Code;
+use annals_transport::{Channel, Limits, State};
+use annals_wire::error::{REQUEST_ID, decode_status};
+use annals_wire::v1::multiplex_service_client::MultiplexServiceClient;
+use annals_wire::v1::{MultiplexRequest, MultiplexResponse, MultiplexedCall, MultiplexedOutcome};
+use annals_wire::{Message, from_status, v1};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::Streaming;
+
+use crate::stand::{self, Stand, TIMEOUT, flood, until};
+
+struct Shared {
+    requests: mpsc::UnboundedSender<MultiplexRequest>,
+    responses: Streaming<MultiplexResponse>,
+}
+
+impl Shared {
+    async fn open(channel: Channel) -> Shared {
+        let (requests, unsent) = mpsc::unbounded_channel();
+        let opened =
+            MultiplexServiceClient::new(channel).multiplex(UnboundedReceiverStream::new(unsent)).await;
+        let mut shared = Shared { requests, responses: opened.unwrap().into_inner() };
+        assert_eq!(shared.receive().await, Ok(Some(Vec::new())));
+        shared
+    }
+
+    fn send(&self, call: MultiplexedCall) {
+        self.requests.send(MultiplexRequest { calls: vec![call], cancelled: Vec::new() }).unwrap();
+    }
+
+    fn cancel(&self, number: u64) {
+        self.requests.send(MultiplexRequest { calls: Vec::new(), cancelled: vec![number] }).unwrap();
+    }
+
+    async fn receive(&mut self) -> Result<Option<Vec<MultiplexedOutcome>>, Code> {
+        let response = tokio::time::timeout(TIMEOUT, self.responses.message()).await.unwrap();
+        Ok(response.map_err(|status| from_status(&status).code())?.map(|response| response.outcomes))
+    }
+
+    async fn call(&mut self, call: MultiplexedCall) -> MultiplexedOutcome {
+        let number = call.number;
+        self.send(call);
+        let [outcome] = self.receive().await.unwrap().unwrap().try_into().unwrap();
+        assert_eq!(outcome.number, number);
+        outcome
+    }
+
+    /// Starts call 1, which never ends, and returns once it is running.
+    async fn block(&mut self) {
+        self.send(MultiplexedCall { number: 1, ..pull("wait") });
+        self.call(pull("")).await;
+    }
+}
+
+fn call(method: &str, request: &impl Message) -> MultiplexedCall {
+    MultiplexedCall {
+        method: format!("/annals.v1.{method}"),
+        request: request.encode_to_vec().into(),
+        ..Default::default()
+    }
+}
+
+fn pull(pattern: &str) -> MultiplexedCall {
+    call("QueryService/Pull", &v1::PullRequest { pattern: pattern.to_owned(), ..Default::default() })
+}
+
+#[tokio::test]
+async fn each_call_ends_as_it_would_separately() {
+    let stand = Stand::start().await;
+    let mut shared = Shared::open(stand.reader()).await;
+    shared.block().await;
+    for (call, code) in [
+        (call("TransactService/Transact", &()), Code::RoleMissing),
+        (call("QueryService/Next", &()), Code::Internal),
+        (pull(&"x".repeat(5000)), Code::MessageTooLarge),
+        (MultiplexedCall { request: vec![0xff].into(), ..pull("") }, Code::InvalidArgument),
+        (MultiplexedCall { timeout_ms: 1, ..pull("wait") }, Code::DeadlineExceeded),
+        (MultiplexedCall { timeout_ms: 50, ..call("QueryService/Query", &()) }, Code::DeadlineExceeded),
+    ] {
+        let error = from_status(&decode_status(shared.call(call).await.status));
+        assert_eq!((error.code(), error.detail(REQUEST_ID).is_some()), (code, true));
+    }
+    let expected = stand::pull(stand.reader(), "[*]").await.unwrap().encode_to_vec();
+    let outcome = shared.call(MultiplexedCall { timeout_ms: u32::MAX, ..pull("[*]") }).await;
+    assert_eq!(outcome, MultiplexedOutcome { responses: vec![expected.into()], ..Default::default() });
+}
+
+#[tokio::test]
+async fn large_results_and_other_methods_need_separate_calls() {
+    let stand = Stand::start().await;
+    let mut shared = Shared::open(stand.reader()).await;
+    for method in
+        ["QueryService/Query", "QueryService/None", "MultiplexService/Multiplex", "AdminService/Status"]
+    {
+        let expected = MultiplexedOutcome { send_separately: true, ..Default::default() };
+        assert_eq!(shared.call(call(method, &flood())).await, expected, "{method}");
+    }
+    assert_eq!(stand.dropped_work.load(Ordering::SeqCst), 1);
+}
+
+#[tokio::test]
+async fn the_streams_of_a_connection_share_one_limit_and_release_it() {
+    let stand = Stand::with_limits(Limits { streams_per_connection: 2, ..Limits::clients() }).await;
+    let dropped = |count| until(|| stand.dropped_work.load(Ordering::SeqCst), move |seen| *seen == count);
+    let channel = stand.reader();
+    let (mut first, mut second) = (Shared::open(channel.clone()).await, Shared::open(channel).await);
+    first.block().await;
+    second.block().await;
+    assert!(first.call(pull("")).await.send_separately);
+    first.cancel(1);
+    dropped(1).await;
+    assert_eq!(first.call(pull("")).await.responses.len(), 1);
+    second.send(MultiplexedCall { number: 1, ..pull("") });
+    assert_eq!(second.receive().await, Err(Code::InvalidArgument));
+    dropped(2).await;
+}
+
+#[tokio::test]
+async fn a_drain_rejects_new_calls_and_ends_the_stream_after_the_running_ones() {
+    let stand = Stand::start().await;
+    let mut shared = Shared::open(stand.reader()).await;
+    shared.block().await;
+    stand.handle.readiness().set(State::Draining).await;
+    assert_eq!(from_status(&decode_status(shared.call(pull("")).await.status)).code(), Code::Draining);
+    shared.cancel(1);
+    assert_eq!(shared.receive().await, Ok(None));
+}
