@@ -132,8 +132,10 @@ impl Forward {
                 let mut request = Request::new(message.clone());
                 request.set_timeout(left);
                 let connection = connect(&endpoint).map_err(|error| to_status(&error))?;
-                let response =
-                    self.contact.wait(call(connection, request), Some(now + timeout.min(left))).await;
+                let response = self
+                    .contact
+                    .wait(Box::pin(call(connection, request)), Some(now + timeout.min(left)))
+                    .await;
                 let last = match response {
                     Some(Ok(answer)) => {
                         self.contact.responded();

@@ -22,6 +22,7 @@ mod loading;
 mod maintenance;
 pub mod peer;
 pub mod roots;
+mod shared_basis;
 pub mod spill;
 mod stores;
 mod unserved;

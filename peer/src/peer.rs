@@ -17,6 +17,7 @@ use tonic::{Request, Response};
 
 use crate::databases::{Database, Databases, Roots};
 use crate::feed::{Feed, Group};
+use crate::shared_basis::SharedBasis;
 use crate::stores::{Freshness, Mode, Stores};
 use crate::{Loading, Result, maintenance};
 
@@ -69,10 +70,11 @@ pub struct Peer {
     tasks: Tasks,
     task: Arc<tokio::sync::Mutex<Option<JoinHandle<()>>>>,
     stores: Option<Stores>,
+    shared_basis: Arc<SharedBasis>,
 }
 
 annals_db::thread_safe! {
-    Peer: databases, group, access, transactors, selection, connections, stop, tasks, task, stores
+    Peer: databases, group, access, transactors, selection, connections, stop, tasks, task, stores, shared_basis
 }
 
 impl Peer {
@@ -148,6 +150,7 @@ impl Peer {
         });
         let task = Arc::new(tokio::sync::Mutex::new(Some(running)));
         Ok(Peer {
+            shared_basis: Arc::default(),
             databases,
             group,
             access,
@@ -194,6 +197,7 @@ impl Peer {
 
     fn without_cluster(stores: Stores, identity: TlsIdentity) -> Peer {
         Peer {
+            shared_basis: Arc::default(),
             databases: stores.catalog().clone(),
             group: watch::channel(Group { catalog_seen: true, ..Group::default() }).1,
             access: AccessControl::default(),
@@ -252,7 +256,7 @@ impl Peer {
         timeout: Duration,
     ) -> Result<Option<Arc<Database>>> {
         let Some(stores) = self.stores_for(name) else { return Ok(None) };
-        match stores.database(name, freshness, timeout).await {
+        match Box::pin(stores.database(name, freshness, timeout)).await {
             Err(error) if error.code() == Code::DbNotFound && self.is_written() => Ok(None),
             found => found.map(Some),
         }
@@ -408,7 +412,9 @@ impl Peer {
         loop {
             let waits = timeouts.pause();
             for endpoint in self.by_likelihood() {
-                match tokio::time::timeout(waits.min(left()), self.ask_basis(&endpoint, name, left())).await {
+                let send = Box::pin(self.ask_basis(&endpoint, name, left()));
+                let response = self.shared_basis.request(&endpoint, name, send);
+                match tokio::time::timeout(waits.min(left()), response).await {
                     Ok(Ok(v1::SyncResponse { incarnation, t })) => {
                         let database = self.databases.arrived_as(name, &incarnation, left()).await?;
                         database.reached(t, left()).await?;

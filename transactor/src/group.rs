@@ -157,7 +157,7 @@ impl<E: Engine> GroupMember<E> {
     ) -> Result<Arc<DatabaseSlot<E>>, Error> {
         match self.database(name, incarnation) {
             Err(error) if error.code() == Code::DbNotFound => {
-                self.inner.raft.read_index(FIND_LIMIT).await?;
+                Box::pin(self.inner.raft.read_index(FIND_LIMIT)).await?;
                 self.database(name, incarnation)
             }
             found => found,

@@ -207,9 +207,9 @@ impl Api {
     async fn resolve(&self, caller: &Caller, request: AnyRead) -> Result<(Read, Dependencies)> {
         match request {
             AnyRead::Query(request) => self.resolve_query(caller, request).await,
-            AnyRead::Datoms(request) => self.resolve_datoms(caller, request).await,
-            AnyRead::Log(request) => self.resolve_log(caller, request, |_| Ok(None)).await,
-            AnyRead::IndexPull(request) => self.resolve_index_pull(caller, request).await,
+            AnyRead::Datoms(request) => Box::pin(self.resolve_datoms(caller, request)).await,
+            AnyRead::Log(request) => Box::pin(self.resolve_log(caller, request, |_| Ok(None))).await,
+            AnyRead::IndexPull(request) => Box::pin(self.resolve_index_pull(caller, request)).await,
         }
     }
 

@@ -43,7 +43,7 @@ impl<'a> Writer<'a> {
         timeout: Duration,
     ) -> Result<v1::TransactResponse> {
         match self {
-            Writer::Stores(stores) => stores.transact(caller, request, timeout).await,
+            Writer::Stores(stores) => Box::pin(stores.transact(caller, request, timeout)).await,
             Writer::Cluster(cluster) => {
                 let span = child_span!(
                     "forward",

@@ -54,6 +54,7 @@ async fn what_may_be_older_than_a_read_allows_is_no_answer() {
     let transactor = TcpListener::bind("127.0.0.1:0").unwrap();
     let group = Group { heard: Some(Instant::now()), ..Group::default() };
     let peer = Peer {
+        shared_basis: Arc::default(),
         selection: Arc::new(crate::Selection::All),
         databases: Arc::new(databases()),
         group: watch::channel(group).1,

@@ -116,7 +116,7 @@ where
             (Phase::Following { .. }, Some((id, member))) if may_forward => {
                 let channel = group.parts().channels.get(id, &member, Purpose::Forward);
                 let span = child_span!("forward", otel.kind = "client", rpc.system.name = "grpc");
-                let call = span.in_scope(|| remote(channel)).instrument(span);
+                let call = span.in_scope(|| Box::pin(remote(channel))).instrument(span);
                 let answer = tokio::time::timeout_at(deadline, call).await;
                 maybe_applied |= matches!(&answer, Ok(Err(status)) if may_have_acted(status));
                 answer.map_or_else(

@@ -118,6 +118,8 @@ fn timeout(timeout_ms: u32) -> Duration {
 
 /// Resolves the database values of a request. Every read of a database passes through it, so it enforces the caller's
 /// scope and policy. With a resume token, each value has the basis at which the result started.
+///
+/// Uncommon paths are boxed, because the future of a read is copied several times.
 pub struct Resolver<'a> {
     api: &'a Api,
     caller: Caller,
@@ -224,7 +226,9 @@ impl<'a> Resolver<'a> {
             (true, Some(restriction)) => {
                 restriction.apply(&self.api.plans.policies, &actor_of(self.caller.principal()), db)?
             }
-            (false, restriction) => self.speculation(db, restriction, transactions, wanted).await?.db,
+            (false, restriction) => {
+                Box::pin(self.speculation(db, restriction, transactions, wanted)).await?.db
+            }
         };
         let db = self.viewed(&database, db, wanted.view.as_ref()).await?;
         self.filtered(db, &wanted.filters)
@@ -252,7 +256,7 @@ impl<'a> Resolver<'a> {
     async fn restriction(&mut self, database: &Database) -> Result<Option<Restriction>> {
         let restriction = if self.fixed.is_some() {
             let sealed = self.fixed_policies.next().flatten();
-            Restriction::resumed(&self.caller, database, sealed, self.wait()).await?
+            Box::pin(Restriction::resumed(&self.caller, database, sealed, self.wait())).await?
         } else {
             Restriction::current(&self.caller, database)
         };
@@ -335,7 +339,7 @@ impl<'a> Resolver<'a> {
             return Ok(Argument::Form(form));
         }
         let wanted = database_value(map)?;
-        Ok(Argument::Database(self.database(Some(&wanted)).await?))
+        Ok(Argument::Database(Box::pin(self.database(Some(&wanted))).await?))
     }
 
     /// Resolves query input number `at`. `is_column` is true if the input binds a collection.
@@ -347,7 +351,7 @@ impl<'a> Resolver<'a> {
             Some(Given::Edn(text)) => self.argument(text).await,
             Some(Given::Database(wanted)) => {
                 let outer = std::mem::replace(&mut self.within, format!("inputs[{at}].database"));
-                let db = self.database(Some(wanted)).await?;
+                let db = Box::pin(self.database(Some(wanted))).await?;
                 self.within = outer;
                 Ok(Argument::Database(db))
             }
@@ -363,9 +367,9 @@ impl<'a> Resolver<'a> {
     async fn named(&self, wanted: &v1::DatabaseValue) -> Result<Arc<Database>> {
         let (peer, name) = (&self.api.peer, wanted.name.as_str());
         match level_of(wanted).filter(|_| self.fixed.is_none()) {
-            Some(Level::Linearizable(_)) => peer.synced(name, self.wait()).await,
+            Some(Level::Linearizable(_)) => Box::pin(peer.synced(name, self.wait())).await,
             Some(Level::MaxStalenessMs(ms)) => {
-                peer.recent(name, Duration::from_millis((*ms).into()), self.wait()).await
+                Box::pin(peer.recent(name, Duration::from_millis((*ms).into()), self.wait())).await
             }
             _ => self.known(wanted).await,
         }
@@ -380,7 +384,9 @@ impl<'a> Resolver<'a> {
         let timeout = self.deadline.saturating_duration_since(Instant::now());
         if is_pinned && peer.stores_of(&wanted.name).is_some() {
             // If the store is unavailable, the cache may still suffice.
-            match peer.recent(&wanted.name, PINNED_STALENESS, timeout.min(PINNED_REFRESH_TIMEOUT)).await {
+            match Box::pin(peer.recent(&wanted.name, PINNED_STALENESS, timeout.min(PINNED_REFRESH_TIMEOUT)))
+                .await
+            {
                 Err(error) if error.kind() != Kind::Unavailable => return Err(error),
                 _ => {}
             }
@@ -394,7 +400,7 @@ impl<'a> Resolver<'a> {
         if here.as_ref().is_ok_and(is_meant) {
             return here;
         }
-        match (peer.synced(&wanted.name, self.wait()).await, here) {
+        match (Box::pin(peer.synced(&wanted.name, self.wait())).await, here) {
             // A load needs a transactor, but no leader.
             (Err(error), Err(unknown)) if error.code() != Code::DbNotFound => {
                 peer.database(&wanted.name).ok().filter(is_meant).ok_or(unknown)

@@ -91,15 +91,15 @@ impl Transactions {
     ) -> Result<Response<v1::TransactResponse>, Status> {
         let parent = TraceParent::of(request.metadata()).or_else(|| RequestContext::current().trace_parent());
         if self.0.alone.load(Ordering::Relaxed) || request.get_ref().encoded_len() > MAX_SHARED_BYTES {
-            return self.alone(request, parent).await;
+            return Box::pin(self.alone(request, parent)).await;
         }
         let shared = self.shared(request.metadata().get(AUTHORIZATION));
         let Some(mut waiting) = shared.push(request.get_ref(), parent) else {
-            return self.alone(request, parent).await;
+            return Box::pin(self.alone(request, parent)).await;
         };
         match (&mut waiting.answer).await {
             Ok(answer) => answer.map(Response::new),
-            Err(_) if self.0.alone.load(Ordering::Relaxed) => self.alone(request, parent).await,
+            Err(_) if self.0.alone.load(Ordering::Relaxed) => Box::pin(self.alone(request, parent)).await,
             Err(_) => Err(ended(Code::Unreachable)),
         }
     }

@@ -15,7 +15,7 @@ use tokio::task::{self, spawn_blocking};
 
 /// A thread gets reads that are expected to take this long together.
 const SHARE_US: usize = 400;
-/// How long a read may wait for the others on its thread.
+/// How long reads wait for threads that make no progress.
 const MAX_WAIT: Duration = Duration::from_millis(1);
 
 /// Runs reads on the blocking threads of the current runtime.
@@ -56,10 +56,13 @@ impl Threads {
         let reads = lock(&batch).reads.len();
         let threads = (reads * self.recent_us.load(Relaxed)).div_ceil(SHARE_US).max(1);
         (0..threads).for_each(|_| self.start(batch.clone()));
-        if threads < reads {
+        let mut waiting = reads - threads;
+        while waiting > 0 {
             tokio::time::sleep(MAX_WAIT).await;
-            let waiting = lock(&batch).reads.len();
-            (0..waiting).for_each(|_| self.start(batch.clone()));
+            let before = std::mem::replace(&mut waiting, lock(&batch).reads.len());
+            if waiting == before {
+                return (0..waiting).for_each(|_| self.start(batch.clone()));
+            }
         }
     }
 

@@ -1,0 +1,73 @@
+//! Lets linearizable reads that arrive together share one request for the latest basis.
+//!
+//! A read joins only a request that has not been sent yet, so the response covers every commit that preceded the read.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use annals_wire::v1::SyncResponse;
+use tokio::sync::OnceCell;
+
+use crate::Result;
+
+/// The newest request, until it is sent.
+#[derive(Default)]
+pub(crate) struct SharedBasis(Mutex<Option<Arc<Unsent>>>);
+
+struct Unsent {
+    endpoint: String,
+    database: String,
+    response: OnceCell<SyncResponse>,
+}
+
+impl SharedBasis {
+    /// The response of `send`, or that of another caller for the same endpoint and database. Errors are not shared.
+    pub(crate) async fn request(
+        &self,
+        endpoint: &str,
+        database: &str,
+        send: impl Future<Output = Result<SyncResponse>>,
+    ) -> Result<SyncResponse> {
+        let request = self.join(endpoint, database);
+        let response = request.response.get_or_try_init(|| async {
+            tokio::task::yield_now().await;
+            self.newest().take_if(|newest| Arc::ptr_eq(newest, &request));
+            send.await
+        });
+        response.await.cloned()
+    }
+
+    fn join(&self, endpoint: &str, database: &str) -> Arc<Unsent> {
+        let mut newest = self.newest();
+        newest.take_if(|other| other.endpoint != endpoint || other.database != database);
+        let create = || {
+            Arc::new(Unsent {
+                endpoint: endpoint.into(),
+                database: database.into(),
+                response: OnceCell::new(),
+            })
+        };
+        newest.get_or_insert_with(create).clone()
+    }
+
+    fn newest(&self) -> MutexGuard<'_, Option<Arc<Unsent>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_unsent_requests_for_the_same_database_are_shared() {
+        let shared = SharedBasis::default();
+        let at = async |t| Ok(SyncResponse { t, ..SyncResponse::default() });
+        let read = async |database, t| shared.request("node", database, at(t)).await.unwrap().t;
+        assert_eq!(tokio::join!(read("a", 1), read("a", 2), read("b", 3)), (1, 1, 3));
+        let overlapped = async {
+            assert_eq!(read("a", 5).await, 5);
+            at(4).await
+        };
+        assert_eq!(shared.request("node", "a", overlapped).await.unwrap().t, 4);
+    }
+}
