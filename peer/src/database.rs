@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
+use annals_db::database::Adoption;
 use annals_db::segment::Base;
 use annals_db::{Db, Incarnation, Lineage, TxBody};
 use annals_edn::{Code, Error};
@@ -226,7 +227,7 @@ impl Database {
     ///
     /// # Errors
     /// If the value cannot be read from the root.
-    pub(crate) fn take_root(&self, base: Base, lineage: Lineage) -> Result<()> {
+    pub(crate) fn take_root(&self, base: Base, lineage: Lineage, prepared: Option<Adoption>) -> Result<()> {
         let held = self.newest();
         if held.db.basis().0 < base.t().0 {
             let db = Db::open(base);
@@ -234,7 +235,8 @@ impl Database {
             self.replace(db, lineage);
             held.db.detach_maintainer();
         } else if held.db.base().is_none_or(|held| held.t() < base.t()) {
-            self.replace(held.db.adopt(base)?, held.lineage);
+            let adopted = prepared.map_or_else(|| held.db.adopt(base), |it| held.db.finish_adoption(it));
+            self.replace(adopted?, held.lineage);
         }
         Ok(())
     }

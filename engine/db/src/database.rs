@@ -45,6 +45,7 @@ pub(crate) use excised::rest_of;
 pub use filter::Filter;
 use filter::Filters;
 pub use filtered_scan::Scan;
+pub use open::Adoption;
 pub use restriction::{Restriction, is_public};
 pub use tally::{AttributeTally, Tally};
 pub use timeline::{Stamp, Transaction};

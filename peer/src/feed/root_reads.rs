@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use annals_db::database::Adoption;
 use annals_db::segment::Base;
 use annals_db::{Incarnation, Lineage};
 
@@ -16,6 +17,8 @@ use crate::databases::Databases;
 const CONCURRENCY: [usize; 3] = [32, 48, 4];
 /// The maximum number of heartbeats between two attempts to read a root.
 const MAX_PAUSE_HEARTBEATS: u32 = 16;
+/// A database with this many datoms of novelty adopts a root ahead of the others, and blocks while it does.
+pub(super) const LARGE_NOVELTY_DATOMS: u64 = 8192;
 
 /// The urgency of a read. Each lane has its own threads, so none starves another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,12 +79,26 @@ pub(super) struct RootRead {
 }
 
 /// The outcome of a [`RootRead`].
-pub(super) type ReadOutcome = (Ticket, Result<(Base, Lineage)>);
+pub(super) type ReadOutcome = (Ticket, Result<Root>);
+
+/// A root that has been read.
+pub(super) struct Root {
+    pub(super) base: Base,
+    pub(super) lineage: Lineage,
+    /// Moving much novelty to the root would stall the feed.
+    pub(super) prepared: Option<Adoption>,
+}
 
 impl RootRead {
     /// Blocks.
     pub(super) fn run(self) -> ReadOutcome {
-        (self.ticket, self.databases.read_root(self.ticket.database, &self.hash, self.tidies))
+        let id = self.ticket.database;
+        let root = self.databases.read_root(id, &self.hash, self.tidies).map(|(base, lineage)| {
+            let db = self.databases.of(id).map(|database| database.db());
+            let large = db.filter(|db| db.novelty_datoms() >= LARGE_NOVELTY_DATOMS);
+            Root { prepared: large.and_then(|db| db.prepare_adoption(base.clone()).ok()), base, lineage }
+        });
+        (self.ticket, root)
     }
 }
 

@@ -22,6 +22,13 @@ use crate::sources::schema_history::SchemaHistory;
 use crate::sources::{IndexedState, Sources, fresh_layers};
 use crate::transaction::TxBody;
 
+/// The result of [`Db::prepare_adoption`].
+pub struct Adoption {
+    /// the value that it was prepared from
+    source: Db,
+    adopted: Db,
+}
+
 impl Db {
     /// Opens the database at an index root, without novelty.
     #[must_use]
@@ -49,6 +56,36 @@ impl Db {
     /// # Errors
     /// `DIVERGED` if the root belongs to another database, is newer than this value, or is older than the current root.
     pub fn adopt(&self, base: Base) -> Result<Db> {
+        Ok(self.succeeded_by(self.on_root(base)?))
+    }
+
+    /// Does most of the work of [`Db::adopt`] without affecting the timeline, so that any thread can call it.
+    ///
+    /// # Errors
+    /// As [`Db::adopt`].
+    pub fn prepare_adoption(&self, base: Base) -> Result<Adoption> {
+        let adopted = self.on_root(base)?;
+        adopted.maintain();
+        Ok(Adoption { source: self.clone(), adopted })
+    }
+
+    /// Like [`Db::adopt`]. O(datoms since the preparation), if that was on an earlier value of this generation.
+    ///
+    /// # Errors
+    /// As [`Db::adopt`].
+    pub fn finish_adoption(&self, adoption: Adoption) -> Result<Db> {
+        let Adoption { source, mut adopted } = adoption;
+        if source.basis() > self.basis() || !Arc::ptr_eq(source.top_layer(), self.top_layer()) {
+            return self.adopt(adopted.base().cloned().expect("it was moved to a root"));
+        }
+        for t in source.basis().0 + 1..=self.basis().0 {
+            adopted = adopted
+                .apply(&Arc::new(self.novel(t).expect("novelty has every transaction since the root")))?;
+        }
+        Ok(self.succeeded_by(adopted))
+    }
+
+    fn on_root(&self, base: Base) -> Result<Db> {
         let t = base.t();
         if base.incarnation() != self.incarnation() || t > self.sources.basis || t < self.base_t() {
             let message = format!(
@@ -60,10 +97,13 @@ impl Db {
         let schemas = Arc::new(self.sources.schemas.rebased(&base));
         let options = self.options();
         let indexed = Arc::new(IndexedState { incarnation: self.incarnation(), options, base: Some(base) });
-        let adopted = self.regenerated(indexed, schemas);
+        Ok(self.regenerated(indexed, schemas))
+    }
+
+    fn succeeded_by(&self, adopted: Db) -> Db {
         let (old, new) = (self.sources.committed(), adopted.sources.committed());
         new.layer.succeed(new.end, &old.layer, old.end);
-        Ok(adopted)
+        adopted
     }
 
     /// Returns this value with a port that counts reads. Only measured queries use it, so other queries have no

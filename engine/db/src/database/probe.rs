@@ -34,6 +34,9 @@ use tree::TreeSource;
 
 /// Up to this many keys are looked up in EAVT, where an entity's other attributes are in the same leaf.
 const FEW_KEYS: usize = 2;
+/// The same for a writer. It mostly reads what it replaces, so columns would soon be outdated, and it needs those leaves
+/// anyway.
+const FEW_KEYS_OF_WRITER: usize = 32;
 
 impl Db {
     /// Returns the values of `a` for each of `entities` (ascending), in value order. One forward pass: O(log distance)
@@ -62,7 +65,9 @@ impl Db {
 
     fn held_by_entities(&self, a: AttrId, entities: &[u64], with_t: bool) -> Result<PackedProbe> {
         let window = self.sources.netting_window();
-        let few = entities.len() <= FEW_KEYS && self.base().is_some();
+        let is_writer = self.sources.committed().layer.maintainer.is_polled();
+        let few =
+            entities.len() <= if is_writer { FEW_KEYS_OF_WRITER } else { FEW_KEYS } && self.base().is_some();
         let folded = || self.sources.ready_fold(Index::Aevt, a, &window).is_some();
         if TableColumn::of_attr(a).is_some() || (few && !folded()) {
             let mut probe = self.no_probe(a);

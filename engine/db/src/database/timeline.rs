@@ -111,7 +111,7 @@ impl Db {
         self.basis() == stamp.basis && std::ptr::eq(Arc::as_ptr(self.top_layer()), stamp.layer.as_ptr())
     }
 
-    fn top_layer(&self) -> &Arc<Layer> {
+    pub(super) fn top_layer(&self) -> &Arc<Layer> {
         &self.sources.layers.last().expect("a value has the line's layer").layer
     }
 

@@ -195,7 +195,11 @@ impl Layer {
     pub(crate) fn succeed(&self, end: u32, previous: &Layer, previous_end: u32) {
         if previous.maintainer.is_polled() {
             for (new, old) in self.sorted.iter().zip(&previous.sorted) {
-                new.is_used.store(old.is_used.load(Ordering::Relaxed), Ordering::Relaxed);
+                if old.is_used.load(Ordering::Relaxed) {
+                    new.is_used.store(true, Ordering::Relaxed);
+                    // A former writer has stopped reading, and stops sorting with the next generation.
+                    new.extend_and_merge(&self.events, end, end);
+                }
             }
         } else if previous.maintainer.is_attached() {
             // Neither the remaining readers of the old generation nor the first of the new one have to sort.

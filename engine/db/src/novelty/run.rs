@@ -71,8 +71,8 @@ struct LazyColumns {
     heat: AtomicUsize,
     /// a reader has asked the maintainer to build them
     requested: AtomicBool,
-    /// they have been read since they were built
-    used: AtomicBool,
+    /// rows read since they were built, until that exceeds their length
+    reads: AtomicUsize,
     lines: OnceLock<Option<AttributeColumns>>,
 }
 
@@ -125,6 +125,7 @@ impl SortedRun {
             }
             self.build_columns(layer.events(), part, whole);
         }
+        part.count_read(columns, reading);
         self.ready(a, span)
     }
 
@@ -134,9 +135,7 @@ impl SortedRun {
         let part = &parts[parts.binary_search_by_key(&a, |part| part.a).ok()?];
         let columns = part.columns(self.is_whole(span));
         let lines = columns.lines.get()?.as_ref()?;
-        if !columns.used.load(Memory::Relaxed) {
-            columns.used.store(true, Memory::Relaxed);
-        }
+        part.count_read(columns, 1);
         Some(VisibleRows { lines, part: (!span.covers(self)).then_some(*span) })
     }
 
@@ -152,12 +151,12 @@ impl SortedRun {
         self.net.iter().for_each(|net| net.build_requested_columns(events));
     }
 
-    /// Builds the live columns that readers used in `replaced`, which has been merged into this run.
+    /// Builds the live columns that have paid off in `replaced`, which has been merged into this run.
     pub(crate) fn inherit_columns(&self, events: &Events, replaced: &SortedRun) {
         let (run, replaced) =
             (self.net.as_deref().unwrap_or(self), replaced.net.as_deref().unwrap_or(replaced));
         let parts = replaced.attributes.get().into_iter().flatten();
-        for used in parts.filter(|part| part.live.used.load(Memory::Relaxed)) {
+        for used in parts.filter(|part| part.live.reads.load(Memory::Relaxed) >= part.rows.len()) {
             if let Some(part) = run.part(events, used.a) {
                 run.build_columns(events, part, true);
             }
@@ -317,6 +316,12 @@ fn fence(index: Index, event: &Event) -> (u64, u64) {
 }
 
 impl AttributeRows {
+    fn count_read(&self, columns: &LazyColumns, rows: usize) {
+        if columns.reads.load(Memory::Relaxed) < self.rows.len() {
+            columns.reads.fetch_add(rows, Memory::Relaxed);
+        }
+    }
+
     fn columns(&self, whole: bool) -> &LazyColumns {
         if whole { &self.live } else { &self.past }
     }

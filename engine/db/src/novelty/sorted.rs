@@ -254,6 +254,30 @@ mod tests {
     use crate::novelty::Event;
 
     #[test]
+    fn short_and_long_merges_run_concurrently() {
+        let (events, sorted) = (Events::new(), LayerIndex::new(Index::Eavt, Tuning { tail: 2, ratio: 3 }));
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for i in 0..20_000_u32 {
+                    let e = EntityId(u64::from(i) * 7919 % 100);
+                    let datom =
+                        Datom { e, a: AttrId(1), v: Value::Long(i.into()), t: T(i.into()), added: true };
+                    events.push(Event::new(&datom, i, EventFlags::default()));
+                    if sorted.extend(&events, i + 1, false) {
+                        sorted.merge_newest(&events);
+                    }
+                }
+            });
+            while !writer.is_finished() {
+                sorted.merge(&events);
+            }
+        });
+        let levels = sorted.covering(20_000).unwrap();
+        assert_eq!(levels.runs().map(|run| run.len()).sum::<usize>(), 20_000);
+        assert!(levels.runs.is_sorted_by(|newer, older| newer.t_min == older.t_max + 1));
+    }
+
+    #[test]
     fn every_event_is_in_one_run_and_each_level_has_one_run_after_a_merge() {
         let events = Events::new();
         let sorted = LayerIndex::new(Index::Eavt, Tuning { tail: 4, ratio: 2 });

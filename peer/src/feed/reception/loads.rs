@@ -7,10 +7,8 @@ use annals_edn::Error;
 use super::Reception;
 use crate::Result;
 use crate::databases::Eviction;
-use crate::feed::root_reads::{Lane, ReadOutcome, RootRead};
+use crate::feed::root_reads::{LARGE_NOVELTY_DATOMS, Lane, ReadOutcome, Root, RootRead};
 
-/// A database with this many datoms of novelty adopts a root ahead of the others, and blocks while it does.
-const LARGE_NOVELTY_DATOMS: u64 = 8192;
 /// One round of eviction ends after it has found this many databases in use.
 const MAX_SKIPPED: usize = 32;
 
@@ -43,8 +41,8 @@ impl Reception {
         }
         let id = ticket.database;
         let was_preloading = self.preloading.remove(&id);
-        let read_t = root.as_ref().map_or(0, |(base, _)| base.t().0);
-        match root.and_then(|(base, lineage)| self.take_root(id, base, lineage)) {
+        let read_t = root.as_ref().map_or(0, |Root { base, .. }| base.t().0);
+        match root.and_then(|root| self.take_root(id, root)) {
             Ok(()) => {
                 if self.reads.remove(id) {
                     self.outgoing.resume(id);
@@ -165,16 +163,16 @@ impl Reception {
         }
     }
 
-    fn take_root(&mut self, id: Incarnation, base: Base, lineage: Lineage) -> Result<()> {
+    fn take_root(&mut self, id: Incarnation, Root { base, lineage, prepared }: Root) -> Result<()> {
         self.databases.write().mark_read(id, &base.hash.0);
         let Some(database) = self.databases.of(id) else {
             self.open(id, Some((base, lineage)));
             return Ok(());
         };
         if database.db().novelty_datoms() >= LARGE_NOVELTY_DATOMS {
-            tokio::task::block_in_place(|| database.take_root(base, lineage))?;
+            tokio::task::block_in_place(|| database.take_root(base, lineage, prepared))?;
         } else {
-            database.take_root(base, lineage)?;
+            database.take_root(base, lineage, prepared)?;
         }
         self.databases.demand.wake(&database.name);
         self.outgoing.moved(id);

@@ -223,3 +223,35 @@ fn with_a_maintainer_the_writer_sorts_a_burst_and_readers_merge_nothing() {
     assert!(friends.novelty_rows(&Range::attr(FRIEND)).len() <= 2);
     friends.check(&mut random);
 }
+
+#[test]
+fn a_polling_writer_sorts_only_what_it_reads_and_requests_merges_once() {
+    let (mut friends, mut random) = (Friends::new(10), Random::new(0));
+    let mut requests = 0;
+    for _ in 0..6 {
+        requests += usize::from(friends.db.poll_maintenance());
+        friends.update(&mut random, 3000, 100);
+        friends.db.values(EntityId(1), FRIEND).unwrap();
+    }
+    assert_eq!((requests, friends.novelty_rows(&Range::attr(FRIEND)).len()), (1, 6));
+    friends.db.maintain();
+    assert!(friends.novelty_rows(&Range::attr(FRIEND)).len() <= 2 && !friends.db.poll_maintenance());
+    let held = friends.db.sources.committed();
+    assert!(held.layer.unsorted(Index::Eavt, held.end) > 400);
+    friends.check(&mut random);
+}
+
+#[test]
+fn a_prepared_adoption_includes_the_transactions_since() {
+    let (mut friends, mut random) = (Friends::new(300), Random::new(0));
+    let mut indexed = friends.clone();
+    indexed.index(&Arc::default());
+    friends.db.attach_maintainer(Arc::new(|| true));
+    friends.update(&mut random, 300, 100);
+    let prepared = friends.db.prepare_adoption(indexed.db.base().unwrap().clone()).unwrap();
+    (0..3).for_each(|_| friends.update(&mut random, 300, 100));
+    friends.db = friends.db.finish_adoption(prepared).unwrap();
+    assert_eq!(friends.db.base_t(), indexed.db.basis());
+    assert!(friends.db.sources.committed().layer.maintainer.is_attached());
+    friends.check(&mut random);
+}

@@ -117,6 +117,8 @@ impl Walk {
         let db = Db::empty_tuned(Incarnation(seed.into()), options, tuning);
         if seed % 2 == 1 {
             db.attach_maintainer(Arc::new(|| true));
+        } else if seed % 4 == 2 {
+            assert!(!db.poll_maintenance());
         }
         let mut walk = Walk {
             random,
@@ -183,7 +185,15 @@ impl Walk {
             false => naive_build::build(&model.at(t), db.incarnation(), &mut self.random, &self.port),
         };
         self.held.push((Db::open(base.clone()), model.at(t)));
-        self.held.push((db.adopt(base).unwrap(), model));
+        // Other values of the walk are on this timeline or on other branches.
+        let others = self.held.iter().rev().map(|(other, _)| other);
+        let mut earlier = others.filter(|other| self.seed.is_multiple_of(3) && other.basis() < db.basis());
+        let prepared = earlier.find_map(|other| {
+            other.prepare_adoption(base.clone()).ok().filter(|_| other.base_t() == db.base_t())
+        });
+        let adopted = prepared.map_or_else(|| db.adopt(base), |it| db.finish_adoption(it)).unwrap();
+        assert!(self.seed % 4 != 2 || !adopted.poll_maintenance());
+        self.held.push((adopted, model));
         true
     }
 

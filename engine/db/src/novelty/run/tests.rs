@@ -103,3 +103,29 @@ fn retractions_are_counted_by_their_sums() {
         assert_eq!(run.retracted(start, end), counted);
     }
 }
+
+#[test]
+fn the_net_run_does_not_depend_on_the_order_of_merges() {
+    let (events, mut is_current) = (Events::new(), [[false, true, false]; 20]);
+    for i in 0..ROWS {
+        let (e, v) = (scatter(i * 3) % 20, scatter(i * 5) % 3);
+        let added = &mut is_current[e as usize][v as usize];
+        *added = !*added;
+        let datom = Datom { e: EntityId(e), a: AttrId(1), v: Value::Long(v as i64), t: T(i), added: *added };
+        events.push(Event::new(&datom, i as u32, EventFlags::default()));
+    }
+    let all: Vec<u32> = (0..ROWS as u32).collect();
+    for (index, length) in Index::ALL.into_iter().zip([1, 7, 150]) {
+        let mut runs: Vec<_> =
+            all.chunks(length).map(|part| SortedRun::sorted(&events, index, part.into())).collect();
+        while runs.len() > 1 {
+            let at = scatter(runs.len() as u64) as usize % (runs.len() - 1);
+            let newer = runs.remove(at + 1);
+            runs[at] = SortedRun::merged(&events, &runs[at], &newer);
+        }
+        let net = runs[0].net.as_ref().unwrap();
+        assert_eq!(net.positions, SortedRun::sorted(&events, index, all.clone()).net.unwrap().positions);
+        let current = is_current.as_flattened().iter().filter(|is_current| **is_current).count();
+        assert_eq!((net.len(), net.retracted), (current + 20, 20));
+    }
+}
