@@ -7,6 +7,7 @@
 
 mod actor;
 mod changes;
+mod composites;
 mod excised;
 mod filter;
 mod filtered_scan;

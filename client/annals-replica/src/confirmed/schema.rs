@@ -19,6 +19,7 @@ pub(super) fn build(entities: &BTreeMap<u64, Named>, schema_on_read: bool) -> Re
     let is_ident = |(name, _): &&(Keyword, Value)| name.as_str() == "db/ident";
     let idents = elements().flat_map(|(_, facts)| facts.iter().filter(is_ident));
     let idents: BTreeSet<&str> = idents.filter_map(|(_, value)| keyword(value)).collect();
+    // With incarnation 0, queries do not assume that composite tuples are present wherever their members are.
     let mut db = Db::empty(Incarnation(0), Options { schema_on_write: !schema_on_read, keep_history: true });
     // The second pass adds the facts whose attributes the first has defined.
     for _ in 0..2 {

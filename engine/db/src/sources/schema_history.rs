@@ -18,6 +18,8 @@ pub(crate) struct SchemaHistory {
     versions: SchemaVersions,
     /// the last t at which an existing attribute became unique or changed its cardinality; computed on demand
     pub(crate) constrained: OnceLock<T>,
+    /// for each of the schema's composites: whether it is complete; computed on demand
+    pub(crate) complete: Arc<[OnceLock<bool>]>,
 }
 
 /// Values on one timeline share their common versions.
@@ -45,7 +47,13 @@ impl SchemaHistory {
     }
 
     fn new(schema: Arc<Schema>, avet: Arc<FxHashSet<AttrId>>, versions: SchemaVersions) -> SchemaHistory {
-        SchemaHistory { schema, avet, versions, constrained: OnceLock::new() }
+        let complete = schema.composites().iter().map(|_| OnceLock::new()).collect();
+        SchemaHistory { schema, avet, versions, constrained: OnceLock::new(), complete }
+    }
+
+    /// The t at which the current version began.
+    pub(crate) fn last_change(&self) -> T {
+        self.versions.last().map_or(T(0), |version| version.since)
     }
 
     /// The history after the schema became `schema` at `t`. An attribute that enters AVET is complete there only if it
@@ -117,7 +125,11 @@ impl SchemaHistory {
         let n = self.count_to(t);
         let version = self.versions.get(n.checked_sub(1)?)?;
         let versions = self.versions.iter().take(n).cloned().collect();
-        Some(SchemaHistory::new(version.schema.clone(), version.avet.clone(), versions))
+        let mut history = SchemaHistory::new(version.schema.clone(), version.avet.clone(), versions);
+        if n == self.versions.len() {
+            history.complete = self.complete.clone();
+        }
+        Some(history)
     }
 
     /// How many versions began at `t` or before. O(log versions).
