@@ -57,6 +57,19 @@ impl IntMap {
         }
     }
 
+    /// The number of each of `words`, or `u32::MAX`. If all keys are in the array, hits and misses take the same branches.
+    pub(crate) fn get_all(&self, words: impl Iterator<Item = u64>) -> Vec<u32> {
+        let Some(last) = self.places.len().checked_sub(1).filter(|_| self.beyond.len() == 0) else {
+            return words.map(|word| self.get(word).unwrap_or(u32::MAX)).collect();
+        };
+        let (first, places) = (self.first, &self.places[..=last]);
+        let number = |word: u64| {
+            let place = saturating_usize(word.wrapping_sub(first));
+            std::hint::select_unpredictable(place <= last, places[place.min(last)], 0).wrapping_sub(1)
+        };
+        words.map(number).collect()
+    }
+
     /// The number of `word`, and whether it is new.
     #[inline]
     pub(crate) fn insert(&mut self, word: u64) -> (u32, bool) {

@@ -260,15 +260,27 @@ impl KeyTable {
         }
     }
 
-    /// The id of each row's key, or [`NONE`] if it is absent.
+    /// The id of each row's key, or [`NONE`] if it is absent. Repeated strings are hashed once per address.
     pub(crate) fn find(&self, cols: &[&FrameColumn], rows: usize) -> Vec<u32> {
+        if let [col] = cols
+            && let Some(TextPlaces { mut numbers, first }) =
+                texts(col).and_then(|texts| TextPlaces::of(texts, 0..rows as u32))
+        {
+            let ids = self.find_each(&[&col.gather(&first)], first.len());
+            numbers.iter_mut().for_each(|number| *number = ids[*number as usize]);
+            return numbers;
+        }
+        self.find_each(cols, rows)
+    }
+
+    fn find_each(&self, cols: &[&FrameColumn], rows: usize) -> Vec<u32> {
         match &self.form {
             KeyForm::One(map) => match ints(cols[0]) {
-                Some(x) => (0..rows).map(|row| map.get(x.get(row)).unwrap_or(NONE)).collect(),
+                Some(x) => map.get_all((0..rows).map(|row| x.get(row))),
                 None => (0..rows).map(|row| self.find_mixed(cols, row)).collect(),
             },
             KeyForm::Word(ty, map) if WordType::of(cols[0]) == Some(*ty) => {
-                words(cols[0], 0..rows).into_iter().map(|word| map.get(word).unwrap_or(NONE)).collect()
+                map.get_all(words(cols[0], 0..rows).into_iter())
             }
             KeyForm::Word(..) => (0..rows).map(|row| self.find_mixed(cols, row)).collect(),
             KeyForm::Two(map) => match (ints(cols[0]), ints(cols[1])) {
@@ -427,11 +439,18 @@ pub(crate) fn identical(x: &FrameColumn, i: usize, y: &FrameColumn, j: usize) ->
     if let (FrameColumn::Decimals(x), FrameColumn::Decimals(y)) = (x, y) {
         return x.rows()[i].cmp_value(y.rows()[j]).is_eq();
     }
-    if let (FrameColumn::Data(DatumColumn::Stored(x)), FrameColumn::Data(DatumColumn::Stored(y))) = (x, y)
-        && let (Column::String(x), Column::String(y)) | (Column::Keyword(x), Column::Keyword(y)) = (x, y)
-    {
-        let (x, y) = (x.bytes(i), y.bytes(j));
-        return std::ptr::eq(x, y) || x == y;
+    if let (FrameColumn::Data(DatumColumn::Stored(x)), FrameColumn::Data(DatumColumn::Stored(y))) = (x, y) {
+        match (x, y) {
+            (Column::Ref(x), Column::Ref(y)) => return x[i] == y[j],
+            (Column::Long(x), Column::Long(y)) | (Column::Instant(x), Column::Instant(y)) => {
+                return x[i] == y[j];
+            }
+            (Column::String(x), Column::String(y)) | (Column::Keyword(x), Column::Keyword(y)) => {
+                let (x, y) = (x.bytes(i), y.bytes(j));
+                return std::ptr::eq(x, y) || x == y;
+            }
+            _ => {}
+        }
     }
     match (x.get_ref(i), y.get_ref(j)) {
         (Some(x), Some(y)) => x.identical(&y),
