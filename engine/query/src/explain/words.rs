@@ -54,7 +54,12 @@ impl<'a> VariableNames<'a> {
             Some(Fixed::Const(id)) => return constant(self.query.constant(*id)),
             Some(Fixed::Typed(given, _) | Fixed::Identifier(given, _)) => return self.of(*given),
             Some(Fixed::Computed(at)) => match &self.logic.computed[*at] {
-                Computed::Operand(_, given) => return self.of(*given),
+                Computed::Operand(_, given) | Computed::Entities { idents: given, .. } => {
+                    return self.of(*given);
+                }
+                Computed::Prefix(of, values) => {
+                    return format!("{} under {}", of.attribute.ident, self.list(values));
+                }
                 Computed::Literal(value) => return annals_db::form::form(value).to_string(),
                 Computed::Head(tuple) => return format!("(first {})", self.of(*tuple)),
                 Computed::Weakest(Side::Upper, limits) | Computed::Tightest(Side::Lower, limits) => {
@@ -147,7 +152,12 @@ impl<'a> VariableNames<'a> {
                 let most = if test.is_least() { "least" } else { "greatest" };
                 let (inner, outer) = (self.of(test.inner), self.of(test.outer));
                 let (keeps, join) = (kind(&step.kind), self.list(&extremum.join));
-                format!("{keeps}, on {join}, by the {most} {inner} beside {outer}")
+                let except =
+                    test.except.map(|(x, y)| format!(", where {} is not {}", self.of(x), self.of(y)));
+                format!(
+                    "{keeps}, on {join}, by the {most} {inner} beside {outer}{}",
+                    except.unwrap_or_default()
+                )
             }
             StepKind::Exists(exists) => format!("exists, on {}", self.list(&exists.join)),
             StepKind::Union(union) => {
@@ -229,6 +239,9 @@ impl<'a> VariableNames<'a> {
 
     fn bounded(&self, a: &str, scan: &ScanStep) -> String {
         let bounds = self.bounds(scan.bounds);
+        if let Some((_, prefix)) = scan.page.and_then(|page| page.composite) {
+            return format!("{}, by {a} {bounds}", self.of(prefix)).trim_end().to_owned();
+        }
         match scan.index == Index::Avet && !bounds.is_empty() {
             true => format!("{a} {bounds}"),
             false => format!("all of {a}"),
@@ -251,7 +264,7 @@ impl<'a> VariableNames<'a> {
             StepKind::Intersect(edges) => self.all(edges.sides.iter().map(|side| side.key)),
             StepKind::Hash(hash) => self.all(hash.keys.iter().copied()),
             StepKind::Not(not) => self.all(not.join.iter().copied()),
-            StepKind::Extremum(step) => self.all(step.join.iter().copied().chain([step.test.outer])),
+            StepKind::Extremum(step) => self.all(step.join.iter().copied().chain(step.test.outers())),
             StepKind::Exists(exists) => self.all(exists.join.iter().copied()),
             StepKind::Union(union) => self.all(union.bound.iter().copied()),
             StepKind::Table(table) => self.all(table.keys.iter().copied()),

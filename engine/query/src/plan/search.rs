@@ -172,7 +172,7 @@ pub(crate) fn plan(
     };
     let (nodes, complete) = search.order(input, true)?;
     let mut orders = match wanted {
-        Some(wanted) => search.pages(&logic.main, &bounds, out, wanted, &complete)?,
+        Some(wanted) => search.pages(logic, &bounds, out, wanted, &complete)?,
         None => Vec::new(),
     };
     orders.push(complete);

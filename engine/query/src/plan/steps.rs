@@ -166,6 +166,8 @@ pub(crate) struct Page {
     pub first: usize,
     /// the number of rows after which the fallback takes over
     pub most: usize,
+    /// a composite that the scan reads instead of its pattern's attribute, and the tuple of its leading slots
+    pub composite: Option<(annals_db::AttrId, VarId)>,
 }
 
 /// A pattern on either kind of source.

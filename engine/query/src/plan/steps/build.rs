@@ -368,11 +368,11 @@ impl Search<'_, '_> {
         at: &PipelineDraft<'_>,
         wanted: bool,
     ) -> Result<Option<ExtremumStep>, Error> {
-        let Some((place, test)) = extremum(nodes, join, &self.fixed) else { return Ok(None) };
-        let (mut nodes, seed) = (nodes.clone(), self.fresh());
-        nodes.remove(place);
-        let join: Vec<VarId> = join.iter().copied().filter(|var| *var != test.outer).collect();
-        let body = self.seeded(&nodes, &join, seed, &[test.inner].into_iter().collect(), at)?;
+        let Some((nodes, test)) = extremum(nodes, join, &self.fixed) else { return Ok(None) };
+        let seed = self.fresh();
+        let join: Vec<VarId> =
+            join.iter().copied().filter(|var| test.outers().all(|it| it != *var)).collect();
+        let body = self.seeded(&nodes, &join, seed, &test.inners().collect(), at)?;
         Ok(Some(ExtremumStep { join, seed, body, test, wanted }))
     }
 

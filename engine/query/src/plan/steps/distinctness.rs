@@ -62,6 +62,7 @@ impl Distinctness {
             Node::Bind(call, binding) => {
                 self.all.extend(binding.vars());
                 match binding {
+                    _ if call.listed_rows.is_some() => {}
                     Binding::Collection(_) | Binding::Relation(_) => {
                         self.blank();
                     }

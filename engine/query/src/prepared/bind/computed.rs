@@ -1,8 +1,10 @@
 //! Evaluates the fixed variables that rewrites have introduced. This is outside the budget of the run, so it reads at
 //! most a few datoms per value and gives up on large values.
 
+use annals_db::schema::TupleKind;
 use annals_db::{Db, EntityId, Index, Value};
 use annals_edn::{Code, Edn, Error};
+use rustc_hash::FxHashSet;
 use smallvec::SmallVec;
 
 use crate::batches::frame::DataFrame;
@@ -61,6 +63,10 @@ impl<'e, 'a> Evaluator<'e, 'a> {
             }
             Computed::Copy(of) => not_nil(self.get(*of)?.clone())?,
             Computed::Operand(of, value) => self.operand(of, *value)?.into(),
+            Computed::Prefix(of, values) => self.prefix(of, values).into(),
+            Computed::Entities { source, idents, paired } => {
+                entities(self.sources.database(*source)?, self.get(*idents)?, *paired)?
+            }
             Computed::Head(tuple) => match self.get(*tuple)?.value()? {
                 Value::Tuple(slots) => {
                     slots.first().cloned().flatten().map(Datum::Value).filter(is_ordered)?
@@ -92,6 +98,15 @@ impl<'e, 'a> Evaluator<'e, 'a> {
 
     fn operand(&self, of: &SourceAttribute, var: VarId) -> Option<Option<Value>> {
         identify::value(self.db(of)?, &of.attribute, self.get(var)?).ok()
+    }
+
+    fn prefix(&self, of: &SourceAttribute, values: &[VarId]) -> Option<Value> {
+        let db = self.db(of).filter(|db| db.composite_is_complete(of.attribute.id).unwrap_or(false))?;
+        let Some(TupleKind::Composite(members)) = &of.attribute.tuple else { return None };
+        let slots = members.iter().zip(values).map(|(member, var)| {
+            identify::value(db, db.schema().attribute(*member)?, self.get(*var)?).ok()?.map(Some)
+        });
+        slots.collect::<Option<_>>().map(Value::Tuple)
     }
 
     fn call(&self, call: &Call) -> Option<Datum> {
@@ -152,6 +167,15 @@ impl<'e, 'a> Evaluator<'e, 'a> {
             false => limits.min_by(|x, y| compare(x, y)).cloned(),
         }
     }
+}
+
+fn entities(db: &Db, idents: &Datum, paired: bool) -> Option<Datum> {
+    let mut seen = FxHashSet::default();
+    let rows = idents.items()?.into_iter().map(|ident| {
+        let entity = Value::Ref(identify::entity(db, &ident).ok()?.filter(|e| seen.insert(*e))?).into();
+        Some(if paired { Datum::vector(vec![ident, entity]) } else { entity })
+    });
+    rows.collect::<Option<_>>().map(Datum::vector)
 }
 
 fn not_nil(datum: Datum) -> Option<Datum> {
