@@ -38,7 +38,7 @@ pub(crate) enum TableDelta {
 }
 
 /// A whole query, ready to be planned.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct LogicalPlan {
     /// `:where` and the inputs that are relations
     pub main: Conjunction,
@@ -58,6 +58,21 @@ pub(crate) struct LogicalPlan {
     pub names: FxHashMap<VarId, VarId>,
     /// the facts that this form depends on
     pub lookups: Vec<AttributeLookup>,
+    /// the composite tuples that a page plan may scan
+    pub composites: Vec<CompositeOrder>,
+}
+
+/// A composite tuple whose index orders the entities that match some patterns with constants by another pattern's value.
+#[derive(Clone, Debug)]
+pub(crate) struct CompositeOrder {
+    /// the composite
+    pub attribute: Arc<Attribute>,
+    /// the patterns on its leading members, as indexes into [`LogicalPlan::main`]
+    pub filters: Vec<usize>,
+    /// the pattern on its next member
+    pub sorted: usize,
+    /// the [`Computed::Prefix`] of the constants
+    pub prefix: VarId,
 }
 
 /// A lookup ref, and the attribute that it identified when the query was lowered.
@@ -208,6 +223,8 @@ pub(crate) struct Call {
     pub args: Vec<CallArg>,
     /// it computes a sort key from stored values: it cannot fail, and its results are totally ordered
     pub is_sort_key: bool,
+    /// for a `ground` of a literal list that fits its binding and has no duplicates: the number of rows
+    pub listed_rows: Option<u32>,
     /// its index among the calls, in written order
     pub number: u32,
     /// its position in the query text
@@ -385,6 +402,14 @@ impl Node {
             Node::Or(x) => x.join.iter().copied().collect(),
             Node::Rule(x) => x.args.iter().copied().collect(),
             Node::Table(x) => x.args.iter().copied().collect(),
+        }
+    }
+
+    /// The variable, if the node binds one to the elements of a literal list.
+    pub(crate) fn listed(&self) -> Option<VarId> {
+        match self {
+            Node::Bind(Call { listed_rows: Some(_), .. }, Binding::Collection(var)) => *var,
+            _ => None,
         }
     }
 

@@ -4,6 +4,7 @@
 //! to one batch, or holds rows back until its input ends. Execution is therefore a loop without recursion, regardless of
 //! the length of the plan.
 
+mod composite;
 mod scan;
 
 use std::sync::Arc;

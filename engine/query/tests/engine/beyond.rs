@@ -2,7 +2,8 @@
 
 use annals_db::Db;
 
-use crate::support::{apply, arguments, by_every_plan, counted, people, prepared};
+use crate::random::Random;
+use crate::support::{answer, apply, arguments, by_every_plan, counted, people, prepared};
 
 /// Queries, and the same in words that no shortcut is taken for.
 const PAIRS: &[(&str, &str)] = &[
@@ -119,5 +120,53 @@ fn a_known_entity_is_where_a_comparison_begins() {
         );
         let work = run(&db, &query).1;
         assert!(work <= 20 * 6000, "{work} rows of work");
+    }
+}
+
+/// Spellings of a test for another entity of the same name, where `TEST` compares its `?b` with `?a`.
+const OTHER_ENTITY: [&str; 5] = [
+    "[?e :p/name ?n] [?e KEY ?a] (not-join [?e ?n ?a] [?f :p/name ?n] [?f KEY ?b] [(not= ?f ?e)] TEST)",
+    "[?e :p/name] (not-join [?e] [?e :p/name ?n] [?e KEY ?a] [?f :p/name ?n] [?f KEY ?b] (not [(= ?e ?f)]) TEST)",
+    "[?e KEY ?a] (not-join [?e ?a] [?e :p/name ?n] [?f :p/name ?n] [?f KEY ?b] [(!= ?e ?f)] TEST)",
+    "[?e :p/name ?n] [?e KEY ?a] [?e :p/size ?s]
+     (not-join [?s ?n ?a] [?f :p/name ?n] [?f KEY ?b] [?f :p/size ?r] [(not= ?r ?s)] TEST)",
+    "[?e :p/name ?n] [?e KEY ?a] [?f :p/name ?n] [?f KEY ?b] [(not= ?f ?e)] TEST",
+];
+
+fn with_other_entity(clauses: &str, key: &str, test: &str) -> String {
+    format!("[:find ?e :where {}]", clauses.replace("KEY", key).replace("TEST", test))
+}
+
+#[test]
+fn an_extremum_among_other_entities_agrees_with_comparing_all_pairs() {
+    let schema = "[{:db/ident :t/x :db/valueType :db.type/double :db/cardinality :db.cardinality/many}]";
+    let random = &mut Random(54);
+    let person = |_| {
+        let [name, age, size] = [25, 4, 2].map(|values| random.below(values));
+        let [x, y] = [(); 2].map(|()| random.pick(&["-0.0", "0.0", "1.0", "2.0", "3.0", "##NaN"]));
+        format!("{{:p/name \"{name}\" :p/age {age} :p/size {size} :t/x [{x} {y}]}}")
+    };
+    let db = apply(&apply(&people(1), schema), &format!("[{}]", (0..80).map(person).collect::<String>()));
+    for (clauses, key) in OTHER_ENTITY.iter().flat_map(|clauses| [(clauses, ":p/age"), (clauses, ":t/x")]) {
+        for operator in ["<", "<=", ">", ">="] {
+            let rows =
+                |test: String| answer(&db, &with_other_entity(clauses, key, &test), "").expect("it runs");
+            let expected = rows(format!("[(identity ?b) ?c] [({operator} ?c ?a)]"));
+            assert_eq!(
+                rows(format!("[({operator} ?b ?a)]")),
+                expected,
+                "{clauses} with {key} and {operator}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_extremum_among_other_entities_takes_linear_work() {
+    let args = arguments(&people(500), "");
+    for clauses in OTHER_ENTITY {
+        let query = with_other_entity(clauses, ":p/age", "[(<= ?b ?a)]");
+        let produced = counted(&prepared(&query, &args), &args).produced;
+        assert!(produced <= 10 * 500, "{produced} rows for {query}");
     }
 }

@@ -3,6 +3,7 @@
 mod beyond;
 mod business;
 mod cancel;
+mod composites;
 mod differential;
 mod disk;
 mod equal;
@@ -15,6 +16,7 @@ mod governed;
 mod graphs;
 mod higher_order;
 mod large;
+mod lists;
 mod lookups;
 mod money;
 mod names;

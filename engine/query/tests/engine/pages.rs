@@ -15,8 +15,8 @@ const SCHEMA: &str = "[
  {:db/ident :post/title :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/index true}
  {:db/ident :post/score :db/valueType :db.type/long :db/cardinality :db.cardinality/one}
  {:db/ident :post/era :db/valueType :db.type/keyword :db/cardinality :db.cardinality/one :db/index true}
- {:db/ident :post/key :db/valueType :db.type/tuple :db/tupleAttrs [:post/era :post/at] :db/cardinality :db.cardinality/one
-  :db/index true}]";
+ {:db/ident :post/key :db/valueType :db.type/tuple :db/tupleAttrs [:post/era :post/number]
+  :db/cardinality :db.cardinality/one :db/index true}]";
 
 const POSTS: usize = 12_000;
 

@@ -30,6 +30,11 @@ pub(crate) enum Computed {
     Holds(SourceAttribute, VarId, VarId),
     /// the value that a constant matches in the value position of a pattern; nil if there is none
     Operand(SourceAttribute, VarId),
+    /// the tuple of the values that constants match in the leading members of a composite; nil if its index cannot
+    /// replace those patterns in this run. Plans are cached by the types of fixed values, so each case has its own.
+    Prefix(SourceAttribute, Vec<VarId>),
+    /// the entities of a list of idents, which must exist and be distinct; with `paired`, as `[ident entity]`
+    Entities { source: SourceId, idents: VarId, paired: bool },
     /// the first slot of a tuple, which must be neither nil nor NaN
     Head(VarId),
     /// the limit that admits the most values; the limits must be totally ordered
@@ -63,9 +68,10 @@ impl Computed {
             | Computed::EntityWith(_, of)
             | Computed::ValueOf(_, of)
             | Computed::Operand(_, of)
+            | Computed::Entities { idents: of, .. }
             | Computed::Head(of) => vec![*of],
             Computed::Holds(_, entity, value) => vec![*entity, *value],
-            Computed::Weakest(_, limits) | Computed::Tightest(_, limits) => limits.clone(),
+            Computed::Weakest(_, all) | Computed::Tightest(_, all) | Computed::Prefix(_, all) => all.clone(),
         }
     }
 }

@@ -2,7 +2,8 @@
 //! :order/customer ?c] [?o :order/at ?u] [(< ?t ?u)])` keeps the latest order of each customer.
 //!
 //! Whether a greater value exists depends only on the maximum. The clauses therefore run without the comparison, once
-//! per value of their other join variables, instead of comparing all pairs of a customer's orders.
+//! per value of their other join variables, instead of comparing all pairs of a customer's orders. If they also
+//! require another order, with `(not= ?o ?this)`, the maximum and the greatest value of any other order decide.
 //!
 //! [`isolate`] finds such clauses among others, as in `(not-join [?o] [?o :order/customer ?c] [?o :order/at ?t] [?p
 //! :order/customer ?c] [?p :order/at ?u] [(< ?t ?u)])`, and combines them into one node.
@@ -24,37 +25,58 @@ pub(crate) struct ExtremumTest {
     pub comparison: Comparison,
     /// bound outside, and not otherwise used in the clauses
     pub outer: VarId,
+    /// another such inner and outer variable; solutions in which they are equal do not count
+    pub except: Option<(VarId, VarId)>,
 }
 
 impl ExtremumTest {
+    /// The variables that it reads from a solution.
+    pub(crate) fn inners(&self) -> impl Iterator<Item = VarId> {
+        std::iter::once(self.inner).chain(self.except.map(|(inner, _)| inner))
+    }
+
+    /// The variables that it reads from the input row.
+    pub(crate) fn outers(&self) -> impl Iterator<Item = VarId> {
+        std::iter::once(self.outer).chain(self.except.map(|(_, outer)| outer))
+    }
+
     /// True if the test looks for a lesser value, so that the minimum decides.
     pub(crate) fn is_least(&self) -> bool {
         matches!(self.comparison, Comparison::Less | Comparison::LessOrEqual)
     }
 }
 
-/// Finds a comparison in `body` between a local variable and a variable of `join` that occurs nowhere else in `body`.
-/// Returns it with its index.
-pub(crate) fn extremum(body: &[Node], join: &[VarId], fixed: &VarSet) -> Option<(usize, ExtremumTest)> {
+/// Finds a comparison in `body`, and possibly an inequality, between local variables and variables of `join` that occur
+/// nowhere else in `body`. Returns the other nodes and the test.
+pub(crate) fn extremum(body: &[Node], join: &[VarId], fixed: &VarSet) -> Option<(Conjunction, ExtremumTest)> {
     // Clauses that can fail or are expensive per row should run on as few rows as possible.
     if !body.iter().all(|node| is_plain(node) || is_sort_key(node)) {
         return None;
     }
-    let found = body.iter().enumerate().filter_map(|(at, node)| Some((at, compared(node, join, fixed)?)));
-    let mut found = found.filter(|(at, extremum)| {
-        body.iter().enumerate().all(|(other, node)| other == *at || !node.vars().has(extremum.outer))
-    });
-    found.next()
-}
-
-fn compared(node: &Node, join: &[VarId], fixed: &VarSet) -> Option<ExtremumTest> {
-    let (left, comparison, right) = comparison(node)?;
-    let (inner, outer, comparison) = match (join.contains(&left), join.contains(&right)) {
-        (false, true) => (left, right, comparison),
-        (true, false) => (right, left, comparison.flipped()),
-        _ => return None,
+    let across = |x: VarId, y: VarId| {
+        [(x, y), (y, x)]
+            .into_iter()
+            .find(|(inner, outer)| !join.contains(inner) && !fixed.has(*inner) && join.contains(outer))
     };
-    (!fixed.has(inner)).then_some(ExtremumTest { inner, comparison, outer })
+    let unequal = body.iter().enumerate().find_map(|(at, node)| match node {
+        Node::Filter(Call { function: Function::NotEqual, args, .. })
+            if let [CallArg::Var(x), CallArg::Var(y)] = args[..] =>
+        {
+            Some((at, across(x, y)?))
+        }
+        _ => None,
+    });
+    let test_at = |at: usize, unequal: Option<(usize, (VarId, VarId))>| {
+        let (left, comparison, right) = comparison(&body[at])?;
+        let ((inner, outer), (skipped, except)) = (across(left, right)?, unequal.unzip());
+        let comparison = if inner == left { comparison } else { comparison.flipped() };
+        let test = ExtremumTest { inner, comparison, outer, except };
+        let rest =
+            (0..body.len()).filter(|other| *other != at && Some(*other) != skipped).map(|at| &body[at]);
+        let is_apart = rest.clone().all(|node| test.outers().all(|var| !node.vars().has(var)));
+        is_apart.then(|| (rest.cloned().collect(), test))
+    };
+    (0..body.len()).find_map(|at| test_at(at, unequal).or_else(|| test_at(at, None)))
 }
 
 fn comparison(node: &Node) -> Option<(VarId, Comparison, VarId)> {
@@ -149,14 +171,13 @@ fn beyond(nodes: &[Node], at: usize, around: OuterVariables<'_>) -> Option<(Vec<
         let others = (0..nodes.len()).filter(|at| !members.contains(at));
         let bound = bound_by(others.map(|at| &nodes[at]).collect(), around);
         // Any further comparison with an outer variable would need a separate evaluation per row.
-        let compares = |member: &&usize| **member != at && !matches!(nodes[**member], Node::Data(_));
-        let is_own = |member: &usize| !join.iter().any(|var| nodes[*member].vars().has(*var));
+        let is_own =
+            |node: &Node| matches!(node, Node::Data(_)) || !join.iter().any(|var| node.vars().has(*var));
         let body: Vec<Node> = members.iter().map(|at| nodes[*at].clone()).collect();
         let found = known.has(outer)
             && join.iter().all(|var| bound.has(*var))
             && members.len() < nodes.len()
-            && members.iter().filter(compares).all(is_own)
-            && extremum(&body, &join, around.fixed).is_some()
+            && extremum(&body, &join, around.fixed).is_some_and(|(rest, _)| rest.iter().all(is_own))
             && (!around.given.is_empty() || (!vars.meets(around.fixed) && repeats(nodes, &members)));
         found.then_some((members, join))
     })

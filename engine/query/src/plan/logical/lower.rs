@@ -78,9 +78,7 @@ fn lower_with(
     lowering.resolve_names(&mut main, &OuterNames::default());
     let (width, lookups) = (lowering.width as usize, lowering.lookups.take());
     let Lowering { fixed, written, names, .. } = lowering;
-    let (computed, assumed_types, fallback) = Default::default();
-    let mut logic =
-        LogicalPlan { main, width, fixed, computed, assumed_types, fallback, written, names, lookups };
+    let mut logic = LogicalPlan { main, width, fixed, written, names, lookups, ..LogicalPlan::default() };
     rewrite::rewrite(&mut logic, query, databases, optimistic);
     Ok(logic)
 }
@@ -416,7 +414,7 @@ impl Lowering<'_> {
         };
         let args = call.args.iter().map(arg).collect();
         let (function, number, at, origin) = (call.function, call.number, call.at.0, self.origin);
-        Call { function, args, is_sort_key: false, number, at, origin }
+        Call { function, args, is_sort_key: false, listed_rows: None, number, at, origin }
     }
 
     /// For a fixed prefix, adds a variable for the end of its range of strings, so that scans can be bounded.

@@ -1,14 +1,17 @@
 //! Rewrites the logical form into an equivalent one that gives the planner more to work with.
 //!
 //! Every rewrite preserves results and errors. In order: [`constants`] moves clauses with one solution to bind time,
-//! [`comparisons`] normalizes their spellings, [`disjunctions`] factors patterns out of an `or`, [`equality_joins`]
-//! turns equalities into joins, [`extremum`] isolates tests for a greater value, and [`implied_bounds`] adds the
-//! comparisons that other clauses imply. Recursive rules are not rewritten.
+//! [`lists`] counts literal lists, [`comparisons`] normalizes spellings, [`disjunctions`] factors patterns out of
+//! an `or`, [`equality_joins`] turns equalities into joins, [`extremum`] isolates tests for a greater value,
+//! [`composites`] finds the tuples that order a page, and [`implied_bounds`] adds the comparisons that other clauses
+//! imply. Recursive rules are not rewritten.
 
 mod comparisons;
+mod composites;
 mod constants;
 mod disjunctions;
 mod implied_bounds;
+mod lists;
 
 use annals_db::{Cardinality, Db, ValueType};
 use annals_edn::{Node as Form, Span};
@@ -30,8 +33,10 @@ pub(super) fn rewrite(logic: &mut LogicalPlan, query: &Query, databases: &[Optio
     // A point query has one plan whatever its constants are.
     let optimistic = optimistic && !is_point(logic);
     let fixed = logic.fixed.iter().map(|(var, _)| *var).collect();
-    let mut rewriter = Rewriter { logic, query, constrained, fixed, optimistic };
+    let mut rewriter =
+        Rewriter { logic, query, constrained, fixed, optimistic, in_composites: VarSet::default() };
     rewriter.fold_constants();
+    rewriter.analyze_lists();
     rewriter.each_conjunction(Rewriter::normalize_comparisons);
     rewriter.each_conjunction(Rewriter::factor_disjunctions);
     rewriter.join_equalities();
@@ -39,6 +44,8 @@ pub(super) fn rewrite(logic: &mut LogicalPlan, query: &Query, databases: &[Optio
     rewriter.each_conjunction(Rewriter::simplify_group_tests);
     rewriter.each_conjunction(|_, nodes, _| comparisons::prune_joins(nodes));
     extremum::isolate(&mut rewriter.logic.main, &query.basis().into_iter().collect(), &rewriter.fixed);
+    // From here on, nodes are only appended, so their indexes remain valid.
+    rewriter.find_composites(databases);
     rewriter.each_conjunction(Rewriter::add_implied_bounds);
 }
 
@@ -52,6 +59,8 @@ struct Rewriter<'a> {
     fixed: VarSet,
     /// computed values and assumed types may be added
     optimistic: bool,
+    /// the values that the index of a composite can bound
+    in_composites: VarSet,
 }
 
 /// A rewrite of one conjunction. It also receives the patterns of that conjunction and of the enclosing ones.
@@ -188,7 +197,7 @@ fn test(function: Function, x: VarId, y: VarId, origin: ClauseId) -> Node {
 
 /// A call that a rewrite adds. It never reports an error, so it needs no number or position.
 fn added_call(function: Function, args: Vec<CallArg>, origin: ClauseId) -> Call {
-    Call { function, args, is_sort_key: false, number: 0, at: Span::NONE, origin }
+    Call { function, args, is_sort_key: false, listed_rows: None, number: 0, at: Span::NONE, origin }
 }
 
 /// Every variable of `nodes`.

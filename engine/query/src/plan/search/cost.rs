@@ -6,6 +6,7 @@
 
 mod access_path;
 mod branches;
+mod lists;
 mod narrow_reads;
 mod range_bounds;
 mod row_bounds;
@@ -32,6 +33,8 @@ pub(crate) use row_bounds::{comparisons, row_bounds};
 /// Opening a scan or a lookup.
 pub(crate) const SEEK: f64 = 500.0;
 const SCAN_ROW: f64 = 10.0;
+/// Scanning one tuple and extracting a slot.
+const TUPLE_ROW: f64 = 120.0;
 const GALLOP: f64 = 60.0;
 /// Matching one key during a merge pass over all rows.
 const MERGE: f64 = 20.0;
@@ -118,11 +121,9 @@ impl Pricing<'_, '_> {
         Ok(match node {
             Node::Data(pattern) => self.data(pattern, before, most)?,
             Node::Tuple(pattern) => vec![self.tuple(pattern, before, most)],
-            Node::Rows(rows) => {
-                let size = self.statistics.input_rows(rows.input);
-                let joins = rows.vars().any(|var| bound.has(var));
-                let (ratio, once) = if joins { (0.5, size * BUILD_ROW) } else { (size, 0.0) };
-                vec![AccessPath::each(AccessMethod::Plain, ratio, once, PROBE_ROW).priced(most)]
+            Node::Rows(rows) => vec![self.input(rows, bound)?.priced(most)],
+            Node::Bind(call, binding) if let Some(rows) = self.list_rows(call, binding) => {
+                vec![self.list(rows, binding, bound)?.priced(most)]
             }
             Node::Same(x, y) => match (bound.has(*x), bound.has(*y)) {
                 (true, true) => plain(0.1, 5.0),
@@ -417,6 +418,11 @@ fn by_entity(hash: AccessPath, datoms: f64, history: bool, is_single: bool) -> V
     }
 }
 
+/// A scan of `rows` composite tuples, which are sorted by `lead`.
+pub(crate) fn composite_scan(rows: f64, lead: VarId) -> AccessPath {
+    AccessPath::first(Index::Avet, rows, SEEK + rows * TUPLE_ROW, Some(lead))
+}
+
 fn edge_test(ratio: f64) -> AccessPath {
     AccessPath::each(AccessMethod::Edge, ratio, SEEK, EDGE_TEST)
 }
@@ -487,6 +493,7 @@ pub(crate) fn passing(call: &Call, fixed: &VarSet, bounds: &RangeBounds) -> f64 
 fn selectivity(node: &Node, fixed: &VarSet) -> f64 {
     match node {
         Node::Filter(call) => passing(call, fixed, &RangeBounds::default()),
+        Node::Bind(Call { listed_rows: Some(rows), .. }, _) => (0.1 * f64::from(*rows)).min(0.5),
         Node::Or(or) => {
             let of_branch =
                 |branch: &Vec<Node>| branch.iter().map(|node| selectivity(node, fixed)).product::<f64>();

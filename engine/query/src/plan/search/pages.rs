@@ -7,10 +7,10 @@
 
 use annals_edn::Error;
 
-use super::cost::RangeBounds;
+use super::cost::{RangeBounds, value_bounds};
 use super::{JoinOrder, Search, SearchInput, Seeds};
-use crate::plan::logical::{AttributeTerm, DataPattern, Node};
-use crate::plan::result_order::WantedOrder;
+use crate::plan::logical::{AttributeTerm, CompositeOrder, DataPattern, LogicalPlan, Node};
+use crate::plan::result_order::{WantedOrder, has_no_ties};
 use crate::plan::steps::Page;
 use crate::values::variable::VarSet;
 
@@ -43,6 +43,8 @@ pub(crate) struct PageSearch {
     share: f64,
     /// the distinct values of the sort key
     values: f64,
+    /// the node that a scan of a composite stands for, and the rows in its range
+    pub start: Option<(usize, f64)>,
 }
 
 impl PageSearch {
@@ -56,30 +58,108 @@ impl Search<'_, '_> {
     /// The page plans that are faster than `complete`, fastest first. Each falls back to the next.
     pub(super) fn pages(
         &mut self,
-        nodes: &[Node],
+        logic: &LogicalPlan,
         bounds: &RangeBounds,
         out: &VarSet,
         order: WantedOrder,
         complete: &JoinOrder,
     ) -> Result<Vec<JoinOrder>, Error> {
+        let nodes = logic.main.as_slice();
         let is_slow = complete.total > NEGLIGIBLE || self.dice.is_some();
         let Some(wanted) = order.rows.filter(|_| is_slow && nodes.len() <= MOST_NODES) else {
             return Ok(Vec::new());
         };
         let share = (wanted as f64 / complete.rows).min(1.0);
         let values = self.distinct_keys(nodes, order)?;
-        let (seeds, mut pages, mut best) = (Seeds::unit(), Vec::new(), complete.total);
-        let methods = [(PageMethod::Order, ORDER_GAIN), (PageMethod::Scan, 1.0)];
-        for (method, gain) in methods.into_iter().skip(usize::from(!order.compared)) {
-            let search = PageSearch { method, order, share, values };
-            let page = Some(search);
-            let input = SearchInput { nodes, groups: &[], bounds, seeds: &seeds, out, lead: None, page };
-            let Some(mut found) = self.best(input, best / gain)? else { continue };
-            found.page = Some((method, self.page(&found, search, best)));
-            best = found.total;
-            pages.insert(0, found);
+        let scan = PageSearch { method: PageMethod::Scan, order, share, values, start: None };
+        let seeds = Seeds::unit();
+        let input = SearchInput { nodes, groups: &[], bounds, seeds: &seeds, out, lead: None, page: None };
+        let ordered = match order.compared {
+            true => {
+                self.page_plan(input, PageSearch { method: PageMethod::Order, ..scan }, complete.total)?
+            }
+            false => None,
+        };
+        let fallback = ordered.as_ref().unwrap_or(complete).total;
+        let mut scans = Vec::new();
+        for composite in &logic.composites {
+            scans.extend(self.composite_plan(input, scan, composite, fallback)?);
         }
-        Ok(pages)
+        // A composite has a subset of the rows of the sort key's own index.
+        if scans.is_empty() {
+            scans.extend(self.page_plan(input, scan, fallback)?);
+        }
+        Ok(scans.into_iter().min_by(|x, y| x.total.total_cmp(&y.total)).into_iter().chain(ordered).collect())
+    }
+
+    /// The best plan for `search`, if it is faster than a fallback that takes `fallback` nanoseconds.
+    fn page_plan(
+        &mut self,
+        input: SearchInput<'_>,
+        search: PageSearch,
+        fallback: f64,
+    ) -> Result<Option<JoinOrder>, Error> {
+        let gain = if search.method == PageMethod::Order { ORDER_GAIN } else { 1.0 };
+        let found = self.best(SearchInput { page: Some(search), ..input }, fallback / gain)?;
+        Ok(found.map(|found| JoinOrder {
+            page: Some((search.method, self.page(&found, search, fallback))),
+            ..found
+        }))
+    }
+
+    /// As [`Self::page_plan`], starting with a scan of `composite`, which replaces its filters.
+    fn composite_plan(
+        &mut self,
+        input: SearchInput<'_>,
+        search: PageSearch,
+        composite: &CompositeOrder,
+        fallback: f64,
+    ) -> Result<Option<JoinOrder>, Error> {
+        let Some(rows) = self.composite_rows(input, search.order, composite)? else { return Ok(None) };
+        let kept: Vec<usize> = (0..input.nodes.len()).filter(|at| !composite.filters.contains(at)).collect();
+        let nodes: Vec<Node> = kept.iter().map(|at| input.nodes[*at].clone()).collect();
+        let start = Some((kept.partition_point(|at| *at < composite.sorted), rows));
+        let mut found =
+            self.page_plan(SearchInput { nodes: &nodes, ..input }, PageSearch { start, ..search }, fallback)?;
+        if let Some(JoinOrder { picks, page: Some((_, page)), .. }) = &mut found {
+            picks.iter_mut().for_each(|pick| pick.node = kept[pick.node]);
+            page.composite = Some((composite.attribute.id, composite.prefix));
+        }
+        Ok(found)
+    }
+
+    /// The estimated rows in the range of `composite`; `None` if it does not produce `order` in this run. The estimate
+    /// combines counts that the planner already has, because every run would have to repeat a new one.
+    fn composite_rows(
+        &mut self,
+        input: SearchInput<'_>,
+        order: WantedOrder,
+        composite: &CompositeOrder,
+    ) -> Result<Option<f64>, Error> {
+        let Node::Data(DataPattern { source, a: AttributeTerm::Known(key), v, .. }) =
+            &input.nodes[composite.sorted]
+        else {
+            return Ok(None);
+        };
+        let is_ordered = *v == Some(order.lead) && (order.compared || has_no_ties(key.value_type));
+        if !is_ordered || !self.statistics.bounds_values(*source, &composite.attribute, composite.prefix) {
+            return Ok(None);
+        }
+        let mut rows = None;
+        for at in composite.filters.iter().chain([&composite.sorted]) {
+            let Node::Data(pattern @ DataPattern { a: AttributeTerm::Known(a), .. }) = &input.nodes[*at]
+            else {
+                continue;
+            };
+            let (v, bounds) = (
+                pattern.v.filter(|v| self.fixed.has(*v)),
+                value_bounds(self.statistics, input.bounds, pattern),
+            );
+            let matching = self.statistics.restricted(*source, &pattern.a, None, v, bounds)?;
+            let share = (matching / self.statistics.attribute(*source, a)?.max(1.0)).min(1.0);
+            rows = Some(rows.map_or(matching, |rows| rows * share));
+        }
+        Ok(rows)
     }
 
     /// The estimated number of distinct values of the sort key; infinite if ties are unlikely.
@@ -97,7 +177,7 @@ impl Search<'_, '_> {
 
     /// The batch sizes of `found`, whose fallback takes `fallback` nanoseconds.
     fn page(&mut self, found: &JoinOrder, search: PageSearch, fallback: f64) -> Page {
-        let PageSearch { method, order, share, values } = search;
+        let PageSearch { method, order, share, values, .. } = search;
         let needed = found.picks.iter().find_map(|pick| pick.page_rows).unwrap_or(1.0);
         // The ends of a skewed distribution have few ties, so the first batch does not allow for them.
         let first = (needed * share / (share + 1.0 / values).min(1.0) * MARGIN.0 + MARGIN.1) as usize;
@@ -109,6 +189,6 @@ impl Search<'_, '_> {
             Some(dice) => (1 + dice.roll(4), 1 << dice.roll(8)),
             None => (first, most.max(first.saturating_mul(PATIENCE))),
         };
-        Page { key: order.lead, descending: order.descending, first, most }
+        Page { key: order.lead, descending: order.descending, first, most, composite: None }
     }
 }

@@ -295,6 +295,13 @@ impl<'n> OrderSearch<'n> {
     fn add_picks(&self, picks: &mut Picks, way: &AccessPath, node: usize, tally: &OrderProgress) {
         let pick = way.after(tally.rows, node, tally.run);
         if let Some(page) = self.input.page.filter(|page| page.method == PageMethod::Scan && !tally.begun) {
+            let pick = match (page.start, way.choice) {
+                (None, _) => pick,
+                (Some((start, rows)), AccessMethod::Scan(_)) if start == node => {
+                    cost::composite_scan(rows, page.order.lead).after(tally.rows, node, None)
+                }
+                (Some(_), _) => return,
+            };
             let rows = page.needed(pick.rows);
             let cost = cost::SEEK + (pick.cost - cost::SEEK) * rows / pick.rows.max(FEWEST);
             let scan = PricedPath { rows, cost, page_rows: Some(rows), ..pick };

@@ -9,7 +9,8 @@ use annals_edn::Error;
 use smallvec::SmallVec;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
-use crate::batches::identity::identical_rows;
+use crate::batches::identity::{identical_rows, packed};
+use crate::batches::key_table::{KeyTable, NONE};
 use crate::batches::selection::selection;
 use crate::functions::Function;
 use crate::functions::kernels::TypedOperand;
@@ -17,7 +18,7 @@ use crate::plan::logical::{Call, CallArg};
 use crate::plan::steps::{BindStep, Pipeline, StepKind};
 use crate::run::context::Execution;
 use crate::syntax::ast::Binding;
-use crate::values::datum::Datum;
+use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::VarId;
 
 /// With fewer rows, testing the rejected ones again is cheaper than removing them.
@@ -44,11 +45,17 @@ pub(super) fn are_conditions(bodies: &[Pipeline]) -> bool {
     bodies.iter().flat_map(|body| &body.steps).all(|step| match &step.kind {
         StepKind::Same(..) | StepKind::Distinct(_) => true,
         StepKind::Filter(call) => !call.function.reads(),
+        StepKind::Bind(bind) if listed(bind).is_some() => true,
         StepKind::Bind(bind) => !bind.call.function.reads() && matches!(bind.binding, Binding::Scalar(_)),
         StepKind::Not(not) => are_conditions(std::slice::from_ref(&not.body)),
         StepKind::Exists(exists) => are_conditions(&exists.bodies),
         _ => false,
     })
+}
+
+/// The variable that `bind` binds to the elements of a literal list.
+fn listed(bind: &BindStep) -> Option<VarId> {
+    if let Binding::Collection(var) = bind.binding { bind.call.listed_rows.and(var) } else { None }
 }
 
 /// For each row, whether one of `bodies` holds for its values of `join`. `None` if they must run as pipelines.
@@ -91,7 +98,8 @@ impl Scope<'_> {
         let (mut passed, mut left, mut origins) = (vec![true; self.rows], self.rows, None::<Vec<u32>>);
         for step in &body.steps {
             // An earlier condition may guard a function against the rows on which it fails.
-            let is_guarded = left < self.rows && matches!(step.kind, StepKind::Bind(_));
+            let is_guarded =
+                left < self.rows && matches!(&step.kind, StepKind::Bind(bind) if listed(bind).is_none());
             if is_guarded || (self.rows >= FEW && left * SPARSE <= self.rows) {
                 let rows = selection(&passed);
                 self.cols.iter_mut().for_each(|(_, col)| *col = Cow::Owned(col.gather(&rows)));
@@ -128,6 +136,9 @@ impl Scope<'_> {
                 (FrameColumn::Absent, _) | (_, FrameColumn::Absent) => return Err(Stop::Declined),
                 (x, y) => Some(identical_rows(x, y, self.rows)),
             },
+            StepKind::Bind(bind) if let Some(var) = listed(bind) => {
+                Some(self.members(&bind.call, var).ok_or(Stop::Declined)?)
+            }
             StepKind::Bind(bind) => {
                 let (var, col) = self.result(bind).ok_or(Stop::Declined)?;
                 if !matches!(self.col(var), FrameColumn::Absent) {
@@ -144,6 +155,15 @@ impl Scope<'_> {
             StepKind::Exists(exists) => Some(self.any(run, &exists.bodies, &exists.join)?),
             _ => return Err(Stop::Declined),
         })
+    }
+
+    /// For each row, whether the list of `call` has its value of `var`.
+    fn members(&self, call: &Call, var: VarId) -> Option<Vec<bool>> {
+        let col = Some(self.col(var)).filter(|col| TypedOperand::of_column(col).is_some())?;
+        let items = self.constants.constant(call.vars().next()?)?.items()?;
+        let (mut list, rows) = (KeyTable::new(1), 0..items.len());
+        list.insert(&[&packed(DatumColumn::from_computed(items))], rows, |_, _, _| {});
+        Some(list.find(&[col], self.rows).iter().map(|id| *id != NONE).collect())
     }
 
     /// The variable that `bind` binds, and its values.

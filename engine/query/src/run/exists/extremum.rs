@@ -1,5 +1,7 @@
 //! Tests whether a body has a greater or lesser value than each row, using only the maximum or minimum for each seed.
 
+mod runners_up;
+
 use std::sync::Arc;
 
 use annals_db::{Column, Value, ValueRef};
@@ -14,6 +16,7 @@ use crate::run::pipeline::{BatchOperator, collect};
 use crate::run::union::{CorrelationKeys, seeds_of};
 use crate::values::datum::{Datum, DatumColumn};
 use crate::values::variable::{VarId, VarSet};
+use runners_up::RunnersUp;
 
 /// The kinds of values that are held as words.
 const INTEGERS: usize = 0;
@@ -37,6 +40,8 @@ pub(crate) struct FarthestSolutions {
     /// The same for the other solutions: first among exact values, then among doubles and floats. Comparisons round
     /// only between the two kinds, so the extremum of one kind cannot replace that of the other.
     farthest: [Vec<Option<Datum>>; 2],
+    /// replaces both for a test with an exception
+    runners_up: RunnersUp,
 }
 
 impl ExtremumJoin {
@@ -53,6 +58,7 @@ impl FarthestSolutions {
             count: 0,
             words: Default::default(),
             farthest: Default::default(),
+            runners_up: RunnersUp::default(),
         }
     }
 
@@ -68,7 +74,7 @@ impl FarthestSolutions {
             let count = new.rows;
             let found = collect(run, &step.body, new)?;
             self.note(step, &found, count)?;
-            run.budget.check_bytes(self.count * 16 * (step.join.len() + 1))?;
+            run.budget.check_bytes(self.count * 16 * (step.join.len() + 1) + self.runners_up.bytes())?;
         }
         Ok(of_row)
     }
@@ -79,6 +85,11 @@ impl FarthestSolutions {
         self.count += count;
         let (ids, test) = (seeds_of(found, step.seed)?, step.test);
         let inner = found.bound(test.inner)?;
+        if let Some((owner, _)) = test.except {
+            let seeds = (0..found.rows).map(|row| from + ids.get(row) as usize);
+            self.runners_up.note(test.comparison, seeds, inner, found.bound(owner)?);
+            return Ok(());
+        }
         if let Some((kind, words)) = words(inner) {
             let held = &mut self.words[kind];
             held.resize(self.count, None);
@@ -159,12 +170,16 @@ impl BatchOperator for ExtremumJoin {
         let known = run.context.farthest.borrow_mut().remove(&self.id);
         let mut solutions = known.unwrap_or_else(|| FarthestSolutions::new(step));
         let seeds = solutions.seeds(run, step, &frame)?;
-        let rows = solutions.passing(step, &seeds, frame.bound(step.test.outer)?);
+        let outer = frame.bound(step.test.outer)?;
+        let rows = match step.test.except {
+            Some((_, owner)) => solutions.runners_up.passing(step, &seeds, outer, frame.bound(owner)?),
+            None => solutions.passing(step, &seeds, outer),
+        };
         run.context.farthest.borrow_mut().insert(self.id, solutions);
         Ok(frame.select(&rows, keep))
     }
 
     fn joins(&self) -> (Vec<VarId>, Vec<VarId>) {
-        (self.step.join.iter().copied().chain([self.step.test.outer]).collect(), Vec::new())
+        (self.step.join.iter().copied().chain(self.step.test.outers()).collect(), Vec::new())
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use annals_db::{Db, Direction, Range, Value};
 use annals_edn::{Code, Error};
 
+use super::composite::CompositeCursor;
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::plan::logical::{AttributeTerm, DataPattern};
 use crate::plan::steps::{ScanPattern, ScanStep, Step};
@@ -80,14 +81,27 @@ impl<'a> PipelineScan<'a> {
         }
         let (request, outs) = request(run.context, &left, scan, start, |var| step.keep.has(var))?;
         let request = ScanRequest { part: self.part.take(), ..request };
+        let db = match &scan.pattern {
+            ScanPattern::Data(pattern) => run.context.sources.database(pattern.source),
+            ScanPattern::Tuple(_) => None,
+        };
         let cursor = ask_source(run.context, scan, |source| match scan.page {
-            Some(page) if page.descending => source.scan_from(&request, Direction::Backward, page.first),
-            Some(page) => source.scan_from(&request, Direction::Forward, page.first),
+            Some(page) => {
+                let direction = if page.descending { Direction::Backward } else { Direction::Forward };
+                match page.composite {
+                    Some((a, prefix)) => CompositeCursor::open(
+                        db,
+                        (a, value_of(&run.context.constants, prefix)),
+                        &request,
+                        direction,
+                        page.first,
+                    ),
+                    None => source.scan_from(&request, direction, page.first),
+                }
+            }
             None => source.scan(&request),
         })?;
-        let is_restricted = matches!(&scan.pattern, ScanPattern::Data(pattern)
-            if run.context.sources.database(pattern.source).is_some_and(Db::is_restricted));
-        let regrouping = is_restricted.then(Regrouping::new);
+        let regrouping = db.is_some_and(Db::is_restricted).then(Regrouping::new);
         self.open = Some(OpenScan { left, cursor, outs, regrouping });
         self.next(run.budget)
     }

@@ -1,14 +1,17 @@
-//! Binds the result of a nested query as a join with its columns, without creating a collection for each call.
+//! Binds the result of a nested query as a join with its columns, without creating a collection for each call. A
+//! constant list of `ground` is joined in the same way.
 
 use annals_edn::Error;
 
-use super::{CallableRows, fail, unify};
+use super::{CallableRows, UnnestedResults, fail, unify};
 use crate::batches::frame::DataFrame;
+use crate::batches::identity::packed;
 use crate::functions::{Function, Operand};
 use crate::plan::steps::BindStep;
 use crate::run::context::Execution;
 use crate::run::join::JoinTable;
 use crate::run::nested::NestedRows;
+use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
 
 /// Joins rows with the results of a nested query.
@@ -29,7 +32,9 @@ impl SubqueryJoin {
         keep: &VarSet,
     ) -> Result<Option<DataFrame>, Error> {
         let call = &step.call;
-        if call.function != Function::Query || !frame.marks.is_empty() {
+        let is_list = call.function == Function::Ground
+            && matches!(step.binding, Binding::Collection(_) | Binding::Relation(_));
+        if !(call.function == Function::Query || (is_list && frame.rows > 1)) || !frame.marks.is_empty() {
             return Ok(None);
         }
         let take = |frame: &mut DataFrame| std::mem::replace(frame, DataFrame::empty(0));
@@ -62,7 +67,17 @@ fn results(
     })?
 }
 
-/// The build side of a hash join, if the result is the same for all rows and must match some of their variables.
+/// The rows of a constant list; `None` if it does not fit its binding.
+fn list(run: Execution<'_, '_>, step: &BindStep) -> Option<NestedRows> {
+    let mut unnested = UnnestedResults::new(&step.binding);
+    unnested.take(0, run.context.constants.constant(step.call.vars().next()?)?).ok()?;
+    let (rows, columns) = unnested.finish();
+    let columns = columns.into_iter().map(|(_, column)| packed(column)).collect();
+    Some(NestedRows { rows, columns, errors: Vec::new() })
+}
+
+/// The build side of a hash join, if the result is the same for all rows, and is a list or must match some of their
+/// variables.
 fn indexed(
     run: Execution<'_, '_>,
     step: &BindStep,
@@ -74,11 +89,12 @@ fn indexed(
     let (keys, outs): (Vec<VarId>, Vec<VarId>) =
         step.binding.vars().partition(|var| frame.bound(*var).is_ok());
     let distinct = step.binding.vars().collect::<VarSet>().iter().count();
-    if keys.is_empty() || distinct < keys.len() + outs.len() {
+    let is_list = step.call.function == Function::Ground;
+    if (keys.is_empty() && !is_list) || distinct < keys.len() + outs.len() {
         return Ok(None);
     }
-    let found =
-        results(run, step, frame, 1)?.filter(|found| found.errors.is_empty() && !found.rows.is_empty());
+    let found = if is_list { list(run, step) } else { results(run, step, frame, 1)? };
+    let found = found.filter(|found| found.errors.is_empty() && !found.rows.is_empty());
     let Some(found) = found else { return Ok(None) };
     let mut rows = DataFrame { rows: found.rows.len(), ..DataFrame::empty(frame.cols.len()) };
     step.binding.vars().zip(found.columns).for_each(|(var, col)| rows.set(var, col));

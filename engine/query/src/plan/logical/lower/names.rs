@@ -314,6 +314,7 @@ impl Lowering<'_> {
             function: Function::Identify(place.role),
             args: vec![CallArg::Source(place.source), CallArg::Var(var)],
             is_sort_key: false,
+            listed_rows: None,
             number: LAST_CALL - self.calls,
             at,
             origin: ClauseId::NONE,

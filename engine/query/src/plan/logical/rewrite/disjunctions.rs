@@ -4,7 +4,7 @@
 //! `(or (and [?p :brand "a"] [?l :mode :air]) (and [?p :brand "b"] [?l :mode :sea]))` becomes `[?p :brand ?x] [?l :mode
 //! ?y]` and an `or` of equalities. Two kinds of redundant clauses are added. The condition that the branches put on
 //! each entity alone filters it before the join. If every branch could start with an index, an `or` of those patterns
-//! keeps that plan available.
+//! keeps that plan available. A literal list of values counts as a predicate.
 //!
 //! A branch on entities that only the enclosing clauses join is a cross product on its own. There, an attribute that
 //! some branches do not read is factored out too, as a `get-else` whose default is NaN and so fails every comparison.
@@ -102,7 +102,17 @@ impl Rewriter<'_> {
         while let Some(pattern) = factored.next_pattern() {
             self.hoist(&mut factored, pattern, present)?;
         }
-        let is_done = |branch: &Conjunction| !branch.is_empty() && patterns(branch).next().is_none();
+        // A list is a predicate if its variable is bound anyway. Next to an index, it may be the best start instead.
+        let mut tested = factored.given.clone();
+        let indexed: VarSet = present.iter().flat_map(|at| [at.e, indexed_value(at)]).flatten().collect();
+        tested.extend(
+            present.iter().filter_map(|at| at.v).filter(|v| factored.shared.has(*v) && !indexed.has(*v)),
+        );
+        let is_done = |branch: &Conjunction| {
+            !branch.is_empty()
+                && patterns(branch).next().is_none()
+                && branch.iter().filter_map(Node::listed).all(|var| tested.has(var))
+        };
         factored.branches.iter().all(is_done).then_some(factored)
     }
 
@@ -235,7 +245,7 @@ impl Rewriter<'_> {
                 matches!(call.function, Function::Compare(_) | Function::Equal | Function::NotEqual)
             }
             Node::Or(or) => or.branches.iter().flatten().all(|node| self.is_infallible(node)),
-            _ => false,
+            _ => node.listed().is_some(),
         }
     }
 
@@ -278,8 +288,8 @@ impl Rewriter<'_> {
         for node in branch {
             match node {
                 Node::Or(or) => reads.extend(self.entry_point(entry, &or.branches)),
-                Node::Filter(call) => {
-                    let Some((value, pattern)) = entry.serving(call, &self.fixed) else { continue };
+                _ => {
+                    let Some((value, pattern)) = entry.serving(node, &self.fixed) else { continue };
                     if !locals.iter().any(|(known, _)| *known == value) {
                         let local = self.fresh();
                         locals.push((value, local));
@@ -287,7 +297,6 @@ impl Rewriter<'_> {
                     }
                     reads.push(node.clone());
                 }
-                _ => {}
             }
         }
         locals.into_iter().for_each(|(value, local)| rename(&mut reads, value, local));
@@ -315,24 +324,30 @@ struct EntryPoint<'p> {
 }
 
 impl<'p> EntryPoint<'p> {
-    /// The value that `call` compares with a constant and its pattern, if an index has it.
-    fn serving(self, call: &Call, fixed: &VarSet) -> Option<(VarId, &'p DataPattern)> {
-        let is_range = matches!(call.function, Function::Compare(_));
-        let (x, y) = pair(call).filter(|_| call.function == Function::Equal || (is_range && self.ranges))?;
-        let value = if fixed.has(x) { y } else { fixed.has(y).then_some(x)? };
+    /// The value that `node` compares with a constant or a list, and its pattern, if an index has it.
+    fn serving(self, node: &Node, fixed: &VarSet) -> Option<(VarId, &'p DataPattern)> {
+        let value = match node {
+            Node::Filter(call) => {
+                let is_range = matches!(call.function, Function::Compare(_));
+                let (x, y) =
+                    pair(call).filter(|_| call.function == Function::Equal || (is_range && self.ranges))?;
+                if fixed.has(x) { y } else { fixed.has(y).then_some(x)? }
+            }
+            _ => node.listed()?,
+        };
         let pattern =
             self.values.iter().find(|at| at.e == Some(self.e) && indexed_value(at) == Some(value))?;
         Some((value, pattern))
     }
 }
 
-/// The number of patterns and predicates in `or`; `None` if it has other nodes.
+/// The number of patterns, lists and predicates in `or`; `None` if it has other nodes.
 fn size(or: &OrNode) -> Option<usize> {
     let of_node = |node: &Node| match node {
         Node::Data(_) => Some(1),
         Node::Filter(call) if call.function != Function::Query => Some(1),
         Node::Or(inner) => size(inner),
-        _ => None,
+        _ => node.listed().map(|_| 1),
     };
     or.branches.iter().flatten().map(of_node).sum()
 }
@@ -362,12 +377,13 @@ fn entities(patterns: &[DataPattern]) -> Vec<VarId> {
     patterns.iter().filter_map(|pattern| pattern.e).collect::<VarSet>().iter().collect()
 }
 
-/// Replaces `from` with `to` in patterns, predicates and disjunctions of them.
-fn rename(nodes: &mut [Node], from: VarId, to: VarId) {
+/// Replaces `from` with `to` in patterns, lists, predicates and disjunctions of them.
+pub(super) fn rename(nodes: &mut [Node], from: VarId, to: VarId) {
     let replace = |var: &mut VarId| *var = if *var == from { to } else { *var };
     for node in nodes {
         match node {
             Node::Data(pattern) => [&mut pattern.e, &mut pattern.v].into_iter().flatten().for_each(replace),
+            Node::Bind(_, Binding::Collection(Some(var))) => replace(var),
             Node::Same(x, y) => [x, y].into_iter().for_each(replace),
             Node::Filter(call) => {
                 let args = call.args.iter_mut().filter(|arg| **arg == CallArg::Var(from));

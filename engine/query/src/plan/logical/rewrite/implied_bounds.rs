@@ -56,7 +56,8 @@ enum Basis {
 impl Rewriter<'_> {
     /// Appends the implied bounds on the indexed values of `nodes`.
     pub(super) fn add_implied_bounds(&mut self, nodes: &mut Conjunction, scope: &[DataPattern]) {
-        let indexed: VarSet = patterns(nodes).filter_map(indexed_value).collect();
+        let mut indexed: VarSet = patterns(nodes).filter_map(indexed_value).collect();
+        indexed.extend(patterns(nodes).filter_map(|at| at.v).filter(|v| self.in_composites.has(*v)));
         let indexed = indexed.without(&self.fixed);
         if indexed.is_empty() {
             return;

@@ -4,7 +4,7 @@ use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
 use super::{AccessMethod, AccessPath, OUT_ROW, PathContext, Pricing, bounds};
-use crate::plan::logical::{Node, OrNode};
+use crate::plan::logical::{Call, Node, OrNode};
 use crate::values::variable::VarSet;
 
 impl Pricing<'_, '_> {
@@ -41,6 +41,16 @@ impl Pricing<'_, '_> {
             if let Node::Data(pattern) = node {
                 let ways = inner.data(pattern, before, f64::INFINITY)?;
                 least = ways.iter().fold(least, |least, way| least.min(way.rows + way.ratio));
+                for list in body {
+                    if let (Node::Bind(Call { listed_rows: Some(rows), .. }, _), Some(var)) =
+                        (list, list.listed())
+                        && vars.has(var)
+                        && let values = inner.statistics.values_of(node, var)?
+                        && values.is_finite()
+                    {
+                        least *= (f64::from(*rows) / values).min(1.0);
+                    }
+                }
             }
             let own = vars.clone();
             for (other, rows) in parts.extract_if(.., |(other, _)| other.meets(&own)) {
