@@ -38,6 +38,8 @@ const SCHEMA: &str = "[
  {:db/ident :issue/watchers :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}
  {:db/ident :issue/project+created :db/valueType :db.type/tuple :db/tupleAttrs [:issue/project :issue/created]
   :db/cardinality :db.cardinality/one :db/index true}
+ {:db/ident :issue/status+created :db/valueType :db.type/tuple :db/tupleAttrs [:issue/status :issue/created]
+  :db/cardinality :db.cardinality/one :db/index true}
  {:db/ident :comment/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
  {:db/ident :comment/issue :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
  {:db/ident :comment/author :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}
