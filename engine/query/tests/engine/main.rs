@@ -3,6 +3,7 @@
 mod beyond;
 mod business;
 mod cancel;
+mod composites;
 mod depths;
 mod differential;
 mod disk;
@@ -16,6 +17,7 @@ mod governed;
 mod graphs;
 mod higher_order;
 mod large;
+mod lists;
 mod lookups;
 mod money;
 mod names;
