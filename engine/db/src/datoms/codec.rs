@@ -40,6 +40,12 @@ impl<'a> Reader<'a> {
         self.buf.len() - self.at
     }
 
+    /// The bytes that have not been read.
+    pub(crate) fn rest(&self) -> &'a [u8] {
+        &self.buf[self.at..]
+    }
+
+    #[inline]
     pub(crate) fn take(&mut self, len: usize) -> Result<&'a [u8]> {
         if len > self.left() {
             return Err(damaged("unexpected end of data"));

@@ -26,7 +26,7 @@ use crate::sources::Sources;
 /// An attribute with more rows is not folded: the reader that builds the fold would wait too long.
 const MOST_ROWS: u64 = 1 << 18;
 /// Nor is one that spans more leaves, which may have to be fetched.
-const MOST_LEAVES: usize = 64;
+const MOST_LEAVES: usize = 256;
 /// Nor is one with more string data.
 const MOST_BYTES: usize = 16 << 20;
 /// A fold with changes is still fast, so it takes this many times as many reads to rebuild it.
