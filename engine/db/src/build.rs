@@ -5,8 +5,9 @@
 //! transactor calls it on a thread that may block. It holds no state, and fails if a segment cannot be read or written;
 //! the segments written until then are unreferenced garbage.
 //!
-//! The same value, previous root and [`Build`] produce the same bytes on any node. O(novelty log novelty + rows of the
-//! leaves touched + leaves). It holds about 100 bytes per datom of novelty, and streams the leaves that it merges.
+//! The same value, previous root, [`Build`] and kind of sink produce the same bytes on any node. O(novelty log novelty
+//! plus the rows of the leaves touched plus leaves). It holds about 100 bytes per datom of novelty, and streams the
+//! leaves that it merges.
 //!
 //! Layout: [`changes`] computes the net change of each fact, [`excise`] finds excised data, [`levels`] chooses the
 //! target level, [`change_stream`] orders the changes for one tree, and [`merge`] applies them. [`writer`] writes
@@ -67,6 +68,12 @@ pub trait SegmentSink {
     /// If the store fails.
     fn flush(&mut self) -> Result<()> {
         Ok(())
+    }
+
+    /// Whether an additional segment costs little to write and to read, unlike an object in a bucket. A job then writes
+    /// smaller leaves of wide values, so that a point read that misses the cache has less to verify and decode.
+    fn is_local(&self) -> bool {
+        false
     }
 
     /// How the job yields to other work.

@@ -11,6 +11,7 @@
 pub mod base;
 pub(crate) mod boundary;
 mod decimals;
+mod encoded;
 pub mod envelope;
 pub mod hash;
 pub mod inner;

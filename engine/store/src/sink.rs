@@ -25,6 +25,10 @@ impl SegmentSink for Sink<'_> {
         self.into.put(hash, stored).inspect(|()| happened(Event::Written, 1))
     }
 
+    fn is_local(&self) -> bool {
+        self.into.is_local()
+    }
+
     fn flush(&mut self) -> Result<()> {
         self.into.flush()
     }

@@ -74,6 +74,7 @@ pub(crate) fn merge(
         if !dropped.cuts(at) {
             leaves.begin(&entry.sep);
         }
+        leaves.replace(leaf.len());
         rewrite(writer, &mut leaves, &leaf, &mut changes, dropped)?;
         while changes.is_before(next) {
             put(writer, &mut leaves, changes.next()?, dropped)?;

@@ -2,6 +2,7 @@
 
 mod excisions;
 mod levels;
+mod misses;
 mod pauses;
 mod reads;
 mod symbols;

@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 use crate::Result;
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
-use crate::segment::envelope;
+use crate::segment::envelope::{self, Compression, FORMAT_VERSION};
 use crate::segment::inner::MAX_INNER_ENTRIES;
 use crate::segment::leaf_writer::{LeafRow, OwnedRow, encode_leaf, span, weight};
 use crate::segment::sep::Sep;
@@ -14,6 +14,10 @@ use crate::segment::{Build, Entry, Hash, Kind, MAX_LEAF_ROWS, Root, Span};
 use super::SegmentSink;
 use super::directory::DirectoryChild;
 use super::pace::Pace;
+
+/// In a local store, a leaf of a current tree with a larger payload than this is split. A full leaf of integers is
+/// usually smaller.
+pub(crate) const LOCAL_LEAF_BYTES: usize = 64 << 10;
 
 /// Size limits of tree nodes. Tests use small limits to get many nodes from few rows.
 #[derive(Clone, Copy, Debug)]
@@ -63,8 +67,12 @@ impl<'a> Writer<'a> {
 
     /// Seals and writes a payload. The entry has its hash and size; the caller fills in the rest.
     pub(crate) fn seal(&mut self, kind: Kind, payload: &[u8]) -> Result<Entry> {
+        self.seal_with(Compression::Size, kind, payload)
+    }
+
+    fn seal_with(&mut self, compression: Compression, kind: Kind, payload: &[u8]) -> Result<Entry> {
         self.pace.pause();
-        let (hash, stored) = envelope::seal(kind, self.build, payload);
+        let (hash, stored) = envelope::seal_as(FORMAT_VERSION, kind, self.build, payload, compression);
         self.put(hash, &stored)
     }
 
@@ -93,6 +101,10 @@ pub(crate) struct LeafGatherer {
     weight: usize,
     /// the separator before the first buffered row
     sep: Sep,
+    /// the rows of replaced leaves, minus the rows written since
+    replaced: usize,
+    /// the payload per row of the previous leaf, in bytes; zero if that leaf was reused
+    row_bytes: usize,
 }
 
 impl LeafGatherer {
@@ -104,6 +116,8 @@ impl LeafGatherer {
             rows: Vec::new(),
             weight: 0,
             sep: Sep::default(),
+            replaced: 0,
+            row_bytes: 0,
         }
     }
 
@@ -117,6 +131,11 @@ impl LeafGatherer {
         if self.rows.is_empty() {
             self.sep = sep.clone();
         }
+    }
+
+    /// Records that the next rows replace an old leaf with this many `rows`.
+    pub(crate) fn replace(&mut self, rows: usize) {
+        self.replaced += rows;
     }
 
     pub(crate) fn push(&mut self, writer: &mut Writer<'_>, row: OwnedRow) -> Result<()> {
@@ -148,6 +167,7 @@ impl LeafGatherer {
 
     /// Reuses leaf `origin` of the old tree.
     pub(crate) fn keep(&mut self, origin: usize, entry: Entry) {
+        (self.replaced, self.row_bytes) = (0, 0);
         self.children.push(DirectoryChild { entry, origin: Some(origin) });
     }
 
@@ -157,20 +177,47 @@ impl LeafGatherer {
         Ok(self.children)
     }
 
-    /// Writes the first `count` buffered rows as a leaf.
+    /// Writes the first `count` buffered rows as one leaf, or as several if its payload would be too large.
     fn emit(&mut self, writer: &mut Writer<'_>, count: usize) -> Result<()> {
         let rows: Vec<LeafRow<'_>> = writer.pace.each(&self.rows[..count]).map(OwnedRow::row).collect();
-        let mut entry = writer.seal(Kind::Leaf, &encode_leaf(self.index, self.history, &rows))?;
-        entry.count = count as u64;
-        entry.span = span(&rows, self.history);
-        entry.sep = std::mem::take(&mut self.sep);
-        if let Some(next) = self.rows.get(count) {
-            self.sep = Sep::between(self.index, &self.rows[count - 1].datom(), &next.datom());
+        let max_bytes = if writer.sink.is_local() && !self.history { LOCAL_LEAF_BYTES } else { usize::MAX };
+        // A leaf that is rewritten once tends to be rewritten again, unlike one that is appended.
+        let compression = if 2 * self.replaced >= count { Compression::Speed } else { Compression::Size };
+        let mut start = 0;
+        while start < count {
+            let (len, payload) = self.encode_share(&rows[start..], max_bytes);
+            let mut entry = writer.seal_with(compression, Kind::Leaf, &payload)?;
+            entry.count = len as u64;
+            entry.span = span(&rows[start..start + len], self.history);
+            entry.sep = std::mem::take(&mut self.sep);
+            (start, self.row_bytes) = (start + len, payload.len().div_ceil(len));
+            if let Some(next) = self.rows.get(start) {
+                self.sep = Sep::between(self.index, &self.rows[start - 1].datom(), &next.datom());
+            }
+            self.children.push(DirectoryChild { entry, origin: None });
         }
-        self.children.push(DirectoryChild { entry, origin: None });
-        writer.pace.each(self.rows.drain(..count)).for_each(drop);
-        self.weight = self.rows.iter().map(|row| weight(&row.v.as_ref())).sum();
+        self.replaced = self.replaced.saturating_sub(count);
+        self.weight -=
+            writer.pace.each(self.rows.drain(..count)).map(|row| weight(&row.v.as_ref())).sum::<usize>();
         Ok(())
+    }
+
+    /// Divides `rows` into equal shares of at most `max_bytes` or one row. Returns the row count and the payload of the
+    /// first. The previous leaf predicts its size, so that most rows are encoded only once.
+    fn encode_share(&self, rows: &[LeafRow<'_>], max_bytes: usize) -> (usize, Vec<u8>) {
+        let encode = |row_bytes: usize| {
+            let fitting = (max_bytes / row_bytes.max(1)).max(1);
+            let len = rows.len().div_ceil(rows.len().div_ceil(fitting));
+            (len, encode_leaf(self.index, self.history, &rows[..len]))
+        };
+        let (mut len, mut payload) = encode(self.row_bytes);
+        if len < rows.len() && payload.len() < max_bytes / 4 {
+            (len, payload) = encode(0);
+        }
+        while len > 1 && payload.len() > max_bytes {
+            (len, payload) = encode(payload.len().div_ceil(len));
+        }
+        (len, payload)
     }
 }
 

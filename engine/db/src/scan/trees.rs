@@ -1,5 +1,7 @@
 //! Access to the trees of a database value's index root.
 
+use std::ops::{Bound, Range as Rows};
+
 use smallvec::SmallVec;
 
 use super::tree::{TreeRole, push_marks};
@@ -10,7 +12,7 @@ use crate::datoms::order::Index;
 use crate::datoms::range::Range;
 use crate::datoms::value::{Value, ValueRef};
 use crate::novelty::Event;
-use crate::segment::{Leaf, Tree};
+use crate::segment::{Leaf, Level, Tree};
 use crate::sources::Sources;
 
 /// A reference to a row found by a point read.
@@ -70,8 +72,8 @@ impl Sources {
         mut visit: impl FnMut(TreeRow<'_>, &FactHistory),
     ) -> Result<()> {
         let mut marks = FactHistory::new();
-        for (tree, _) in self.trees(range.index, window) {
-            for at in tree.leaf_range(range) {
+        let mut read = |tree: &Tree, range: &Range, leaves: Rows<usize>| -> Result<()> {
+            for at in leaves {
                 let leaf = tree.leaf(at)?;
                 for i in leaf.rows(range) {
                     marks.clear();
@@ -79,7 +81,38 @@ impl Sources {
                     visit(TreeRow::Leaf(&leaf, i), &marks);
                 }
             }
+            Ok(())
+        };
+        for (tree, _) in self.trees(range.index, window) {
+            let leaves = tree.leaf_range(range);
+            match self.substitute(tree, range, leaves.clone()) {
+                Some((tree, range, leaves)) => read(tree, &range, leaves)?,
+                None => read(tree, range, leaves)?,
+            }
         }
         Ok(())
+    }
+
+    /// The same rows in AEVT, if `range` has one entity and attribute, and its `leaves` in the EAVT `tree` are not in
+    /// memory. Queries keep AEVT in the cache, and its leaves have none of the attributes that are not being read.
+    fn substitute(
+        &self,
+        tree: &Tree,
+        range: &Range,
+        mut leaves: Rows<usize>,
+    ) -> Option<(&Tree, Range, Rows<usize>)> {
+        let (Bound::Included(key), Bound::Included(end)) = (&range.start, &range.end) else { return None };
+        let is_point = range.index == Index::Eavt && key.a.is_some() && (key.e, key.a) == (end.e, end.a);
+        let e = key.e.filter(|_| is_point)?;
+        let missing = leaves.find(|at| !tree.is_resident(*at))?;
+        let levels = self.base()?.levels.iter();
+        let mut pairs = levels.flat_map(|level| {
+            [Level::current, Level::history].map(|of| (of(level, Index::Eavt), of(level, Index::Aevt)))
+        });
+        let (_, other) = pairs.find(|(eavt, _)| std::ptr::eq(*eavt, tree))?;
+        let range = Range { index: Index::Aevt, ..range.clone() };
+        let leaves = other.leaf_range(&range);
+        let is_cheaper = leaves.clone().all(|at| other.is_resident(at)) || tree.bypass(missing, e);
+        (is_cheaper && !leaves.is_empty()).then_some((other, range, leaves))
     }
 }

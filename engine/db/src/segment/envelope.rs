@@ -13,6 +13,8 @@
 //! 40     payload
 //! ```
 
+use std::borrow::Cow;
+
 use annals_edn::{Code, Error};
 
 use super::hash::Hash;
@@ -66,21 +68,38 @@ pub struct Build {
 }
 
 /// A segment with its envelope removed.
-pub(crate) struct Opened {
+pub(crate) struct Opened<'a> {
     pub(crate) version: u8,
     pub(crate) kind: Kind,
     pub(crate) build: Build,
-    pub(crate) payload: Vec<u8>,
+    pub(crate) payload: Cow<'a, [u8]>,
+}
+
+/// What compression optimizes. Both produce the same format.
+#[derive(Clone, Copy)]
+pub(crate) enum Compression {
+    /// about 7% smaller, at 0.1 us per datom
+    Size,
+    /// for segments that the next jobs will probably replace
+    Speed,
+}
+
+/// [`seal_as`] with the usual version and compression.
+#[cfg(test)]
+pub(crate) fn seal(kind: Kind, build: Build, payload: &[u8]) -> (Hash, Vec<u8>) {
+    seal_as(FORMAT_VERSION, kind, build, payload, Compression::Size)
 }
 
 /// Wraps a payload in its envelope, compressed if that saves at least an eighth. Deterministic.
-pub(crate) fn seal(kind: Kind, build: Build, payload: &[u8]) -> (Hash, Vec<u8>) {
-    seal_as(FORMAT_VERSION, kind, build, payload)
-}
-
-/// Like `seal`, with an explicit format version.
-pub(crate) fn seal_as(version: u8, kind: Kind, build: Build, payload: &[u8]) -> (Hash, Vec<u8>) {
-    let packed = compress(payload).filter(|packed| packed.len() < payload.len() - payload.len() / 8);
+pub(crate) fn seal_as(
+    version: u8,
+    kind: Kind,
+    build: Build,
+    payload: &[u8],
+    compression: Compression,
+) -> (Hash, Vec<u8>) {
+    let packed =
+        compress(payload, compression).filter(|packed| packed.len() < payload.len() - payload.len() / 8);
     let (codec, body) = packed.as_deref().map_or((CODEC_NONE, payload), |packed| (CODEC_LZ4, packed));
     let mut stored = Vec::with_capacity(HEADER_BYTES + body.len());
     stored.extend_from_slice(&MAGIC);
@@ -93,21 +112,24 @@ pub(crate) fn seal_as(version: u8, kind: Kind, build: Build, payload: &[u8]) -> 
     (Hash::of(&stored), stored)
 }
 
-/// About 7% smaller than the fastest level, at 0.1 us per datom. Only the reference encoder supports this level;
-/// decoding handles untrusted input, so it uses a safe Rust implementation.
+/// Only the reference encoder has levels. Decoding handles untrusted input, so it uses a safe Rust implementation.
 #[cfg(not(target_family = "wasm"))]
-fn compress(payload: &[u8]) -> Option<Vec<u8>> {
-    lz4::block::compress(payload, Some(lz4::block::CompressionMode::HIGHCOMPRESSION(2)), false).ok()
+fn compress(payload: &[u8], compression: Compression) -> Option<Vec<u8>> {
+    let mode = match compression {
+        Compression::Size => lz4::block::CompressionMode::HIGHCOMPRESSION(2),
+        Compression::Speed => lz4::block::CompressionMode::DEFAULT,
+    };
+    lz4::block::compress(payload, Some(mode), false).ok()
 }
 
 /// The reference encoder is written in C, and segments that are built in WebAssembly never leave its memory.
 #[cfg(target_family = "wasm")]
-fn compress(_: &[u8]) -> Option<Vec<u8>> {
+fn compress(_: &[u8], _: Compression) -> Option<Vec<u8>> {
     None
 }
 
 /// Unwraps a segment after verifying that its hash is `name`.
-pub(crate) fn open(name: &Hash, stored: &[u8]) -> Result<Opened> {
+pub(crate) fn open<'a>(name: &Hash, stored: &'a [u8]) -> Result<Opened<'a>> {
     if Hash::of(stored) != *name {
         return Err(damaged("hash mismatch").with("segment", name));
     }
@@ -115,7 +137,7 @@ pub(crate) fn open(name: &Hash, stored: &[u8]) -> Result<Opened> {
 }
 
 /// Like `open`, without the hash check, for bytes whose hash is not known yet.
-pub(crate) fn open_unchecked(stored: &[u8]) -> Result<Opened> {
+pub(crate) fn open_unchecked(stored: &[u8]) -> Result<Opened<'_>> {
     let mut reader = Reader::new(stored);
     if reader.array::<4>()? != MAGIC {
         return Err(damaged("invalid magic number"));
@@ -146,13 +168,13 @@ fn kind(tag: u8) -> Result<Kind> {
     kinds.into_iter().find(|kind| *kind as u8 == tag).ok_or_else(|| damaged("unknown segment kind"))
 }
 
-fn decode(codec: u8, body: &[u8], decoded: usize) -> Result<Vec<u8>> {
+fn decode(codec: u8, body: &[u8], decoded: usize) -> Result<Cow<'_, [u8]>> {
     match codec {
         CODEC_NONE if body.len() == decoded => Ok(body.into()),
         CODEC_LZ4 if decoded / LZ4_MAX_RATIO <= body.len() => {
             let mut payload = vec![0; decoded];
             match lz4_flex::block::decompress_into(body, &mut payload) {
-                Ok(len) if len == decoded => Ok(payload),
+                Ok(len) if len == decoded => Ok(payload.into()),
                 _ => Err(damaged("payload cannot be decompressed")),
             }
         }

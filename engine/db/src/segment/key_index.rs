@@ -1,9 +1,11 @@
 //! Finds the rows of an entity or an integer value in a sorted packed column, in constant time.
 //!
-//! A leaf builds one when it is decoded, in about two nanoseconds per row. Entity ids are dense, so it is usually an
-//! [`IdIndex`]. Sparse keys are divided into buckets, which are searched.
+//! Building one takes about two nanoseconds per row, so a leaf waits until its searches have cost as much. Entity ids
+//! are dense, so it is usually an [`IdIndex`]. Sparse keys are divided into buckets, which are searched.
 
 use std::ops::Range;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::packed::PackedIntegers;
 use crate::datoms::gallop::{gallop, search};
@@ -11,6 +13,8 @@ use crate::datoms::id_index::{IdIndex, list_matches};
 
 /// The minimum average number of rows in a bucket.
 const BUCKET_ROWS: usize = 2;
+/// Indexing this many rows costs about as much as one binary search.
+const ROWS_PER_SEARCH: usize = 128;
 
 /// An entity id, a reference, a long or an instant.
 pub(crate) trait IntegerKey: Copy {
@@ -67,6 +71,50 @@ enum Layout {
         shift: u32,
         starts: Box<[u16]>,
     },
+}
+
+/// An index that is built once it is worthwhile. A leaf that is evicted after a few lookups never pays for it.
+#[derive(Debug, Default)]
+pub(crate) struct LazyKeyIndex {
+    index: OnceLock<Option<KeyIndex>>,
+    searches: AtomicUsize,
+}
+
+impl LazyKeyIndex {
+    /// The index of `rows` of `column`, for looking up this many `keys`; `None` if the caller should search instead.
+    /// Calls `grown` after building it.
+    #[inline(always)]
+    pub(crate) fn get(
+        &self,
+        column: &PackedIntegers,
+        rows: Range<usize>,
+        keys: usize,
+        grown: impl Fn(),
+    ) -> Option<&KeyIndex> {
+        match self.index.get() {
+            Some(index) => index.as_ref(),
+            None => self.build_if_due(column, rows, keys).inspect(|_| grown()),
+        }
+    }
+
+    /// The index, if it has been built.
+    #[inline]
+    pub(crate) fn built(&self) -> Option<&KeyIndex> {
+        self.index.get()?.as_ref()
+    }
+
+    /// Bytes on the heap.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.built().map_or(0, KeyIndex::heap_bytes)
+    }
+
+    #[cold]
+    fn build_if_due(&self, column: &PackedIntegers, rows: Range<usize>, keys: usize) -> Option<&KeyIndex> {
+        if self.searches.fetch_add(keys, Ordering::Relaxed) + keys <= rows.len().div_ceil(ROWS_PER_SEARCH) {
+            return None;
+        }
+        self.index.get_or_init(|| KeyIndex::new(column, rows)).as_ref()
+    }
 }
 
 impl KeyIndex {

@@ -1,5 +1,5 @@
 //! A leaf: up to 8,192 datoms of one index, as columns. The columns stay packed in memory. Each supports `get` in
-//! O(1), and the integers by which the rows are sorted have a small index.
+//! O(1), and the integers by which the rows are sorted get a small index after a few searches.
 //!
 //! ```text
 //! 4  rows
@@ -23,7 +23,7 @@ use std::sync::OnceLock;
 
 use smallvec::SmallVec;
 
-use super::key_index::KeyIndex;
+use super::key_index::LazyKeyIndex;
 use super::packed::{PADDING, PackedIntegers};
 use super::stream::ValueStream;
 use super::texts::check_codes;
@@ -53,8 +53,8 @@ pub struct Leaf {
     attributes: SmallVec<[AttrStream; 1]>,
     places: RowPlaces,
     /// in EAVT: the index of the entities
-    entities: Option<KeyIndex>,
-    /// the weight without the streams of decimals, which can grow
+    entities: LazyKeyIndex,
+    /// the weight without the key indexes and the streams of decimals, which can grow
     fixed_weight: usize,
     observer: OnceLock<GrowthObserver>,
 }
@@ -66,7 +66,7 @@ struct AttrStream {
     rows: Rows<u32>,
     values: ValueStream,
     /// the index of its entities in AEVT, and of its values in AVET if they are integers
-    keys: Option<KeyIndex>,
+    keys: LazyKeyIndex,
 }
 
 /// Maps a row to its attribute and its position in the attribute's stream.
@@ -210,9 +210,15 @@ impl Leaf {
         }
     }
 
-    /// The approximate current size in memory, in bytes. It grows as decimals are borrowed.
+    /// The approximate current size in memory, in bytes. It grows as keys are looked up and decimals are borrowed.
     #[must_use]
     pub fn weight(&self) -> usize {
+        let indexes = self.attributes.iter().map(|stream| stream.keys.heap_bytes());
+        self.column_weight() + self.entities.heap_bytes() + indexes.sum::<usize>()
+    }
+
+    /// The weight without the key indexes.
+    pub(crate) fn column_weight(&self) -> usize {
         let decimals = self.attributes.iter().filter(|stream| stream.holds_decimals());
         self.fixed_weight + decimals.map(|stream| stream.values.heap_bytes()).sum::<usize>()
     }
@@ -231,17 +237,16 @@ impl Leaf {
     }
 
     fn measure_fixed_weight(&self) -> usize {
-        let index = |keys: &Option<KeyIndex>| keys.as_ref().map_or(0, KeyIndex::heap_bytes);
         let stream = |stream: &AttrStream| {
             let values = if stream.holds_decimals() { 0 } else { stream.values.heap_bytes() };
-            size_of::<AttrStream>() + values + index(&stream.keys)
+            size_of::<AttrStream>() + values
         };
         let places = match &self.places {
             RowPlaces::One | RowPlaces::Runs => 0,
             RowPlaces::Scattered { codes, positions } => codes.heap_bytes() + size_of_val(&**positions),
         };
         let ended = self.ended.as_ref().map_or(0, PackedIntegers::heap_bytes);
-        let columns = self.e.heap_bytes() + self.t.heap_bytes() + ended + index(&self.entities);
+        let columns = self.e.heap_bytes() + self.t.heap_bytes() + ended;
         size_of::<Leaf>() + columns + places + self.attributes.iter().map(stream).sum::<usize>()
     }
 
@@ -264,12 +269,12 @@ impl Leaf {
             (Index::Eavt, 2..) => read_places(&mut reader, &directory, len)?,
             _ => RowPlaces::Runs,
         };
-        let attributes = read_streams(&mut reader, index, &directory, &e)?;
+        let attributes = read_streams(&mut reader, &directory)?;
         if reader.left() != PADDING {
             return Err(damaged("trailing bytes after the columns of a leaf"));
         }
         let ids = directory.iter().map(|(a, _)| *a).collect();
-        let entities = (index == Index::Eavt).then(|| KeyIndex::new(&e, 0..len)).flatten();
+        let entities = LazyKeyIndex::default();
         let observer = OnceLock::new();
         let leaf =
             Leaf { index, len, e, t, ended, ids, attributes, places, entities, fixed_weight: 0, observer };
@@ -277,20 +282,11 @@ impl Leaf {
     }
 }
 
-fn read_streams(
-    reader: &mut Reader<'_>,
-    index: Index,
-    directory: &[(AttrId, usize)],
-    entities: &PackedIntegers,
-) -> Result<SmallVec<[AttrStream; 1]>> {
+fn read_streams(reader: &mut Reader<'_>, directory: &[(AttrId, usize)]) -> Result<SmallVec<[AttrStream; 1]>> {
     let (mut streams, mut first) = (SmallVec::with_capacity(directory.len()), 0);
     for &(_, len) in directory {
         let values = ValueStream::read(reader, len)?;
-        let keys = match index {
-            Index::Eavt => None,
-            Index::Aevt => KeyIndex::new(entities, first..first + len),
-            Index::Avet => values.integers().and_then(|(_, column)| KeyIndex::new(column, 0..len)),
-        };
+        let keys = LazyKeyIndex::default();
         streams.push(AttrStream { rows: first as u32..(first + len) as u32, values, keys });
         first += len;
     }

@@ -53,11 +53,12 @@ impl OwnedRow {
 /// The payload of a leaf of `rows`, which are in index order and at most [`super::MAX_LEAF_ROWS`].
 pub(crate) fn encode_leaf(index: Index, history: bool, rows: &[LeafRow<'_>]) -> Vec<u8> {
     debug_assert!(rows.len() <= super::MAX_LEAF_ROWS);
-    let mut attributes: Vec<u32> = rows.iter().map(|row| row.a).collect();
-    if index == Index::Eavt {
-        attributes.sort_unstable();
+    let mut attributes: Vec<u32> = Vec::new();
+    for run in rows.chunk_by(|x, y| x.a == y.a) {
+        if let Err(at) = attributes.binary_search(&run[0].a) {
+            attributes.insert(at, run[0].a);
+        }
     }
-    attributes.dedup();
     let streams = streams(&attributes, rows);
     let mut out = Vec::with_capacity(rows.len() * 16);
     out.extend_from_slice(&(rows.len() as u32).to_le_bytes());
@@ -91,8 +92,8 @@ fn put_column(out: &mut Vec<u8>, rows: &[LeafRow<'_>], field: impl Fn(&LeafRow<'
 
 fn streams<'a>(attributes: &[u32], rows: &[LeafRow<'a>]) -> Vec<Vec<ValueRef<'a>>> {
     let mut streams = vec![Vec::new(); attributes.len()];
-    for row in rows {
-        streams[code(attributes, row.a)].push(row.v);
+    for run in rows.chunk_by(|x, y| x.a == y.a) {
+        streams[code(attributes, run[0].a)].extend(run.iter().map(|row| row.v));
     }
     streams
 }

@@ -98,7 +98,11 @@ pub(crate) struct CountingPort {
 impl SegmentPort for CountingPort {
     fn get(&self, hashes: &[Hash]) -> Result<Vec<Arc<Segment>>> {
         let found = self.port.get(hashes)?;
-        let bytes: usize = found.iter().map(|segment| segment.weight()).sum();
+        let weight = |segment: &Arc<Segment>| match &**segment {
+            Segment::Leaf(leaf) => leaf.column_weight(),
+            other => other.weight(),
+        };
+        let bytes: usize = found.iter().map(weight).sum();
         self.reads.segments.fetch_add(found.len() as u64, Ordering::Relaxed);
         self.reads.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         Ok(found)

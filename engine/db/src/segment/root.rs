@@ -73,7 +73,7 @@ impl Root {
     /// Seals the root, with the format version that its trees require.
     pub(crate) fn seal(&self, build: Build) -> (Hash, Vec<u8>) {
         let version = if self.symbols_as_keywords { SYMBOLS_VERSION } else { FORMAT_VERSION };
-        envelope::seal_as(version, Kind::Root, build, &self.encode())
+        envelope::seal_as(version, Kind::Root, build, &self.encode(), envelope::Compression::Size)
     }
 
     /// Every segment that it references except the previous root, each with the height of its tree.

@@ -6,13 +6,14 @@
 //!    the stream: packed column | 4, 8 or 16 bytes per row | texts | one value after the other
 //! ```
 //! Booleans, longs, refs and instants are packed; floats 4, doubles 8, uuids 16 bytes; keywords, symbols, strings, uris
-//! and bytes are texts; the others, and streams of several types, are encoded, and decoded once at load. Decimals that
-//! fit in a word are then packed again.
+//! and bytes are texts; the others, and streams of several types, are encoded, and decoded on first use. Decimals that
+//! fit in a word are packed at load instead.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::decimals::PackedDecimals;
+use super::encoded::EncodedValues;
 use super::packed::{PackedIntegers, put_packed};
 use super::selection::Selection;
 use super::texts::{TextPlaces, put_texts};
@@ -31,9 +32,6 @@ const RAW_16: u8 = 3;
 const TEXTS: u8 = 4;
 const VALUES: u8 = 5;
 
-/// The overhead of a reference-counted allocation, in bytes.
-const ALLOCATION_BYTES: usize = 24;
-
 /// A stream in memory. Only encoded values other than small decimals are much larger than they are stored.
 #[derive(Debug)]
 pub(crate) enum ValueStream {
@@ -47,7 +45,7 @@ pub(crate) enum ValueStream {
     Text(ValueType, TextPlaces, Arc<str>),
     Bytes(TextPlaces, Box<[u8]>),
     Decimals(PackedDecimals),
-    Values(Box<[Value]>),
+    Values(EncodedValues),
 }
 
 impl ValueStream {
@@ -73,7 +71,7 @@ impl ValueStream {
             }
             ValueStream::Bytes(places, bytes) => ValueRef::Bytes(&bytes[places.range(i)]),
             ValueStream::Decimals(x) => x.borrow(i, grown),
-            ValueStream::Values(x) => x[i].as_ref(),
+            ValueStream::Values(x) => x.get(i).as_ref(),
         }
     }
 
@@ -81,7 +79,7 @@ impl ValueStream {
     pub(crate) fn value(&self, i: usize) -> Value {
         match self {
             ValueStream::Decimals(x) => x.get(i).to_value(),
-            ValueStream::Values(x) => x[i].clone(),
+            ValueStream::Values(x) => x.get(i).clone(),
             _ => self.get(i, || ()).to_value(),
         }
     }
@@ -172,14 +170,11 @@ impl ValueStream {
             ValueStream::Text(ty, ..) => Some(*ty),
             ValueStream::Bytes(..) => Some(ValueType::Bytes),
             ValueStream::Decimals(_) => Some(ValueType::BigDec),
-            ValueStream::Values(values) => values
-                .first()
-                .map(Value::value_type)
-                .filter(|ty| values.iter().all(|v| v.value_type() == *ty)),
+            ValueStream::Values(values) => values.value_type(),
         }
     }
 
-    /// Bytes on the heap. O(rows) for encoded values.
+    /// Bytes on the heap.
     pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             ValueStream::Boolean(x)
@@ -192,9 +187,7 @@ impl ValueStream {
             ValueStream::Text(_, places, text) => places.heap_bytes() + text.len(),
             ValueStream::Bytes(places, bytes) => places.heap_bytes() + bytes.len(),
             ValueStream::Decimals(decimals) => decimals.heap_bytes(),
-            ValueStream::Values(values) => {
-                size_of_val(&**values) + values.iter().map(owned_bytes).sum::<usize>()
-            }
+            ValueStream::Values(values) => values.heap_bytes(),
         }
     }
 
@@ -214,19 +207,6 @@ impl ValueStream {
             _ => Err(damaged("unknown value stream encoding")),
         }
     }
-}
-
-/// The approximate number of bytes that `value` owns on the heap.
-fn owned_bytes(value: &Value) -> usize {
-    let content = match value.as_ref() {
-        ValueRef::Keyword(x) | ValueRef::Symbol(x) | ValueRef::String(x) | ValueRef::Uri(x) => x.len(),
-        ValueRef::Bytes(x) => x.len(),
-        ValueRef::BigInt(x) => size_of_val(&**x) + x.bits() as usize / 8,
-        ValueRef::BigDec(x) => size_of_val(&**x) + x.as_bigint_and_scale().0.bits() as usize / 8,
-        ValueRef::Tuple(slots) => size_of_val(slots) + slots.iter().flatten().map(owned_bytes).sum::<usize>(),
-        _ => return 0,
-    };
-    ALLOCATION_BYTES + content
 }
 
 fn is_text(ty: ValueType) -> bool {
@@ -269,7 +249,7 @@ fn read_values(reader: &mut Reader<'_>, rows: usize) -> Result<ValueStream> {
     if let Some(decimals) = reader.decimals(rows) {
         return Ok(ValueStream::Decimals(PackedDecimals::new(&decimals)));
     }
-    Ok(ValueStream::Values((0..rows).map(|_| reader.value()).collect::<Result<_>>()?))
+    EncodedValues::read(reader, rows).map(ValueStream::Values)
 }
 
 /// Writes what [`ValueStream::read`] reads.

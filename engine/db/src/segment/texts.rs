@@ -117,7 +117,8 @@ pub(crate) fn check_codes(codes: &PackedIntegers, rows: usize, entries: usize) -
 
 /// Writes what [`TextPlaces::read`] reads. Uses a dictionary, in order of first use, if at least half the rows repeat.
 pub(crate) fn put_texts(out: &mut Vec<u8>, texts: &[&[u8]]) {
-    let mut seen = rustc_hash::FxHashMap::default();
+    let mut seen =
+        rustc_hash::FxHashMap::with_capacity_and_hasher(texts.len() / 2 + 1, rustc_hash::FxBuildHasher);
     let mut entries: Vec<&[u8]> = Vec::new();
     let mut codes = Vec::with_capacity(texts.len());
     for text in texts {
@@ -126,6 +127,9 @@ pub(crate) fn put_texts(out: &mut Vec<u8>, texts: &[&[u8]]) {
             entries.len() as i64 - 1
         });
         codes.push(code);
+        if entries.len() * 2 >= texts.len() {
+            break;
+        }
     }
     if entries.len() * 2 >= texts.len() {
         out.push(0);

@@ -22,6 +22,7 @@ use crate::Result;
 use crate::attribute_columns::Window;
 use crate::datoms::codec::{Reader, damaged, put_varint};
 use crate::datoms::gallop::{gallop, search, seek};
+use crate::datoms::id::EntityId;
 use crate::datoms::order::Index;
 use crate::datoms::range::{Key, Range};
 
@@ -38,6 +39,8 @@ struct RememberedLeaf {
     uses: AtomicU32,
     /// the port's epoch at that request
     epoch: AtomicU32,
+    /// the low bits of the last entity for which another leaf was loaded instead
+    bypassed: AtomicU32,
 }
 
 /// At least one in this many uses of a leaf goes through the port, so that a cache knows that the leaf is in use.
@@ -325,6 +328,20 @@ impl Tree {
     pub fn leaf(&self, at: usize) -> Result<Arc<Leaf>> {
         let epoch = self.port().epoch();
         self.directory.leaves[at].known(epoch).map_or_else(|| self.request(at, epoch), Ok)
+    }
+
+    /// True if this tree has read leaf `at`, and the leaf is still in memory.
+    pub(crate) fn is_resident(&self, at: usize) -> bool {
+        let known = &self.directory.leaves[at];
+        known.remade.is_some() || known.leaf.read().unwrap_or_else(PoisonError::into_inner).strong_count() > 0
+    }
+
+    /// Whether to load another leaf for entity `e` instead of leaf `at`, which is not resident. True if the cache has
+    /// evicted it, but not twice in a row for one entity, whose other attributes are all in this leaf.
+    pub(crate) fn bypass(&self, at: usize, e: EntityId) -> bool {
+        let known = &self.directory.leaves[at];
+        let was_read = !known.leaf.read().unwrap_or_else(PoisonError::into_inner).ptr_eq(&Weak::new());
+        was_read && known.bypassed.swap(e.0 as u32, Ordering::Relaxed) != e.0 as u32
     }
 
     #[cold]

@@ -218,6 +218,10 @@ impl SegmentSink for RecordingSink<'_> {
         self.into.put(hash, stored).inspect(|()| happened(Event::Written, 1))
     }
 
+    fn is_local(&self) -> bool {
+        self.into.is_local()
+    }
+
     fn flush(&mut self) -> Result<()> {
         self.into.flush()
     }

@@ -11,8 +11,9 @@ fn excise(db: &Db, targets: &[String]) -> Db {
 /// Segments below the root whose decoded bytes have `word` in them.
 fn with_word(base: &Base, port: &MemoryPort, word: &str) -> Vec<Kind> {
     let reachable = base.reachable().unwrap();
-    let stored = port.all().into_iter().filter(|(hash, _)| reachable.contains(hash));
-    let opened = stored.map(|(hash, stored)| envelope::open(&hash, &stored).unwrap());
+    let all = port.all();
+    let stored = all.iter().filter(|(hash, _)| reachable.contains(hash));
+    let opened = stored.map(|(hash, stored)| envelope::open(hash, stored).unwrap());
     let has = |payload: &[u8]| payload.windows(word.len()).any(|bytes| bytes == word.as_bytes());
     opened.filter(|opened| has(&opened.payload)).map(|opened| opened.kind).collect()
 }

@@ -236,13 +236,13 @@ impl<'a> TreeSource<'a> {
         numbers: &mut Vec<u32>,
         buffer: &'b mut Vec<u32>,
     ) -> Selection<'b> {
-        let first = some.start as u32;
+        let (first, count) = (some.start as u32, some.len());
         let (sorted, unsigned, signed): (_, &[u64], &[i64]) = match keys {
-            LookupKeys::Entities(keys) => (leaf.sorted_entities(self.a), keys, &[]),
+            LookupKeys::Entities(keys) => (leaf.sorted_entities(self.a, count), keys, &[]),
             LookupKeys::Values(values) => match &**values {
-                Column::Ref(keys) => (leaf.sorted_values(self.a, ValueType::Ref), keys, &[]),
-                Column::Long(keys) => (leaf.sorted_values(self.a, ValueType::Long), &[], keys),
-                Column::Instant(keys) => (leaf.sorted_values(self.a, ValueType::Instant), &[], keys),
+                Column::Ref(keys) => (leaf.sorted_values(self.a, ValueType::Ref, count), keys, &[]),
+                Column::Long(keys) => (leaf.sorted_values(self.a, ValueType::Long, count), &[], keys),
+                Column::Instant(keys) => (leaf.sorted_values(self.a, ValueType::Instant, count), &[], keys),
                 _ => (None, &[], &[]),
             },
         };

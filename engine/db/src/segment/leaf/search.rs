@@ -145,13 +145,15 @@ impl Leaf {
     fn candidates(&self, boundary: &Boundary<'_>) -> (Rows<usize>, bool) {
         let Boundary { e, a, v, .. } = *boundary;
         if self.index == Index::Eavt {
-            let (Some(e), Some(index)) = (e, &self.entities) else { return (0..self.len, e.is_none()) };
+            let Some(e) = e else { return (0..self.len, true) };
+            let index = self.entities.get(&self.e, 0..self.len, 1, || self.report_growth());
+            let Some(index) = index else { return (0..self.len, false) };
             let rows = SortedKeys { index, column: &self.e, first_row: 0 }.rows(e);
             return a.map_or((rows.clone(), true), |a| (self.rows_with(AttrId(a), rows), v.is_none()));
         }
         let Some(a) = a.map(AttrId) else { return (0..self.len, true) };
         let (rows, all_match) = match (self.index, e, v) {
-            (Index::Aevt, Some(e), _) => (self.sorted_entities(a).map(|keys| keys.rows(e)), v.is_none()),
+            (Index::Aevt, Some(e), _) => (self.sorted_entities(a, 1).map(|keys| keys.rows(e)), v.is_none()),
             (Index::Avet, _, Some(v)) => (self.integer_rows(a, v), e.is_none()),
             _ => return (self.attr_rows(a), true),
         };
@@ -175,22 +177,24 @@ impl Leaf {
             ValueRef::Ref(x) => x.0.signed(),
             _ => return None,
         };
-        Some(self.sorted_values(a, v.value_type())?.rows(key))
+        Some(self.sorted_values(a, v.value_type(), 1)?.rows(key))
     }
 
-    /// The entities of `a` in a leaf of AEVT.
+    /// The entities of `a` in a leaf of AEVT, unless this many `keys` do not justify their index yet.
     #[inline]
-    pub(crate) fn sorted_entities(&self, a: AttrId) -> Option<SortedKeys<'_>> {
+    pub(crate) fn sorted_entities(&self, a: AttrId, keys: usize) -> Option<SortedKeys<'_>> {
         let stream = self.stream(a).filter(|_| self.index == Index::Aevt)?;
-        Some(SortedKeys { index: stream.keys.as_ref()?, column: &self.e, first_row: stream.rows().start })
+        let index = stream.keys.get(&self.e, stream.rows(), keys, || self.report_growth())?;
+        Some(SortedKeys { index, column: &self.e, first_row: stream.rows().start })
     }
 
-    /// The values of `a` in a leaf of AVET, if they are integers of type `ty`.
+    /// The same for the values of `a` in a leaf of AVET, if they are integers of type `ty`.
     #[inline]
-    pub(crate) fn sorted_values(&self, a: AttrId, ty: ValueType) -> Option<SortedKeys<'_>> {
+    pub(crate) fn sorted_values(&self, a: AttrId, ty: ValueType, keys: usize) -> Option<SortedKeys<'_>> {
         let stream = self.stream(a).filter(|_| self.index == Index::Avet)?;
         let (_, column) = stream.values.integers().filter(|(own, _)| *own == ty)?;
-        Some(SortedKeys { index: stream.keys.as_ref()?, column, first_row: stream.rows().start })
+        let index = stream.keys.get(column, 0..stream.rows.len(), keys, || self.report_growth())?;
+        Some(SortedKeys { index, column, first_row: stream.rows().start })
     }
 
     #[inline(always)]
@@ -206,7 +210,8 @@ impl Leaf {
     pub(crate) fn preload(leaves: &[Arc<Leaf>], a: AttrId, keys: &[i64; LEAF_GROUP]) {
         let (mut found, mut bits) = ([None; LEAF_GROUP], 0);
         for ((leaf, key), found) in leaves.iter().zip(keys).zip(&mut found) {
-            let Some(stream @ AttrStream { keys: Some(index), .. }) = leaf.stream(a) else { continue };
+            let Some(stream) = leaf.stream(a) else { continue };
+            let Some(index) = stream.keys.built() else { continue };
             let column = match stream.values.integers() {
                 Some((_, values)) if leaf.index == Index::Avet => values,
                 _ => &leaf.e,

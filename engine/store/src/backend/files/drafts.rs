@@ -87,6 +87,10 @@ impl SegmentSink for Drafts<'_> {
         self.add(self.files.segment(&hash), true, stored)
     }
 
+    fn is_local(&self) -> bool {
+        true
+    }
+
     fn flush(&mut self) -> Result<()> {
         self.settle().map_err(|error| trouble(self.files.dir(), &error))
     }
