@@ -98,6 +98,10 @@ impl SegmentSink for JobSink<'_, '_> {
         Ok(())
     }
 
+    fn is_local(&self) -> bool {
+        self.batch.sink.is_local()
+    }
+
     fn pace(&self) -> Pace {
         Pace::new(annals_transport::process::runtime::give_way)
     }
