@@ -5,6 +5,8 @@ mod drafts;
 mod mounts;
 mod shared;
 mod sync;
+#[cfg(target_os = "linux")]
+mod watch;
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -33,6 +35,8 @@ pub struct Files {
     /// not be recreated
     expected: AtomicBool,
     owner: Owner,
+    #[cfg(target_os = "linux")]
+    watches: std::sync::Mutex<watch::Watches>,
 }
 
 /// Who may repair a directory.
@@ -54,12 +58,7 @@ impl Files {
     /// # Errors
     /// `FORMAT_UNSUPPORTED` for a store of another format, `STORAGE`.
     pub fn open(dir: &Path) -> Result<Files> {
-        let files = Files {
-            dir: dir.to_path_buf(),
-            next: AtomicU64::new(0),
-            expected: AtomicBool::new(false),
-            owner: Owner::Nobody,
-        };
+        let files = Files::new(dir, Owner::Nobody, 0);
         files.is_there()?;
         Ok(files)
     }
@@ -77,6 +76,17 @@ impl Files {
     /// Opens a directory as a copy destination. It is not recreated if it disappears later.
     pub(crate) fn open_copy(dir: &Path) -> Result<Files> {
         Ok(Files { owner: Owner::Copier, ..Files::open(dir)? })
+    }
+
+    fn new(dir: &Path, owner: Owner, first_draft: u64) -> Files {
+        Files {
+            dir: dir.to_path_buf(),
+            next: AtomicU64::new(first_draft),
+            expected: AtomicBool::new(false),
+            owner,
+            #[cfg(target_os = "linux")]
+            watches: std::sync::Mutex::default(),
+        }
     }
 
     fn make_there(&self) -> Result<()> {
@@ -271,7 +281,7 @@ impl Backend for Files {
                 let (name, kind) = entry
                     .and_then(|entry| Ok((entry.file_name(), entry.file_type()?)))
                     .map_err(|error| trouble(&path, &error))?;
-                let name = format!("{within}{}", name.to_string_lossy());
+                let name = [within.as_str(), &name.to_string_lossy()].concat();
                 if kind.is_dir() { folders.push(name + "/") } else { names.push(name) }
             }
         }

@@ -22,6 +22,11 @@ pub(crate) trait SharedBackend: Backend {
         Ok(self.get(&[name.to_owned()])?.pop().flatten().is_some())
     }
 
+    /// False if it is known, without a listing, that no name in the directory of `file` sorts after it.
+    fn may_have_after(&self, _file: &str) -> bool {
+        true
+    }
+
     /// Atomically creates a file unless it exists, and returns its content. If that equals `bytes`, the file is durable.
     /// After an error, the file may have been created, or may still be.
     fn create_or_get(&self, name: &str, bytes: &Bytes) -> Result<Bytes>;

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -23,8 +22,7 @@ impl Files {
     /// Opens the directory of a standalone store without reading it.
     pub(crate) fn standalone(dir: &Path) -> Files {
         // A frozen process must not find another's temporary file under the name of its own, which was collected.
-        let next = AtomicU64::new(Uuid::new_v4().as_u64_pair().1);
-        Files { dir: dir.to_path_buf(), next, expected: AtomicBool::new(false), owner: Owner::Standalone }
+        Files::new(dir, Owner::Standalone, Uuid::new_v4().as_u64_pair().1)
     }
 
     /// Returns false if the file exists, or if the temporary file was collected while this process was frozen.
@@ -53,6 +51,14 @@ impl SharedBackend for Files {
 
     fn contains(&self, name: &str) -> Result<bool> {
         Ok(self.about(&self.dir.join(name))?.is_some())
+    }
+
+    #[cfg(target_os = "linux")]
+    fn may_have_after(&self, file: &str) -> bool {
+        let (Some((folder, name)), Ok(mut watches)) = (file.rsplit_once('/'), self.watches.lock()) else {
+            return true;
+        };
+        watches.may_have_after(&self.dir.join(folder), name)
     }
 
     fn create_or_get(&self, name: &str, bytes: &Bytes) -> Result<Bytes> {

@@ -1,8 +1,9 @@
 //! Keeps a writer from committing at the position of an entry that is missing. It cannot tell that position from the end
 //! of the log unless a listing shows a later entry.
 //!
-//! A directory is listed before each write. In a bucket that would cost a round trip, so the listing that confirms the
-//! write serves, and a writer that finds its entry in a gap removes it without acknowledging it.
+//! A directory is listed before each write, unless the backend knows that it has no later entry. In a bucket that would
+//! cost a round trip, so the listing that confirms the write serves, and a writer that finds its entry in a gap removes
+//! it without acknowledging it.
 
 use annals_edn::Error;
 use bytes::Bytes;
@@ -18,7 +19,9 @@ impl Log {
     pub(super) fn catch_up_with_listed(&mut self) -> Result<bool> {
         let backend = self.files.backend();
         if !self.files.store.policy.is_remote && backend.can_lose_files() {
-            if backend.contains(&self.files.entry(self.tip.position + 1))? {
+            if !backend.may_have_after(&self.files.entry(self.tip.position))
+                || backend.contains(&self.files.entry(self.tip.position + 1))?
+            {
                 return Ok(false);
             }
             self.last_listed = self.files.entry_positions()?.last().copied().unwrap_or(0);

@@ -211,6 +211,18 @@ fn a_running_writer_does_not_fill_a_gap() {
 }
 
 #[test]
+fn a_writer_that_watches_its_directory_does_not_fill_a_gap() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut stale = shop(&open(dir.path()), &[]);
+    (3..=70).for_each(|position| commit(&mut stale, &note(&position.to_string())));
+    let mut other = open(dir.path()).log("shop").unwrap();
+    ["a", "b", "c"].iter().for_each(|text| commit(&mut other, &note(text)));
+    (71..=72).for_each(|position| fs::remove_file(entry(&dir, position)).unwrap());
+    assert!(append_error(&mut stale).message().ends_with("071 is missing"));
+    assert!(!entry(&dir, 71).exists());
+}
+
+#[test]
 fn lost_entries_are_written_again_from_a_backup_that_has_their_transactions() {
     let whole = tempfile::tempdir().unwrap();
     let mut log = shop(&open(whole.path()), &["a", "b", "c"]);
