@@ -82,7 +82,12 @@ func main() {
 	}
 	fmt.Println(header)
 	selected := regexp.MustCompile(*only)
-	for _, s := range []schema{ledger, wholesale, ycsb} {
+	if selected.MatchString("floor") {
+		for _, count := range strings.Split(*clients, ",") {
+			measureFloor(must(strconv.Atoi(count)))
+		}
+	}
+	for _, s := range []schema{ledger, wholesale, ycsb, tickets} {
 		s.workloads = slices.DeleteFunc(s.workloads, func(w workload) bool { return !selected.MatchString(s.name + "/" + w.name) })
 		if len(s.workloads) > 0 {
 			s.run()
