@@ -55,10 +55,15 @@ impl FoldChanges {
         let (layer, events) = (&held.layer, held.layer.events());
         let new = layer.end_at(known.t)..layer.end_at(t);
         let room = layer.tuning.tail - known.run.as_ref().map_or(0, |run| run.len());
-        let levels = layer.sorted_runs(self.index, held.end);
-        let recent = levels.runs().filter(|run| layer.t_offset + u64::from(run.t_max) > known.t);
-        let positions = recent.flat_map(|run| &run.positions[run.rows_of(events, self.a)]).copied();
-        let positions: Vec<u32> = positions.filter(|at| new.contains(at)).take(room + 1).collect();
+        let positions: Vec<u32> = if new.len() <= layer.tuning.tail / 8 {
+            // This is cheaper than having them sorted.
+            new.filter(|at| events[*at as usize].a() == self.a).collect()
+        } else {
+            let levels = layer.sorted_runs(self.index, held.end);
+            let recent = levels.runs().filter(|run| layer.t_offset + u64::from(run.t_max) > known.t);
+            let positions = recent.flat_map(|run| &run.positions[run.rows_of(events, self.a)]).copied();
+            positions.filter(|at| new.contains(at)).take(room + 1).collect()
+        };
         if positions.len() > room {
             return Collected { t: known.t, run: known.run.clone(), is_full: true };
         }

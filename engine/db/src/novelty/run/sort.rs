@@ -1,6 +1,7 @@
 //! Creates runs by sorting events or by merging two runs, each together with its net run.
 
 use std::cmp::Ordering;
+use std::hint::black_box;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
@@ -120,7 +121,16 @@ impl Rows {
         let mut rows = Rows { positions: Vec::with_capacity(length), marks: Vec::with_capacity(length) };
         let of_large = |row: usize| &events[large.positions[row] as usize];
         let (mut from, mut repeats, mean_gap) = (0, Vec::new(), length / small.len().max(1));
-        for (&at, &mark) in small.positions.iter().zip(&small.marks) {
+        for (row, (&at, &mark)) in small.positions.iter().zip(&small.marks).enumerate() {
+            if row % BLOCK == 0 && small.len() > UNFENCED {
+                // The cache misses of independent reads overlap.
+                black_box(
+                    small.positions[row..]
+                        .iter()
+                        .take(BLOCK)
+                        .fold(0, |bits, at| bits ^ events[*at as usize].e),
+                );
+            }
             let event = &events[at as usize];
             let is_before = |row| whole_order(large.index, of_large(row), event) == Ordering::Less;
             if from < large.len() && is_before(from) {
