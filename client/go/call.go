@@ -15,8 +15,6 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-
-	"annals.example/annals/internal/pb"
 )
 
 // silenceLimit is how long an endless stream may be silent. The server sends something every 10 seconds.
@@ -55,10 +53,6 @@ func (p *pool) call(ctx context.Context, timeout time.Duration, method string, s
 // unary sends an idempotent request until it gets a response or a permanent error.
 func (c *call) unary(request, response proto.Message) error {
 	c.startWait()
-	switch request.(type) {
-	case *pb.TransactRequest, *pb.PullRequest, *pb.EntityRequest:
-		c.short = request
-	}
 	for {
 		authorized, err := c.authorize(c.ctx)
 		if err != nil {
@@ -72,6 +66,17 @@ func (c *call) unary(request, response proto.Message) error {
 			return err
 		}
 	}
+}
+
+// pull is unary for a request whose response is probably as large as the last one with this pattern.
+func (c *call) pull(pattern string, request, response proto.Message) error {
+	record := c.pool.shortQueries.find(pattern)
+	if record.isShort() {
+		c.short = request
+	}
+	err := c.unary(request, response)
+	record.set(err == nil && proto.Size(response) <= maxShortQueryBytes)
+	return err
 }
 
 func (c *call) invoke(ctx context.Context, request, response proto.Message) (sent bool, err error) {

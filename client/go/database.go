@@ -146,7 +146,7 @@ func (db *Database) Pull(ctx context.Context, pattern string, entity, dest any) 
 	return db.readEntity(entity, dest, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
 		request := &pb.PullRequest{Database: value, Pattern: pattern, EntityRefs: refs, AnswerBytes: maxMessageBytes}
 		response := &pb.PullResponse{}
-		return response, db.call(ctx, "QueryService/Pull", texts{"pattern": pattern}).unary(request, response)
+		return response, db.call(ctx, "QueryService/Pull", texts{"pattern": pattern}).pull(pattern, request, response)
 	})
 }
 
@@ -155,7 +155,7 @@ func (db *Database) Entity(ctx context.Context, entity, dest any) error {
 	return db.readEntity(entity, dest, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
 		request := &pb.EntityRequest{Database: value, EntityRefs: refs, AnswerBytes: maxMessageBytes}
 		response := &pb.EntityResponse{}
-		return response, db.call(ctx, "QueryService/Entity", nil).unary(request, response)
+		return response, db.call(ctx, "QueryService/Entity", nil).pull("[*]", request, response)
 	})
 }
 

@@ -25,8 +25,10 @@ const (
 	unsupportedPause   = time.Minute     // until an older server is asked again
 	maxSharedBytes     = 16 << 10        // of one request
 	maxShortQueryBytes = 64 << 10
-	maxShortQueryTime  = 2 * time.Millisecond // a slower query is worth balancing separately
 )
+
+// maxShortQueryTime is the server time beyond which a query is worth balancing separately.
+var maxShortQueryTime = 500 * time.Microsecond
 
 // WithoutMultiplexing makes every call a separate gRPC call, for a proxy that routes or limits calls by method. By
 // default, a busy client sends its short reads and small transactions on one stream per endpoint.
@@ -100,10 +102,10 @@ func (c *call) multiplex(ctx context.Context) *replay {
 	outcome, err := stream.call(ctx, left, message)
 	switch {
 	case err != nil:
-		return &replay{err: status.FromContextError(err).Err()}
-	case outcome == nil:
+		return &replay{err: err}
+	case outcome == nil || outcome.Declined:
 		return nil
-	case outcome.SendSeparately:
+	case outcome.TooLarge:
 		c.maybeApplied = true
 		return nil
 	case len(outcome.Status) == 0:
@@ -135,7 +137,7 @@ func (r *replay) RecvMsg(message any) error {
 	return proto.Unmarshal(next, message.(proto.Message))
 }
 
-// shortQueries has hashes of the queries whose latest run was fast and had a small result.
+// shortQueries has hashes of the queries and pull patterns whose latest run was short.
 type shortQueries [1024]atomic.Uint64
 
 var querySeed = maphash.MakeSeed()
@@ -146,11 +148,11 @@ type queryRecord struct {
 	hash uint64
 }
 
-func (s *shortQueries) find(query *pb.QueryRequest) queryRecord {
-	if query == nil {
+func (s *shortQueries) find(text string) queryRecord {
+	if text == "" {
 		return queryRecord{}
 	}
-	hash := maphash.String(querySeed, query.Query)
+	hash := maphash.String(querySeed, text)
 	return queryRecord{&s[hash%uint64(len(s))], hash}
 }
 

@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -16,6 +17,9 @@ import (
 
 	"annals.example/annals/internal/pb"
 )
+
+// The server under test is not optimized.
+func init() { maxShortQueryTime = time.Second }
 
 // MultiplexedCalls returns the number of calls on the latest shared stream.
 func MultiplexedCalls(db *Database) (calls uint64) {
@@ -78,7 +82,8 @@ func TestASharedStreamReportsWhetherATransactionMayHaveCommitted(t *testing.T) {
 	}{
 		{outcome: &pb.MultiplexedOutcome{Responses: [][]byte{committed}}},
 		{outcome: &pb.MultiplexedOutcome{Status: conflict}, want: TxConflict},
-		{outcome: &pb.MultiplexedOutcome{SendSeparately: true}, want: UnknownOutcome},
+		{outcome: &pb.MultiplexedOutcome{TooLarge: true}, want: UnknownOutcome},
+		{outcome: &pb.MultiplexedOutcome{Declined: true}, want: RoleMissing},
 		{end: brokenStatus, want: UnknownOutcome},
 		{want: RoleMissing},
 	} {
@@ -119,7 +124,7 @@ func TestNoCallIsSentOnASharedStreamToAnOlderServer(t *testing.T) {
 func TestASharedStreamCarriesNoCallWithOtherHeaders(t *testing.T) {
 	db, served := sharing(t, func(stream grpc.ServerStream, call *pb.MultiplexedCall) (err error) {
 		for request := (&pb.MultiplexRequest{Calls: []*pb.MultiplexedCall{call}}); err == nil; err = stream.RecvMsg(request) {
-			_ = stream.SendMsg(&pb.MultiplexResponse{Outcomes: []*pb.MultiplexedOutcome{{Number: request.Calls[0].Number, SendSeparately: true}}})
+			_ = stream.SendMsg(&pb.MultiplexResponse{Outcomes: []*pb.MultiplexedOutcome{{Number: request.Calls[0].Number, TooLarge: true}}})
 		}
 		return nil
 	})

@@ -60,7 +60,7 @@ func (db *Database) readRows(ctx context.Context, build func(*pb.ReadLevel) (row
 			return receipt{}, err
 		}
 		*r = Rows{call: db.call(ctx, "QueryService/Read", request.sources), request: request.message, options: request.options}
-		if r.record = db.client.pool.shortQueries.find(r.request.GetQuery()); r.record.isShort() {
+		if r.record = db.client.pool.shortQueries.find(r.request.GetQuery().GetQuery()); r.record.isShort() {
 			r.call.short = r.request
 		}
 		if db.tx != nil {

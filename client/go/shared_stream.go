@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"annals.example/annals/internal/pb"
 )
@@ -19,6 +21,9 @@ const (
 	maxBatchBytes   = 128 << 10 // a message takes no more calls beyond this size
 	callBytes       = 200       // the most that a call adds to its request
 )
+
+// lostOutcome stands for the outcome of a call whose stream has failed.
+var lostOutcome = &pb.MultiplexedOutcome{}
 
 // A sharedStream is one Multiplex call. It takes calls from the server's first response until it is retired.
 type sharedStream struct {
@@ -39,7 +44,7 @@ func newSharedStream(authorization string) *sharedStream {
 	}
 }
 
-// call returns the outcome of a call, nil if it has not started, or the error of a context that has ended.
+// call returns the outcome of a call, nil if it has not started, or a gRPC status.
 func (s *sharedStream) call(ctx context.Context, timeout time.Duration, message *pb.MultiplexedCall) (_ *pb.MultiplexedOutcome, err error) {
 	var done chan *pb.MultiplexedOutcome
 	s.update(func() {
@@ -56,6 +61,9 @@ func (s *sharedStream) call(ctx context.Context, timeout time.Duration, message 
 	defer timer.Stop()
 	select {
 	case outcome := <-done:
+		if outcome == lostOutcome {
+			return nil, status.Error(codes.Unavailable, "the shared stream ended early")
+		}
 		return outcome, nil
 	case <-timer.C:
 		err = context.DeadlineExceeded
@@ -66,7 +74,7 @@ func (s *sharedStream) call(ctx context.Context, timeout time.Duration, message 
 		delete(s.waiting, message.Number)
 		s.cancelled = append(s.cancelled, message.Number)
 	})
-	return nil, err
+	return nil, status.FromContextError(err).Err()
 }
 
 func (s *sharedStream) retire() { s.update(func() { s.retired = true }) }
@@ -89,9 +97,9 @@ func (s *sharedStream) run(connection *grpc.ClientConn) (err error) {
 	defer cancel()
 	defer time.AfterFunc(sharedLifetime, s.retire).Stop()
 	defer s.update(func() {
-		for _, done := range s.waiting {
-			if err != io.EOF {
-				done <- &pb.MultiplexedOutcome{SendSeparately: true}
+		for number, done := range s.waiting {
+			if isSent := len(s.unsent) == 0 || number < s.unsent[0].Number; isSent && err != io.EOF {
+				done <- lostOutcome
 			}
 			close(done)
 		}

@@ -66,6 +66,7 @@ func (db *Database) TransactWithID(ctx context.Context, id uuid.UUID, forms ...a
 func (db *Database) commit(call *call, id uuid.UUID, data *pb.TransactionData) (*Report, error) {
 	request := &pb.TransactRequest{Database: db.name, TxId: id[:], Data: data, OmitDatoms: db.omitDatoms, AnswerBytes: maxMessageBytes}
 	var response pb.TransactResponse
+	call.short = request
 	if err := call.unary(request, &response); err != nil {
 		return nil, call.outcome(err, id)
 	}

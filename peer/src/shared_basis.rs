@@ -2,12 +2,19 @@
 //!
 //! A read joins only a request that has not been sent yet, so the response covers every commit that preceded the read.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use annals_wire::v1::SyncResponse;
+use futures_util::future::maybe_done;
 use tokio::sync::OnceCell;
+use tokio::time::Instant;
 
 use crate::Result;
+
+/// How long a request takes further callers.
+const MAX_AGE: Duration = Duration::from_millis(2);
 
 /// The newest request, until it is sent.
 #[derive(Default)]
@@ -16,7 +23,10 @@ pub(crate) struct SharedBasis(Mutex<Option<Arc<Unsent>>>);
 struct Unsent {
     endpoint: String,
     database: String,
-    response: OnceCell<SyncResponse>,
+    /// `None` after an error, which may be due to the deadline of its sender.
+    response: OnceCell<Option<SyncResponse>>,
+    /// When it stops taking callers, because the future of its sender may no longer be polled.
+    until: Instant,
 }
 
 impl SharedBasis {
@@ -28,22 +38,31 @@ impl SharedBasis {
         send: impl Future<Output = Result<SyncResponse>>,
     ) -> Result<SyncResponse> {
         let request = self.join(endpoint, database);
-        let response = request.response.get_or_try_init(|| async {
+        let mut send = pin!(maybe_done(send));
+        let shared = request.response.get_or_init(|| async {
             tokio::task::yield_now().await;
             self.newest().take_if(|newest| Arc::ptr_eq(newest, &request));
-            send.await
+            send.as_mut().await;
+            send.as_mut().output_mut().and_then(|response| response.clone().ok())
         });
-        response.await.cloned()
+        if let Some(response) = shared.await {
+            return Ok(response.clone());
+        }
+        send.as_mut().await;
+        send.take_output().expect("it has completed")
     }
 
     fn join(&self, endpoint: &str, database: &str) -> Arc<Unsent> {
         let mut newest = self.newest();
-        newest.take_if(|other| other.endpoint != endpoint || other.database != database);
+        newest.take_if(|other| {
+            other.endpoint != endpoint || other.database != database || other.until < Instant::now()
+        });
         let create = || {
             Arc::new(Unsent {
                 endpoint: endpoint.into(),
                 database: database.into(),
                 response: OnceCell::new(),
+                until: Instant::now() + MAX_AGE,
             })
         };
         newest.get_or_insert_with(create).clone()
@@ -58,7 +77,7 @@ impl SharedBasis {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_unsent_requests_for_the_same_database_are_shared() {
         let shared = SharedBasis::default();
         let at = async |t| Ok(SyncResponse { t, ..SyncResponse::default() });

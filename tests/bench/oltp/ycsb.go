@@ -21,6 +21,7 @@ var records = table{"record", "id f0 f1 f2 f3 f4 f5 f6 f7 f8 f9", loadedRecords,
 }}
 
 // ycsb has the six core mixes of the Yahoo! Cloud Serving Benchmark, on records of ten fields with 100 bytes each.
+// In D, a client reads its own latest record.
 var ycsb = schema{
 	name:   "ycsb",
 	tables: []table{records},

@@ -97,7 +97,8 @@ async fn large_results_and_other_methods_need_separate_calls() {
     for method in
         ["QueryService/Query", "QueryService/None", "MultiplexService/Multiplex", "AdminService/Status"]
     {
-        let expected = MultiplexedOutcome { send_separately: true, ..Default::default() };
+        let too_large = method == "QueryService/Query";
+        let expected = MultiplexedOutcome { too_large, declined: !too_large, ..Default::default() };
         assert_eq!(shared.call(call(method, &flood())).await, expected, "{method}");
     }
     assert_eq!(stand.dropped_work.load(Ordering::SeqCst), 1);
@@ -111,7 +112,7 @@ async fn the_streams_of_a_connection_share_one_limit_and_release_it() {
     let (mut first, mut second) = (Shared::open(channel.clone()).await, Shared::open(channel).await);
     first.block().await;
     second.block().await;
-    assert!(first.call(pull("")).await.send_separately);
+    assert!(first.call(pull("")).await.declined);
     first.cancel(1);
     dropped(1).await;
     assert_eq!(first.call(pull("")).await.responses.len(), 1);
@@ -129,4 +130,15 @@ async fn a_drain_rejects_new_calls_and_ends_the_stream_after_the_running_ones() 
     assert_eq!(from_status(&decode_status(shared.call(pull("")).await.status)).code(), Code::Draining);
     shared.cancel(1);
     assert_eq!(shared.receive().await, Ok(None));
+}
+
+#[tokio::test]
+async fn running_calls_reach_their_deadlines_while_the_client_does_not_read() {
+    let limits = Limits { stream_stall_timeout: 10 * TIMEOUT, ..Limits::clients() };
+    let stand = Stand::configured(limits, 1 << 20, |server| server).await;
+    let shared = Shared::open(stand.reader()).await;
+    shared.send(MultiplexedCall { timeout_ms: 1000, ..pull("wait") });
+    let large = pull(&"x".repeat(100_000));
+    (1..100).for_each(|number| shared.send(MultiplexedCall { number, ..large.clone() }));
+    until(|| stand.dropped_work.load(Ordering::SeqCst), |dropped| *dropped == 1).await;
 }

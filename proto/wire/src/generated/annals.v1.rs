@@ -8144,10 +8144,14 @@ pub struct MultiplexedOutcome {
     /// If the call failed, the encoded google.rpc.Status that it would have in `grpc-status-details-bin`.
     #[prost(bytes = "bytes", tag = "3")]
     pub status: ::prost::bytes::Bytes,
-    /// If true, there is no result, and the call must be repeated outside the stream. It may have taken effect. This is
-    /// the outcome of other methods, of responses above 128 KiB, and beyond 128 running calls on a connection.
+    /// The call has not started, and must be sent outside the stream. It has another method, or the connection already has
+    /// 128 multiplexed calls.
     #[prost(bool, tag = "4")]
-    pub send_separately: bool,
+    pub declined: bool,
+    /// The responses exceed 128 KiB or the free buffer space, and were discarded. The call may have taken effect. Repeat it
+    /// outside the stream.
+    #[prost(bool, tag = "5")]
+    pub too_large: bool,
 }
 /// Generated client implementations.
 #[cfg(feature = "grpc")]
@@ -8232,7 +8236,7 @@ pub mod multiplex_service_client {
             self
         }
         /// Runs independent calls, each exactly as if it had been sent separately with the credential of this one. Outcomes
-        /// are returned as they become known, in any order. A request message must not exceed 256 KiB.
+        /// are returned as they become known, in any order. A request message may have 256 KiB and 1,024 calls.
         ///
         /// The first response is empty and is sent at once. A client that waits for it knows that the server and all proxies
         /// support the stream. Replace the stream every few seconds, so that load stays balanced. If it ends with OK, the
@@ -8278,7 +8282,7 @@ pub mod multiplex_service_server {
     #[async_trait]
     pub trait MultiplexService: std::marker::Send + std::marker::Sync + 'static {
         /// Runs independent calls, each exactly as if it had been sent separately with the credential of this one. Outcomes
-        /// are returned as they become known, in any order. A request message must not exceed 256 KiB.
+        /// are returned as they become known, in any order. A request message may have 256 KiB and 1,024 calls.
         ///
         /// The first response is empty and is sent at once. A client that waits for it knows that the server and all proxies
         /// support the stream. Replace the stream every few seconds, so that load stays balanced. If it ends with OK, the

@@ -1,5 +1,6 @@
 create table account (id bigint primary key, owner text, balance bigint check (balance >= 0));
 create table transfer (id uuid primary key, source bigint, target bigint, amount bigint);
+-- For the statement of an account. Annals indexes every reference.
 create index on transfer (source);
 create index on transfer (target);
 

@@ -1,9 +1,10 @@
 //! `annals.v1.MultiplexService`: many short calls on one stream.
 //!
 //! Each call becomes a request of the same connection, and passes through all middleware. It is therefore authenticated,
-//! limited, traced, counted and audited like any other. The calls run in the task of the stream, and end with it.
+//! limited, traced, counted and audited like any other. The calls of a stream run in one task, and end with it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
+use std::pin::pin;
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
@@ -18,8 +19,9 @@ use futures_util::{FutureExt, StreamExt};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
 use http_body_util::{BodyExt, Full};
-use tokio::sync::OwnedSemaphorePermit;
-use tokio_util::sync::WaitForCancellationFutureOwned;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 use tonic::{Status, Streaming};
 use tower::Service;
@@ -34,6 +36,8 @@ use crate::server::unreadable_request;
 
 /// The maximum size of a request message of the stream.
 const REQUEST_BYTES: usize = 256 << 10;
+/// The maximum number of calls in such a message.
+const MAX_CALLS: usize = 1024;
 /// The maximum size of the responses of one call. No more outcomes are added to a message of this size.
 const RESPONSE_BYTES: usize = 128 << 10;
 /// The largest number that fits in a timeout header.
@@ -57,12 +61,19 @@ pub(super) struct Origin {
 /// One stream.
 struct Session {
     origin: Origin,
-    /// `None` after the last request.
-    requests: Option<Streaming<MultiplexRequest>>,
-    draining: std::pin::Pin<Box<WaitForCancellationFutureOwned>>,
-    running: FuturesUnordered<Abortable<BoxFuture<'static, MultiplexedOutcome>>>,
+    running: FuturesUnordered<Abortable<BoxFuture<'static, Ended>>>,
     /// The calls in `running` that are not cancelled, by number.
     handles: HashMap<u64, AbortHandle>,
+    unsent: VecDeque<Ended>,
+}
+
+/// An outcome, with what its call holds until it is sent.
+type Ended = (MultiplexedOutcome, Option<Admitted>);
+
+/// The share of a call in the limits of its connection.
+struct Admitted {
+    buffers: Arc<Call>,
+    _permit: OwnedSemaphorePermit,
 }
 
 #[tonic::async_trait]
@@ -73,77 +84,88 @@ impl MultiplexService for Multiplexer {
     ) -> Result<tonic::Response<BoxStream<'static, Result<MultiplexResponse, Status>>>, Status> {
         let origin: Origin = request.extensions_mut().remove().ok_or_else(|| Status::unimplemented(""))?;
         let session = Session {
-            draining: Box::pin(origin.calls.shared.readiness.draining().cancelled_owned()),
             origin,
-            requests: Some(request.into_inner()),
             running: FuturesUnordered::new(),
             handles: HashMap::new(),
+            unsent: VecDeque::new(),
         };
-        let responses = stream::try_unfold(Box::new(session), |mut session| async move {
-            let outcomes = session.next().await.map_err(|error| to_status(&error))?;
-            Ok((!outcomes.is_empty()).then_some((MultiplexResponse { outcomes }, session)))
+        let (responses, queue) = mpsc::channel(1);
+        let task = AbortOnDropHandle::new(tokio::spawn(session.run(request.into_inner(), responses)));
+        let failure = task.into_stream().filter_map(|ended| {
+            let ended = ended.unwrap_or_else(|_| Err(Error::new(Code::Internal, "the stream failed")));
+            std::future::ready(ended.err().map(|error| Err(to_status(&error))))
         });
-        Ok(tonic::Response::new(stream::iter([Ok(MultiplexResponse::default())]).chain(responses).boxed()))
+        let responses = stream::iter([MultiplexResponse::default()]).chain(ReceiverStream::new(queue));
+        Ok(tonic::Response::new(responses.map(Ok).chain(failure).boxed()))
     }
 }
 
 impl Session {
-    /// The next outcomes, or none at the end. During a drain, the middleware rejects new calls until the others end.
-    async fn next(&mut self) -> Result<Vec<MultiplexedOutcome>, Error> {
-        let mut outcomes = Vec::new();
-        while outcomes.is_empty() && (self.requests.is_some() || !self.running.is_empty()) {
+    /// While the client does not read, no calls start, but the running ones continue. During a drain, the middleware
+    /// rejects new calls until the others have ended.
+    async fn run(
+        mut self,
+        mut requests: Streaming<MultiplexRequest>,
+        responses: mpsc::Sender<MultiplexResponse>,
+    ) -> Result<(), Error> {
+        let mut draining = pin!(self.origin.calls.shared.readiness.draining().cancelled_owned());
+        let mut is_open = true;
+        loop {
             let is_idle = self.running.is_empty();
             tokio::select! {
                 biased;
-                Some(outcome) = self.running.next() => self.gather(outcome.ok(), &mut outcomes),
-                () = &mut self.draining, if is_idle => self.requests = None,
-                Some(request) = async { Some(self.requests.as_mut()?.message().await) } => {
+                Some(ended) = self.running.next() => {
+                    self.unsent.extend(ended.inspect(|(outcome, _)| drop(self.handles.remove(&outcome.number))));
+                }
+                Ok(room) = responses.reserve(), if !self.unsent.is_empty() => room.send(self.next_message()),
+                () = &mut draining, if is_open && is_idle => is_open = false,
+                request = requests.message(), if is_open && self.unsent.is_empty() => {
                     match request.map_err(|status| unreadable_request(&status))? {
-                        Some(request) => self.accept(request, &mut outcomes)?,
-                        None => self.requests = None,
+                        Some(request) => self.accept(request)?,
+                        None => is_open = false,
                     }
                 }
+                else => return Ok(()),
             }
         }
-        Ok(outcomes)
     }
 
-    fn accept(
-        &mut self,
-        request: MultiplexRequest,
-        declined: &mut Vec<MultiplexedOutcome>,
-    ) -> Result<(), Error> {
+    fn accept(&mut self, request: MultiplexRequest) -> Result<(), Error> {
+        if request.calls.len() > MAX_CALLS {
+            let message =
+                format!("{} calls exceed the maximum of {MAX_CALLS} per message", request.calls.len());
+            return Err(Error::new(Code::InvalidArgument, message).with("limit", MAX_CALLS));
+        }
         for call in request.calls {
             let number = call.number;
             if self.handles.contains_key(&number) {
                 let error = Error::new(Code::InvalidArgument, format!("call {number} is already running"));
                 return Err(error.hint("give each call of a stream a different number"));
             }
-            let Some((calling, permit)) = self.origin.start(call) else {
-                declined.push(separately(number));
+            let blank = MultiplexedOutcome { number, ..MultiplexedOutcome::default() };
+            let Some((calling, admitted)) = self.origin.start(call) else {
+                self.unsent.push_back((MultiplexedOutcome { declined: true, ..blank }, None));
                 continue;
             };
-            let outcome =
-                collect(number, calling, permit).map(move |it| it.unwrap_or_else(|| separately(number)));
-            let (outcome, handle) = abortable(outcome.boxed());
-            self.running.push(outcome);
+            let outcome = collect(number, calling, admitted.buffers.clone());
+            let ended = outcome.map(move |it| {
+                (it.unwrap_or(MultiplexedOutcome { too_large: true, ..blank }), Some(admitted))
+            });
+            let (ended, handle) = abortable(ended.boxed());
+            self.running.push(ended);
             self.handles.insert(number, handle);
         }
         request.cancelled.iter().filter_map(|number| self.handles.remove(number)).for_each(|it| it.abort());
         Ok(())
     }
 
-    /// Adds `next` and the other outcomes that are ready.
-    fn gather(&mut self, mut next: Option<MultiplexedOutcome>, outcomes: &mut Vec<MultiplexedOutcome>) {
-        let mut bytes = 0;
-        while let Some(outcome) = next.take() {
-            self.handles.remove(&outcome.number);
+    fn next_message(&mut self) -> MultiplexResponse {
+        let (mut outcomes, mut bytes) = (Vec::with_capacity(self.unsent.len()), 0);
+        while let Some((outcome, _)) = self.unsent.pop_front_if(|_| bytes < RESPONSE_BYTES) {
             bytes += outcome.encoded_len();
             outcomes.push(outcome);
-            if bytes < RESPONSE_BYTES {
-                next = self.running.next().now_or_never().flatten().and_then(Result::ok);
-            }
         }
+        MultiplexResponse { outcomes }
     }
 }
 
@@ -156,9 +178,9 @@ impl Origin {
     }
 
     /// Passes a call to the middleware, unless it needs a stream of its own.
-    fn start(&self, call: MultiplexedCall) -> Option<(Calling, OwnedSemaphorePermit)> {
+    fn start(&self, call: MultiplexedCall) -> Option<(Calling, Admitted)> {
         let Calls { shared, usage, multiplexed, .. } = &self.calls;
-        let permit = Arc::clone(multiplexed).try_acquire_owned().ok()?;
+        let _permit = Arc::clone(multiplexed).try_acquire_owned().ok()?;
         let route = routes::find(&call.method).filter(|route| is_repeatable(route.path))?;
         let length = call.request.len();
         let framed = [&[0], &(length as u32).to_be_bytes()[..], &call.request].concat();
@@ -168,10 +190,10 @@ impl Origin {
         *request.uri_mut() = Uri::from_static(route.path);
         *request.headers_mut() = self.headers_of(call)?;
         self.calls.describe(request.extensions_mut());
-        let charged = Call::begin(usage.clone(), &request);
-        charged.reserve(length).ok()?;
-        let progress = Progress::begin(charged, shared.limits.local_error_resets);
-        Some((progress.track(shared.middleware.clone().call(request)), permit))
+        let buffers = Call::begin(usage.clone(), &request);
+        buffers.reserve(length).ok()?;
+        let progress = Progress::begin(buffers.clone(), shared.limits.local_error_resets);
+        Some((progress.track(shared.middleware.clone().call(request)), Admitted { buffers, _permit }))
     }
 
     fn headers_of(&self, call: MultiplexedCall) -> Option<HeaderMap> {
@@ -190,7 +212,7 @@ impl Origin {
 }
 
 /// Waits for all responses of a call. `None` if they are too large or incomplete.
-async fn collect(number: u64, calling: Calling, _permit: OwnedSemaphorePermit) -> Option<MultiplexedOutcome> {
+async fn collect(number: u64, calling: Calling, buffers: Arc<Call>) -> Option<MultiplexedOutcome> {
     let Ok(response) = calling.await;
     let (head, mut body) = response.into_parts();
     // A call that fails at once has its status in the headers.
@@ -201,6 +223,7 @@ async fn collect(number: u64, calling: Calling, _permit: OwnedSemaphorePermit) -
             Ok(part) => data.extend_from_slice(part.chunk()),
             Err(frame) => trailers = frame.into_trailers().ok()?,
         }
+        buffers.reserve(data.len()).ok()?;
     }
     let mut outcome = MultiplexedOutcome { number, ..MultiplexedOutcome::default() };
     if trailers.get(Status::GRPC_STATUS)? != "0" {
@@ -218,8 +241,4 @@ async fn collect(number: u64, calling: Calling, _permit: OwnedSemaphorePermit) -
 /// Whether the method can safely be called again if its response turns out to be too large.
 fn is_repeatable(path: &str) -> bool {
     path.starts_with("/annals.v1.QueryService/") || path == "/annals.v1.TransactService/Transact"
-}
-
-fn separately(number: u64) -> MultiplexedOutcome {
-    MultiplexedOutcome { number, send_separately: true, ..MultiplexedOutcome::default() }
 }
