@@ -75,7 +75,8 @@ fn lists_and_unselective_arguments_do_not_multiply_rows() {
     for clauses in [
         format!("[{ages} [?a ...]] [?e :p/age ?a] [{ages} [?c ...]] [?b :p/age ?c]"),
         format!(
-            "(or-join [?e ?b] (and [{ages} [?a ...]] [?e :p/age ?a] [(ground [:role/r0 :role/r1]) [?r ...]] [?b :p/role ?r])
+            "(or-join [?e ?b] (and [{ages} [?a ...]] [?e :p/age ?a]
+                                   [(ground [:role/r0 :role/r1]) [?r ...]] [?b :p/role ?r])
                               (and [?e :p/age ?a] [(> ?a 80)] [?b :p/role :role/r2]))"
         ),
         "[?e :p/name ?n] [?e :p/age ?a]

@@ -22,6 +22,9 @@ const NEGLIGIBLE: f64 = 3_000.0;
 const ORDER_GAIN: f64 = 1.1;
 /// The first batch exceeds the estimate by this factor and number of rows. One further row shows that a tie has ended.
 const MARGIN: (f64, f64) = (1.1, 4.0);
+/// The factor for composite tuples of which most are filtered out. How many pass is left to chance, and a second batch
+/// reads four times as many.
+const FILTERED_MARGIN: f64 = 1.6;
 /// A page plan may use at least this multiple of its first batch.
 const PATIENCE: usize = 4;
 
@@ -177,10 +180,13 @@ impl Search<'_, '_> {
 
     /// The batch sizes of `found`, whose fallback takes `fallback` nanoseconds.
     fn page(&mut self, found: &JoinOrder, search: PageSearch, fallback: f64) -> Page {
-        let PageSearch { method, order, share, values, .. } = search;
+        let PageSearch { method, order, share, values, start } = search;
         let needed = found.picks.iter().find_map(|pick| pick.page_rows).unwrap_or(1.0);
+        let is_filtered =
+            start.zip(order.rows).is_some_and(|((_, rows), wanted)| rows * share > 2.0 * wanted as f64);
+        let margin = if is_filtered { FILTERED_MARGIN } else { MARGIN.0 };
         // The ends of a skewed distribution have few ties, so the first batch does not allow for them.
-        let first = (needed * share / (share + 1.0 / values).min(1.0) * MARGIN.0 + MARGIN.1) as usize;
+        let first = (needed * share / (share + 1.0 / values).min(1.0) * margin + MARGIN.1) as usize;
         let most = match method {
             PageMethod::Scan => (needed * fallback / found.total) as usize,
             PageMethod::Order => 0,
