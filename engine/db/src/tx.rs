@@ -128,6 +128,7 @@ fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) 
     mint::install(db, &made, &mut body.datoms)?;
     excise::end_excised(db, &mut body.datoms)?;
     excise::complete(db, &mut body.datoms, &places, &context.limits)?;
+    excise::check_new_tuples(db, &body, &places)?;
     install::install(db, &mut body, &places)?;
     let body = Arc::new(body);
     ensure::ensure(db, seen.schema(), &body, &resolved.ensures, &places, caller)?;

@@ -199,7 +199,7 @@ impl Prepared {
             let lead = self.partitioning_column().map(|at| self.checked.query.find.elements[at].var());
             bound.sources.window = lead.map(|lead| (lead, ids));
         }
-        let plan = self.planned(&bound, seed.map(SeededChoices))?;
+        let plan = self.planned(&bound, ctx, seed.map(SeededChoices))?;
         Ok(self.rows(plan, bound, args, ctx, None))
     }
 
@@ -212,7 +212,7 @@ impl Prepared {
         columns: &[DatumColumn],
     ) -> Result<Rows<'a>, Error> {
         let bound = bind::bind_rows(&self.checked, &self.logic, args, input, columns)?;
-        let plan = self.planned(&bound, None)?;
+        let plan = self.planned(&bound, ctx, None)?;
         Ok(self.rows(plan, bound, args, ctx, None))
     }
 
@@ -237,7 +237,7 @@ impl Prepared {
     pub fn explain(&self, args: &[Argument], timer: Option<Timer<'_>>) -> Result<Explanation, Error> {
         let started = timer.map_or(0, |timer| timer.elapsed());
         let bound = bind::sketch(&self.checked, &self.logic, args)?;
-        let (plan, cached) = self.planned_for_display(&bound)?;
+        let (plan, cached) = self.planned_for_display(&bound, QueryCtx { timer, ..QueryCtx::default() })?;
         let planned = timer.map(|timer| Planned { cached, nanos: timer.elapsed().saturating_sub(started) });
         let nested = |call: &Call| nested(&self.checked.query, call, &bound, args);
         let explain = Explain::new(&self.checked, self.logic_of(&bound), &plan.plan, None, &nested);
@@ -261,7 +261,7 @@ impl Prepared {
         let ctx = QueryCtx { timer: Some(timer), reads: Some(&reads), ..ctx };
         let started = timer.elapsed();
         let bound = bind::bind(&self.checked, &self.logic, &args)?;
-        let (plan, cached) = self.planned_for_display(&bound)?;
+        let (plan, cached) = self.planned_for_display(&bound, ctx)?;
         let planned = Planned { cached, nanos: timer.elapsed().saturating_sub(started) };
         let mut rows = self.rows(plan, bound, &args, ctx, Some(position));
         let mut shaper =
@@ -295,7 +295,7 @@ impl Prepared {
         dice: Option<SeededChoices>,
     ) -> Result<Rows<'a>, Error> {
         let bound = bind::bind(&self.checked, &self.logic, args)?;
-        let plan = self.planned(&bound, dice)?;
+        let plan = self.planned(&bound, ctx, dice)?;
         Ok(self.rows(plan, bound, args, ctx, position))
     }
 

@@ -67,11 +67,15 @@ impl Db {
                 return Ok(false);
             }
         }
+        // Older releases let an excision assert a tuple with an excised value, which no count reveals.
+        if self.last_excision()? >= installed {
+            return Ok(false);
+        }
         let has_older_facts = self.as_of(installed).rows_up_to(&Range::attr(*first), 0)? > 0;
-        if !has_older_facts && self.last_excision()? < installed {
+        if !has_older_facts {
             return Ok(true);
         }
-        // Tuples can be missing but not outdated, because excising a member erases its tuples.
+        // Tuples can be missing but not outdated.
         Ok(installed <= self.base_t() && self.root_has_all_tuples(a, *first)?)
     }
 

@@ -144,12 +144,12 @@ impl TreeCursor {
         if wanted.is_some_and(|wanted| self.tree.misses(at, &wanted)) {
             return Ok(());
         }
-        if !self.leaves.is_empty() && at % PREFETCH_LEAVES == 0 {
-            self.tree.prefetch(self.leaves.start..self.leaves.end.min(self.leaves.start + PREFETCH_LEAVES));
-        }
         let clear = self.role == TreeRole::Current && self.tree.covers(at, &self.window);
         if !clear && self.skips() && shows_nothing(self.role, &self.window, &self.tree.entries()[at].span) {
             return Ok(());
+        }
+        if !self.leaves.is_empty() && at % PREFETCH_LEAVES == 0 {
+            self.tree.prefetch(self.leaves.start..self.leaves.end.min(self.leaves.start + PREFETCH_LEAVES));
         }
         let leaf = self.tree.leaf(at)?;
         if wanted.is_some() {

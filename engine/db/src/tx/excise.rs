@@ -7,14 +7,15 @@ use rustc_hash::FxHashSet;
 use crate::Result;
 use crate::database::{Db, Point};
 use crate::datoms::compact_sort::CompactSort;
-use crate::datoms::datom::Datom;
+use crate::datoms::datom::{Datom, DatomRef};
 use crate::datoms::id::{AttrId, EntityId, Partition, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Key, Range};
 use crate::datoms::value::{Value, ValueRef};
-use crate::excision::{self, TERMS, point};
+use crate::excision::{self, Excision, TERMS, point};
 use crate::schema::TupleKind;
 use crate::schema::built_in::attr;
+use crate::transaction::TxBody;
 use crate::tx::Limits;
 use crate::tx::places::FactPlaces;
 use crate::tx::refusal::Refusals;
@@ -74,6 +75,33 @@ fn check_restated(db: &Db, targets: &FxHashSet<EntityId>, places: &FactPlaces) -
             .hint("assert the data in a later transaction");
         Err(places.at(db, error, fact.place))
     })
+}
+
+/// Rejects a transaction that copies a fact that it excises into a new composite tuple, where the value would survive.
+pub(super) fn check_new_tuples(db: &Db, body: &TxBody, places: &FactPlaces) -> Result<()> {
+    let schema = db.schema();
+    let excisions = Excision::all_of(body, schema);
+    if excisions.is_empty() {
+        return Ok(());
+    }
+    for datom in body.datoms.iter().filter(|datom| datom.added) {
+        let kind = schema.attribute(datom.a).and_then(|attribute| attribute.tuple.as_ref());
+        let (Some(TupleKind::Composite(members)), Value::Tuple(slots)) = (kind, &datom.v) else { continue };
+        for (a, slot) in members.iter().zip(slots.iter()) {
+            let Some(v) = slot else { continue };
+            let member = DatomRef { a: *a, v: v.as_ref(), ..datom.as_ref() };
+            if excisions.iter().any(|excision| excision.names(&member))
+                && db.holds(datom.e, *a, &member.v)?.is_some()
+            {
+                let error = invalid(
+                    "the transaction changes a composite tuple that contains data that it also excises",
+                )
+                .hint("change the other members of the tuple in a later transaction");
+                return Err(places.of_datom(db, error, datom));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Retracts an excised fact that is still in the sources before it is reasserted, so that its intervals do not overlap.

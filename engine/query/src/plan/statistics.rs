@@ -24,6 +24,7 @@ use super::statistics::rounded::{Rounding, Statistic};
 use super::statistics::tenant_sample::TenantSample;
 use super::statistics::value_sample::ValueSample;
 use crate::batches::frame::DataFrame;
+use crate::batches::pace::Check;
 use crate::sources::QuerySources;
 use crate::sources::database::keys::value_of;
 use crate::syntax::ast::SourceId;
@@ -36,6 +37,9 @@ const SAMPLE: usize = 128;
 
 /// The assumed row count of an input that is unknown to `explain`.
 const SOME_ROWS: f64 = 10.0;
+
+/// The largest absolute value of a counter that may run to its limit regardless of the facts.
+const MAX_SMALL_DEPTH: u64 = 64;
 
 /// A range that the planner counted, described by variables rather than literals.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -84,6 +88,10 @@ pub(crate) struct Statistics<'a> {
     fixed: &'a DataFrame,
     /// the top-level nodes of the query
     main: &'a [Node],
+    /// cancels and paces the scans of tenants
+    check: Check<'a>,
+    /// the variables for which the planner has asked [`Statistics::is_shallow`]
+    depths: Vec<VarId>,
     tenants: OnceCell<Result<Vec<TenantSample>, Error>>,
     counts: FxHashMap<CountKey, f64>,
     asked: Vec<CountKey>,
@@ -115,17 +123,26 @@ pub(crate) type ValueSamples = FxHashMap<(SourceId, u32), Arc<ValueSample>>;
 pub(crate) struct PlanningCosts {
     /// the counted ranges, in request order
     pub ranges: Vec<CountKey>,
+    /// the fixed variables that were tested for being a small depth
+    pub depths: Vec<VarId>,
     /// the samples that some counts were estimated from
     pub value_samples: ValueSamples,
 }
 
 impl<'a> Statistics<'a> {
     /// Creates statistics for `sources`, with `fixed` as the values of the fixed variables.
-    pub(crate) fn new(sources: &'a QuerySources<'a>, fixed: &'a DataFrame, main: &'a [Node]) -> Self {
+    pub(crate) fn new(
+        sources: &'a QuerySources<'a>,
+        fixed: &'a DataFrame,
+        main: &'a [Node],
+        check: Check<'a>,
+    ) -> Self {
         Statistics {
             sources,
             fixed,
             main,
+            check,
+            depths: Vec::new(),
             tenants: OnceCell::new(),
             counts: FxHashMap::default(),
             asked: Vec::new(),
@@ -140,7 +157,11 @@ impl<'a> Statistics<'a> {
 
     /// The counted ranges in request order, and the samples that some were estimated from.
     pub(crate) fn counted(&self) -> PlanningCosts {
-        PlanningCosts { ranges: self.asked.clone(), value_samples: self.value_samples.clone() }
+        PlanningCosts {
+            ranges: self.asked.clone(),
+            depths: self.depths.clone(),
+            value_samples: self.value_samples.clone(),
+        }
     }
 
     /// The database of a source.
@@ -183,6 +204,19 @@ impl<'a> Statistics<'a> {
     /// The value of an integer literal in a recursive rule. Such a rule sees no inputs, so it is the same in every run.
     pub(crate) fn rule_literal(&self, var: VarId) -> Option<i64> {
         if let Value::Long(number) = self.fixed(var)?.value()? { Some(*number) } else { None }
+    }
+
+    /// True if `var` is fixed to a small integer. For a possible input, the planner must use [`Statistics::is_shallow`].
+    pub(crate) fn is_small(&self, var: VarId) -> bool {
+        matches!(self.fixed(var).and_then(Datum::value), Some(Value::Long(n)) if n.unsigned_abs() <= MAX_SMALL_DEPTH)
+    }
+
+    /// Like [`Statistics::is_small`], and makes the answer part of the plan's cache key.
+    pub(crate) fn is_shallow(&mut self, var: VarId) -> bool {
+        if !self.depths.contains(&var) {
+            self.depths.push(var);
+        }
+        self.rounded(Statistic::IsSmall(var)).map_or_else(|| self.is_small(var), |is_small| is_small > 1.0)
     }
 
     /// True when the fixed variable can bound a scan of the attribute's values.

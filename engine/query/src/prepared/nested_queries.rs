@@ -313,7 +313,7 @@ impl NestedQueryRunner<'_> {
         let _level = NestingGuard::enter()?;
         let args = arguments(asked.args, *first as usize);
         let Ok(kept) = self.prepared(asked.query, &args) else { return Ok(None) };
-        let singly = asked.rows.len() as f64 * (RUN + kept.prepared.expected(&args)?);
+        let singly = asked.rows.len() as f64 * (RUN + kept.prepared.expected(&args, self.ctx)?);
         if singly < PREPARING && kept.note.at_once.get().is_none() {
             return Ok(None);
         }

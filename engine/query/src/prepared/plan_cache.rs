@@ -30,7 +30,7 @@ const ROWS_PER_CHANGE: f64 = 64.0;
 /// They are never reused after more changes than this, because all of them may affect a small range.
 const MAX_CHANGES: u64 = 1024;
 
-/// What a plan depends on: magnitudes of ranges, types of constants, magnitudes of inputs.
+/// What a plan depends on: magnitudes of ranges, types of constants, which depths are small, magnitudes of inputs.
 type PlanKey = SmallVec<[u8; 24]>;
 
 /// The caches of a prepared query. A plan that was chosen from exact counts could reveal hidden values, so runs on
@@ -71,6 +71,7 @@ pub(crate) struct PlanCache {
 #[derive(Clone, Default)]
 struct CachedPlans {
     asked: Arc<Vec<CountKey>>,
+    depths: Vec<VarId>,
     value_samples: ValueSamples,
     known: FxHashMap<PlanKey, ShapedPlan>,
     /// the estimated memory of the other fields
@@ -133,7 +134,7 @@ impl PlanCache {
         statistics: &Statistics<'_>,
         bound: &BoundArguments<'_>,
     ) -> Result<(), Error> {
-        let PlanningCosts { ranges, value_samples } = statistics.counted();
+        let PlanningCosts { ranges, mut depths, value_samples } = statistics.counted();
         let mut plans = CachedPlans::clone(&self.plans.load());
         let known: FxHashSet<&CountKey> = plans.asked.iter().collect();
         let new: Vec<CountKey> = ranges.into_iter().filter(|key| !known.contains(key)).collect();
@@ -143,10 +144,16 @@ impl PlanCache {
             let known = plans.value_samples.get(attribute);
             known.is_some_and(|known| magnitude(known.datoms()) != magnitude(value_sample.datoms()))
         };
-        if !new.is_empty() || plans.known.len() >= MAX_PLANS || value_samples.iter().any(grew) {
+        depths.retain(|var| !plans.depths.contains(var));
+        if !new.is_empty()
+            || !depths.is_empty()
+            || plans.known.len() >= MAX_PLANS
+            || value_samples.iter().any(grew)
+        {
             plans.known.clear();
             plans.value_samples.clear();
             Arc::make_mut(&mut plans.asked).extend(new);
+            plans.depths.extend(depths);
         }
         for (attribute, value_sample) in value_samples {
             plans.value_samples.entry(attribute).or_insert(value_sample);
@@ -181,6 +188,7 @@ impl PlanCache {
             FrameColumn::Const(datum) => Some(datum.value().map_or(0, |value| value.value_type() as u8)),
             _ => None,
         }));
+        key.extend(plans.depths.iter().map(|var| u8::from(statistics.is_small(*var))));
         let relations = bound.sources.kinds.iter().filter_map(|source| match source {
             SourceKind::Relation(relation) => Some(relation.rows),
             _ => None,

@@ -16,12 +16,14 @@ use super::argument_shape::ArgumentShape;
 use super::nested_queries::NestedCell;
 use super::plan_cache::{PlanCache, PlanCaches};
 use super::shared_plans::SharedPlans;
+use crate::batches::pace::Check;
 use crate::plan::result_order::wanted_order;
 use crate::plan::search::{self, SeededChoices};
 use crate::plan::statistics::Statistics;
 use crate::plan::statistics::rounded::Rounding;
 use crate::plan::steps::Plan;
 use crate::result::shape::ShapedPlan;
+use crate::run::budget::QueryCtx;
 use crate::run::context::BoundArguments;
 use crate::sources::{QuerySources, SourceKind};
 use crate::values::variable::VarSet;
@@ -107,11 +109,13 @@ impl Prepared {
     pub(super) fn planned(
         &self,
         bound: &BoundArguments<'_>,
+        ctx: QueryCtx<'_>,
         dice: Option<SeededChoices>,
     ) -> Result<ShapedPlan, Error> {
+        let check: Check<'_> = &|_| ctx.check();
         match dice {
-            Some(_) if !bound.nothing => self.search(bound, &mut self.statistics(bound), dice),
-            _ => Ok(self.choose(bound, true)?.0),
+            Some(_) if !bound.nothing => self.search(bound, &mut self.statistics(bound, check), dice),
+            _ => Ok(self.choose(bound, check, true)?.0),
         }
     }
 
@@ -120,32 +124,43 @@ impl Prepared {
     pub(super) fn planned_for_display(
         &self,
         bound: &BoundArguments<'_>,
+        ctx: QueryCtx<'_>,
     ) -> Result<(ShapedPlan, bool), Error> {
-        self.choose(bound, false)
+        self.choose(bound, &|_| ctx.check(), false)
     }
 
-    fn choose(&self, bound: &BoundArguments<'_>, reuses_shared: bool) -> Result<(ShapedPlan, bool), Error> {
+    fn choose(
+        &self,
+        bound: &BoundArguments<'_>,
+        check: Check<'_>,
+        reuses_shared: bool,
+    ) -> Result<(ShapedPlan, bool), Error> {
         if bound.nothing {
             return Ok((ShapedPlan::new(&self.checked, Plan::nothing()), false));
         }
         if let Some(own) = self.plans.own(&bound.sources) {
             let plans = if bound.fallback { &own.fallback_plans } else { &own.plans };
             if let Some(cache) = plans.of(&bound.sources) {
-                return self.own_plan(cache, bound);
+                return self.own_plan(cache, bound, check);
             }
-        } else if let Some(shared) = self.shared_plan(bound, reuses_shared)?
+        } else if let Some(shared) = self.shared_plan(bound, check, reuses_shared)?
             && shared.plan.root.cost <= shared.plan.steps.max(1) as f64 * MAX_SHARED_STEP_NANOS
         {
             return Ok((shared, false));
         }
-        Ok((self.search(bound, &mut self.statistics(bound), None)?, false))
+        Ok((self.search(bound, &mut self.statistics(bound, check), None)?, false))
     }
 
-    fn own_plan(&self, cache: &PlanCache, bound: &BoundArguments<'_>) -> Result<(ShapedPlan, bool), Error> {
+    fn own_plan(
+        &self,
+        cache: &PlanCache,
+        bound: &BoundArguments<'_>,
+        check: Check<'_>,
+    ) -> Result<(ShapedPlan, bool), Error> {
         if let Some(plan) = cache.point.get() {
             return Ok((plan.clone(), true));
         }
-        let mut statistics = self.statistics(bound);
+        let mut statistics = self.statistics(bound, check);
         if self.point && !bound.fallback {
             let plan = self.search(bound, &mut statistics, None)?;
             return Ok((cache.point.get_or_init(|| plan).clone(), false));
@@ -159,10 +174,15 @@ impl Prepared {
     }
 
     /// The plan for the rounded statistics. `None` if they cannot be computed, which exact planning then reports.
-    fn shared_plan(&self, bound: &BoundArguments<'_>, reuses: bool) -> Result<Option<ShapedPlan>, Error> {
+    fn shared_plan(
+        &self,
+        bound: &BoundArguments<'_>,
+        check: Check<'_>,
+        reuses: bool,
+    ) -> Result<Option<ShapedPlan>, Error> {
         let by_recording = &self.plans.common().plans[usize::from(bound.fallback)];
         let cache = &by_recording[usize::from(bound.sources.are_recorded())];
-        let mut statistics = self.statistics(bound);
+        let mut statistics = self.statistics(bound, check);
         statistics.rounding = Some(Rounding::new(self.point && !bound.fallback));
         if reuses && let Some(plan) = cache.find(&statistics) {
             return Ok(Some(plan));
@@ -177,8 +197,8 @@ impl Prepared {
         Ok(Some(plan))
     }
 
-    fn statistics<'a>(&'a self, bound: &'a BoundArguments<'_>) -> Statistics<'a> {
-        let mut statistics = Statistics::new(&bound.sources, &bound.fixed, &self.logic_of(bound).main);
+    fn statistics<'a>(&'a self, bound: &'a BoundArguments<'_>, check: Check<'a>) -> Statistics<'a> {
+        let mut statistics = Statistics::new(&bound.sources, &bound.fixed, &self.logic_of(bound).main, check);
         statistics.inputs =
             bound.inputs.iter().map(|rows| rows.as_ref().map_or(0, |rows| rows.rows)).collect();
         statistics.loose = self.shapes.iter().any(ArgumentShape::is_loose);

@@ -60,6 +60,11 @@ impl Default for QueryCtx<'_> {
 }
 
 impl<'a> QueryCtx<'a> {
+    /// [`Budget::check`] for work that precedes the run.
+    pub(crate) fn check(self) -> Result<(), Error> {
+        Budget { ctx: self, counters: RefCell::default(), meter: None }.check()
+    }
+
     /// The governor of the timer.
     pub(crate) fn governor(&self) -> &'a dyn Governor {
         self.timer.map_or(&Ungoverned, |timer| timer.governor)

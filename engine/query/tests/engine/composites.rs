@@ -6,11 +6,12 @@ use std::sync::Arc;
 use annals_db::database::Restriction;
 use annals_db::range::Batch;
 use annals_db::reads::Recorder;
-use annals_db::{AttrId, Columns, Db, Error, Filter, Incarnation, Options, T};
+use annals_db::{AttrId, Columns, Db, Error, Filter, Incarnation, NoFunctions, Options, T};
+use annals_edn::Code;
 use annals_query::{Prepared, QueryCtx};
 
 use crate::random::Random;
-use crate::support::{all, answer, apply, arguments, counted, index, prepared, rest};
+use crate::support::{all, answer, apply, arguments, counted, index, prepared, rest, try_apply};
 
 const ONE: &str = ":db/cardinality :db.cardinality/one";
 const PAGE: &str =
@@ -185,7 +186,7 @@ fn a_cached_plan_is_not_used_where_tuples_may_be_missing() {
 fn excisions_and_schema_changes_do_not_change_a_page() {
     let db = complete();
     let excised = apply(&db, "[{:db/excise [:i/no 299]}]");
-    assert!(!uses_composite(&excised) && uses_composite(&index(&excised)));
+    assert!(!uses_composite(&excised) && !uses_composite(&index(&excised)));
     for excision in [
         "[{:db/excise [:i/no 299] :db.excise/attrs [:i/state+at]}]",
         "[{:db/excise [:i/no 299] :db.excise/attrs [:i/at]}]",
@@ -264,4 +265,42 @@ fn random_pages_agree_with_the_whole_result() {
         assert_eq!(format!("{found:?}"), format!("{expected:?}"), "seed {seed}: {query}");
     }
     assert!(used > 150, "{used} pages used a composite");
+}
+
+#[test]
+fn an_excised_value_cannot_survive_in_a_new_tuple() {
+    let db = with_composite(&members(Incarnation(7)), ":i/team :i/at :i/name");
+    let db = apply(&db, r#"[{:db/id "t" :i/no 0} {:i/no 1 :i/team "t" :i/at 5 :i/name "a"}]"#);
+    for (target, removal) in [
+        ("[:i/no 1] :db.excise/attrs [:i/at]", "[:db/retract [:i/no 1] :i/at]"),
+        (":i/at", "[:db/retract [:i/no 1] :i/at]"),
+        ("[:i/no 1]", "[:db/retractEntity [:i/no 1]]"),
+        ("[:i/no 0]", "[:db/retractEntity [:i/no 0]]"),
+    ] {
+        let with = |change| {
+            try_apply(&db, &format!("[{{:db/excise {target}}} {change}]"), &NoFunctions)
+                .err()
+                .map(|error| error.code())
+        };
+        assert_eq!(with("[:db/retract [:i/no 1] :i/name]"), Some(Code::InvalidExcision), "{target}");
+        assert_eq!(with(removal), None, "{target}");
+    }
+}
+
+#[test]
+fn a_point_query_never_uses_a_composite() {
+    let db = apply(
+        &complete(),
+        "[{:db/ident :i/parts :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}]",
+    );
+    let parts: String = (0..600).map(|n| format!("[:db/add [:i/no 0] :i/parts [:i/no {n}]]")).collect();
+    let args = arguments(&index(&apply(&db, &format!("[{parts}]"))), "0 :s0");
+    let query = "[:find ?t ?i :in $ ?key ?s :where [?p :i/no ?k] [(= ?k ?key)] [?p :i/parts ?i]
+                  [?i :i/state ?s] [?i :i/at ?t] :order-by ?t :limit 5]";
+    let page = prepared(query, &args);
+    for seed in 0..16 {
+        let mut rows = page.run_any_plan(&args, QueryCtx::default(), seed).expect("it starts");
+        assert_eq!(rest(&mut rows).expect("it runs").len(), 5);
+        assert!(!rows.explanation().to_string().contains(" under "));
+    }
 }

@@ -174,3 +174,48 @@ fn a_rule_generates_a_series_until_its_condition_or_a_limit_ends_it() {
     let endless = prepared(series, &args).run(&args, row_budget(1_000)).and_then(all);
     assert_eq!(endless.unwrap_err().code(), Code::RowsBudgetExceeded);
 }
+
+#[test]
+fn a_countdown_ends_at_its_guard() {
+    let (db, _) = graph(6, 0);
+    let query = r#"[:find ?s :in $ % ?n :where [?u :p/email "5"] (r ?u ?n ?s)]"#;
+    for guard in
+        ["[?u :p/size ?n]", "[?u :p/size ?k] [(= ?n ?k)]", "[?u :p/nick :b]", "[?u :p/boss ?b] [?b :p/size]"]
+    {
+        // The base case fails at zero.
+        let rules = format!(
+            "[[(r ?u ?n ?s) [?u :p/nick :a] [(quot 60 ?n) ?s]]
+              [(r ?u ?n ?s) {guard} [(> ?n 0)] [(dec ?n) ?m] (r ?u ?m ?r) [(* ?r 2) ?s]]]"
+        );
+        for start in [4, 20_260_105] {
+            let args = arguments(&db, &format!("{rules} {start}"));
+            let rows = prepared(query, &args).run(&args, row_budget(1_000)).and_then(all);
+            assert_eq!(rows.unwrap(), [[Datum::long(60 / start)]], "{guard}");
+        }
+    }
+}
+
+#[test]
+fn a_large_limit_is_not_counted_to_even_after_a_small_one() {
+    let facts = r#"[{:db/id "a" :p/email "1" :p/nick :a :p/boss "a"} {:p/email "2" :p/friend "a"}]"#;
+    let db = apply(&people(0), facts);
+    let up = "[(r ?x ?y ?d ?max) EDGE [(<= ?d ?max)]]
+              [(r ?x ?y ?d ?max) [?x :p/boss ?z] (r ?z ?y ?c ?max) [(< ?c ?max)] [(inc ?c) ?d]]";
+    let literal = up.replace("(< ?c ?max)", "(< ?c 1000000000)");
+    let both = r#"[?a :p/email "2"] [?b :p/email "1"]"#;
+    for (rules, ends, found) in [(up, ENDS[0].0, 0), (&literal, ENDS[0].0, 0), (FORMS[6].1, both, 1)] {
+        let query = format!("[:find ?a ?b ?d :in $ % ?max :where {ends} (r ?a ?b ?d ?max)]");
+        let runs = [4, i64::MAX].map(|max| arguments(&db, &format!("{} {max}", rule_set(rules))));
+        let query = prepared(&query, &runs[0]);
+        for args in &runs {
+            assert_eq!(query.run(args, row_budget(1_000)).and_then(all).expect(rules).len(), found);
+        }
+    }
+}
+
+#[test]
+fn a_small_limit_bounds_the_work_as_an_input() {
+    let args = arguments(&graph(2_000, 1).0, &format!("{} 3", rule_set(FORMS[2].1)));
+    let query = query("(r ?a ?b ?d ?max)", ENDS[1].0).replace('%', "% ?max");
+    assert!(counted(&prepared(&query, &args), &args).produced < 2_000);
+}

@@ -1,9 +1,11 @@
 //! Plans under a read policy: they follow the visible facts of the named tenant, and no hidden value.
 
+use std::sync::atomic::AtomicBool;
+
 use annals_db::{Db, Incarnation, Options};
-use annals_edn::read_all;
-use annals_query::Argument;
+use annals_edn::{Code, read_all};
 use annals_query::policy::Policies;
+use annals_query::{Argument, QueryCtx};
 
 use crate::policies::{actor, commit, outcome};
 use crate::support::{counted, index, prepared};
@@ -99,5 +101,18 @@ fn hidden_values_change_no_estimate_of_a_tenant() {
                 assert_eq!((plan(&x, &query), outcome(&x, &query)), (plan(&y, &query), outcome(&y, &query)));
             }
         }
+    }
+}
+
+#[test]
+fn sampling_a_hidden_tenant_can_be_cancelled() {
+    let (read, clauses) = POLICIES[0];
+    let args = [Argument::Db(restrict(&documents(|i| ("x", i)), read, "small"))];
+    let (query, cancel) = (prepared(&naming(QUERIES[0], clauses, "x"), &args), AtomicBool::new(true));
+    // The second round finds a cached plan.
+    for _ in 0..2 {
+        let started = query.run(&args, QueryCtx { cancel: &cancel, ..QueryCtx::default() });
+        assert_eq!(started.err().map(|error| error.code()), Some(Code::Cancelled));
+        counted(&query, &args);
     }
 }

@@ -38,6 +38,8 @@ pub(crate) enum Statistic {
     IsBound(SourceId, AttrId, VarId),
     /// magnitude 1 if the database has a read policy, and 0 otherwise
     IsRestricted(SourceId),
+    /// magnitude 1 if the fixed variable is a small integer, and 0 otherwise
+    IsSmall(VarId),
 }
 
 /// What the planner has learned.
@@ -91,6 +93,7 @@ impl Statistics<'_> {
             Statistic::Input(input) => magnitude(self.exact_input_rows(*input)),
             Statistic::Relation(source) => magnitude(self.sources.rows(*source)),
             Statistic::IsRestricted(source) => u8::from(self.db(*source).is_some_and(Db::is_restricted)),
+            Statistic::IsSmall(var) => u8::from(self.is_small(*var)),
             Statistic::IsBound(source, a, var) => {
                 let attribute = self.db(*source).and_then(|db| db.schema().attribute(*a));
                 u8::from(attribute.is_some_and(|attribute| self.is_bound(*source, attribute, *var)))

@@ -8,11 +8,13 @@ use std::ops::Bound;
 
 use annals_db::range::Key;
 use annals_db::{
-    AttrId, Attribute, Batch, Columns, CompactSort, Db, Direction, EntityId, Index, Range, Value, ValueType,
+    AttrId, Attribute, Batch, Cardinality, Columns, CompactSort, Db, Direction, EntityId, Index, Range,
+    Value, ValueType,
 };
 use annals_edn::Error;
 
 use super::{CountKey, Statistics, magnitude, middle};
+use crate::batches::pace::Check;
 use crate::plan::logical::{AttributeTerm, DataPattern, Node};
 use crate::syntax::ast::SourceId;
 use crate::values::identify;
@@ -86,7 +88,7 @@ impl Statistics<'_> {
         }
         // An entity without an ident is assumed to be referred to within one tenant. Other values can occur in each.
         let is_local = matches!(value, Value::Ref(e) if db.schema().ident(*e).is_none());
-        let sampled = self.sampled_values(source, a.id)?;
+        let sampled = self.sampled_values(source, a)?;
         let tenant = sampled.as_ref().map_or(first, |(tenant, _)| tenant);
         let tenants = (db.count(&Range::attr(tenant.a))? as f64 / tenant.rows.max(1.0)).max(1.0);
         let is_category =
@@ -101,7 +103,7 @@ impl Statistics<'_> {
     }
 
     fn within_bounds(&self, db: &Db, a: &Attribute, key: &CountKey, assumed: f64) -> Result<f64, Error> {
-        let Some((_, values)) = self.sampled_values(key.source, a.id)? else { return Ok(assumed) };
+        let Some((_, values)) = self.sampled_values(key.source, a)? else { return Ok(assumed) };
         let (start, end) = self.value_bounds(db, a, key);
         let is_inside = |value: &Value, bound: &Bound<Value>, side| match bound {
             Bound::Included(limit) if value.cmp_index(limit).is_eq() => true,
@@ -119,10 +121,14 @@ impl Statistics<'_> {
     fn sampled_values(
         &self,
         source: SourceId,
-        a: AttrId,
+        a: &Attribute,
     ) -> Result<Option<(&TenantSample, Vec<Value>)>, Error> {
+        // One entity could have any number of values.
+        if a.cardinality != Cardinality::One {
+            return Ok(None);
+        }
         for tenant in self.tenants(source)? {
-            let values = tenant.db.probe_entities(a, &tenant.entities, false)?.v;
+            let values = tenant.db.probe_entities(a.id, &tenant.entities, false)?.v;
             if !values.is_empty() {
                 let rows = (0..values.len()).step_by(values.len().div_ceil(MAX_VALUES));
                 return Ok(Some((tenant, rows.map(|row| values.get(row).to_value()).collect())));
@@ -135,7 +141,7 @@ impl Statistics<'_> {
     fn tenants(&self, source: SourceId) -> Result<impl Iterator<Item = &TenantSample>, Error> {
         let sample = || {
             let named = self.main.iter().filter_map(|node| self.named_tenant(node));
-            named.take(MAX_TENANTS).map(TenantSample::read).collect()
+            named.take(MAX_TENANTS).map(|tenant| tenant.read(self.check)).collect()
         };
         let tenants = self.tenants.get_or_init(sample).as_ref().map_err(Error::clone)?;
         Ok(tenants.iter().filter(move |tenant| tenant.source == source))
@@ -156,13 +162,13 @@ impl Statistics<'_> {
 
 impl TenantSample {
     /// Repeatedly halves the span with the most estimated rows, so that a burst of ids is not extrapolated far.
-    fn read(mut self) -> Result<TenantSample, Error> {
+    fn read(mut self, check: Check<'_>) -> Result<TenantSample, Error> {
         let all = Range::attr_value(self.a, self.value.clone());
-        let first = self.visible(&all, Direction::Forward, SPAN_ROWS)?;
+        let first = self.visible(&all, Direction::Forward, SPAN_ROWS, check)?;
         if first.len() < SPAN_ROWS {
             return Ok(TenantSample { rows: first.len() as f64, entities: first, ..self });
         }
-        let end = self.visible(&all, Direction::Backward, 1)?.pop().unwrap_or(first[0]);
+        let end = self.visible(&all, Direction::Backward, 1, check)?.pop().unwrap_or(first[0]);
         let mut spans = vec![IdSpan { start: first[0], end, first }];
         while spans.len() < SPANS {
             let open = spans.iter_mut().filter(|span| span.rows() > (4 * SPAN_ROWS) as f64);
@@ -173,7 +179,11 @@ impl TenantSample {
                 Bound::Included(Key { e: Some(EntityId(e)), a: Some(self.a), v: Some(self.value.clone()) })
             };
             let half = Range { index: Index::Avet, start: key(start), end: key(end) };
-            spans.push(IdSpan { start, end, first: self.visible(&half, Direction::Forward, SPAN_ROWS)? });
+            spans.push(IdSpan {
+                start,
+                end,
+                first: self.visible(&half, Direction::Forward, SPAN_ROWS, check)?,
+            });
         }
         self.rows = spans.iter().map(IdSpan::rows).sum();
         // Adjacent entities cannot all be in the same phase of values that repeat cyclically.
@@ -184,11 +194,18 @@ impl TenantSample {
         Ok(self)
     }
 
-    /// The entities of the first `rows` visible rows.
-    fn visible(&self, range: &Range, direction: Direction, rows: usize) -> Result<Vec<u64>, Error> {
+    /// The entities of the first `rows` visible rows. Any number of hidden rows can precede them.
+    fn visible(
+        &self,
+        range: &Range,
+        direction: Direction,
+        rows: usize,
+        check: Check<'_>,
+    ) -> Result<Vec<u64>, Error> {
         let mut scan = self.db.scan_from(range, Columns::E, direction, rows);
         let (mut batch, mut entities) = (Batch::new(None), Vec::with_capacity(rows));
         while entities.len() < rows && scan.next(&mut batch)? {
+            check(batch.rows)?;
             entities.extend(batch.e.iter().take(rows - entities.len()));
         }
         Ok(entities)

@@ -434,9 +434,13 @@ impl Search<'_, '_> {
             return Ok(StepKind::Closure(Arc::new(self.closure(closure, &rule.args, &bound)?)));
         }
         let rewrites = self.dice.as_mut().is_none_or(|dice| dice.roll(2) == 0);
-        let forward = rewrites.then(|| self.counting_forward(rule, &bound, at.rows * self.batches)).flatten();
+        let mut small = self.small_counters(rule);
+        let forward =
+            rewrites.then(|| self.counting_forward(rule, &bound, &small, at.rows * self.batches)).flatten();
+        // The added argument starts at a small literal.
+        small.extend(forward.is_some().then_some(true));
         let program =
-            Arc::new(self.fixpoint(forward.as_ref().unwrap_or(&rule.program), rule.goal, &bound)?);
+            Arc::new(self.fixpoint(forward.as_ref().unwrap_or(&rule.program), rule.goal, &bound, &small)?);
         Ok(StepKind::Fixpoint(Arc::new(FixpointStep { program, args: rule.args.clone(), bound })))
     }
 

@@ -3,7 +3,8 @@
 //! The body `[?x :next ?t] (r ?t ?y ?c) [(< ?c 4)] [(inc ?c) ?d]` counts on the way back from the call. With `?x` bound,
 //! it demands the answers of every node that is reachable at any depth. The counter depends only on the number of
 //! steps, so it can count on the way into the call instead, in a further argument. The limit then ends the demand, and
-//! the call usually becomes a [tail call](super::tail_recursion).
+//! the call usually becomes a [tail call](super::tail_recursion). On a cycle it counts to the limit even if there are no
+//! answers, so the start and the limit must be small.
 
 use std::ops::Bound;
 
@@ -41,12 +42,34 @@ enum Limit {
 type LinearBranch<'r> = (&'r RuleBranch, &'r TableNode);
 
 impl Search<'_, '_> {
+    /// By argument: whether `call` fixes a counter or a limit to a small integer. Empty for mutual recursion.
+    pub(super) fn small_counters(&mut self, call: &RuleNode) -> Vec<bool> {
+        let [rule] = call.program.preds.as_slice() else { return Vec::new() };
+        let is_small = |(at, arg): (usize, &VarId)| {
+            self.fixed.has(*arg) && rule.is_counter(at) && self.statistics.is_shallow(*arg)
+        };
+        call.args.iter().enumerate().map(is_small).collect()
+    }
+
+    /// True if all recursive calls that change argument `at` count it in the same way towards a small literal.
+    pub(super) fn has_small_limit(&self, rule: &RecursiveRule, at: usize) -> bool {
+        agree(rule.branches.iter().flat_map(|branch| {
+            let changing = recursive_calls(branch).filter(move |call| call.args[at] != branch.head[at]);
+            changing.map(move |call| self.stride_to_small_limit((branch, call), at))
+        }))
+    }
+
+    fn stride_to_small_limit(&self, (branch, call): LinearBranch<'_>, at: usize) -> Option<i64> {
+        self.limited_stride(&branch.body, branch.head[at], call.args[at], |var| self.statistics.is_small(var))
+    }
+
     /// An equivalent of the called rule that counts before it recurses, if that reduces the demand of `calls` calls with
     /// these arguments bound.
     pub(super) fn counting_forward(
         &mut self,
         call: &RuleNode,
         bound: &[bool],
+        small: &[bool],
         calls: f64,
     ) -> Option<RuleComponent> {
         let [rule] = call.program.preds.as_slice() else { return None };
@@ -60,14 +83,11 @@ impl Search<'_, '_> {
         }
         let is_passed_on = |at: usize| steps.iter().all(|(branch, call)| branch.head[at] == call.args[at]);
         let constant: Vec<bool> = (0..rule.arity).map(|at| bound[at] && is_passed_on(at)).collect();
-        let is_finite = (0..rule.arity).filter(|at| bound[*at]).any(|at| {
-            agree(steps.iter().map(|(RuleBranch { head, body }, call)| {
-                self.limited_stride(body, head[at], call.args[at], |var| self.fixed.has(var))
-            }))
-        });
+        let is_finite = (0..rule.arity)
+            .any(|at| small[at] && agree(steps.iter().map(|step| self.stride_to_small_limit(*step, at))));
         let counter = (0..rule.arity).find(|at| {
             agree(bases.iter().map(|base| self.counter_start(base, *at).map(|(_, start)| start)))
-                && agree(steps.iter().map(|step| self.counter_step(*step, *at, &constant, is_finite)))
+                && agree(steps.iter().map(|step| self.counter_step(*step, *at, &constant, small, is_finite)))
         })?;
         let demand_moves = (0..rule.arity).any(|at| bound[at] && !constant[at] && !rule.is_counter(at));
         let has_one_target = (0..rule.arity).all(|at| !is_passed_on(at) || self.fixed.has(call.args[at]));
@@ -115,23 +135,24 @@ impl Search<'_, '_> {
         RuleComponent { preds: vec![RecursiveRule { branches, ..rule.clone() }, counting] }
     }
 
-    /// The node that binds argument `at` of a base case to a literal, and that literal.
+    /// The node that binds argument `at` of a base case to a small literal, and that literal.
     fn counter_start<'r>(&self, base: &'r RuleBranch, at: usize) -> Option<(&'r Node, i64)> {
         base.body.iter().find_map(|node| {
             let call = binder(node, base.head[at])?;
             let literal =
                 call.vars().next().filter(|_| matches!(call.function.name(), "ground" | "identity"))?;
-            Some((node, self.statistics.rule_literal(literal)?))
+            Some((node, self.statistics.rule_literal(literal).filter(|_| self.statistics.is_small(literal))?))
         })
     }
 
-    /// `None` unless argument `at` counts towards a limit and has no other use. `constant` marks the possible limits.
+    /// `None` unless argument `at` counts towards a small limit and has no other use. `constant` marks the possible limits.
     /// It needs none if another argument ensures that the recursion `is_finite`.
     fn counter_step(
         &self,
         (branch, call): LinearBranch<'_>,
         at: usize,
         constant: &[bool],
+        small: &[bool],
         is_finite: bool,
     ) -> Option<CounterStep> {
         let (RuleBranch { head, body }, before, after) = (branch, call.args[at], branch.head[at]);
@@ -143,9 +164,13 @@ impl Search<'_, '_> {
             comparisons(body, var).map(|(comparison, other)| Some((comparison, limit(other)?))).collect()
         };
         let limits = [limits_of(before)?, limits_of(after)?];
+        let is_small = |var| match limit(var) {
+            Some(Limit::Argument(at)) => small[at],
+            _ => self.statistics.is_small(var),
+        };
         let stride = match is_finite {
             true => self.stride(body, before, after)?,
-            false => self.limited_stride(body, before, after, |var| limit(var).is_some())?,
+            false => self.limited_stride(body, before, after, is_small)?,
         };
         let users = body.iter().filter(|node| node.vars().has(before) || node.vars().has(after)).count();
         // The other two users are the recursive call and the addition.
@@ -155,7 +180,7 @@ impl Search<'_, '_> {
     }
 
     /// The literal that `body` adds to `before` to get `after`, if a comparison ends the repetition of that step.
-    pub(super) fn limited_stride(
+    fn limited_stride(
         &self,
         body: &[Node],
         before: VarId,

@@ -15,7 +15,6 @@ use annals_edn::Error;
 
 use super::counters::binder;
 use super::{FixpointPlan, FixpointRule};
-use crate::functions::Function;
 use crate::plan::logical::TableDelta;
 use crate::plan::logical::{ClauseId, Conjunction, Node, RuleBranch, RuleComponent, TableNode};
 use crate::plan::search::{Search, Seeds};
@@ -78,12 +77,14 @@ pub(crate) struct RuleDraft {
 }
 
 impl Search<'_, '_> {
-    /// The tables and rules for a call of rule number `goal` with these arguments bound.
+    /// The tables and rules for a call of rule number `goal` with these arguments bound. `small` marks the counters that
+    /// start at a small value.
     pub(crate) fn fixpoint(
         &mut self,
         program: &RuleComponent,
         goal: usize,
         bound: &[bool],
+        small: &[bool],
     ) -> Result<FixpointPlan, Error> {
         let tail = self.dice.as_mut().is_none_or(|dice| dice.roll(2) == 0);
         if let Some(form) = tail.then(|| self.tail_form(program, goal, bound)).flatten() {
@@ -99,7 +100,7 @@ impl Search<'_, '_> {
         while let Some(next) = tables.open.pop_front() {
             let rule = tables.known[next].clone();
             for branch in &program.preds[rule.pred].branches {
-                self.branch(program, &rule, branch, &mut tables, &mut drafts);
+                self.branch(program, &rule, branch, small, &mut tables, &mut drafts);
             }
         }
         let mut rules = Vec::new();
@@ -115,6 +116,7 @@ impl Search<'_, '_> {
         program: &RuleComponent,
         rule: &AdornedRule,
         branch: &RuleBranch,
+        small: &[bool],
         tables: &mut DemandTables,
         drafts: &mut Vec<RuleDraft>,
     ) {
@@ -129,10 +131,9 @@ impl Search<'_, '_> {
         let demanded = demand.map(|table| read(table, keys, rule.keys(program, head), ClauseId::NONE));
         let mut done: Conjunction = demanded.into_iter().collect();
         // A call that repeats the demand comes first. Binding more of its arguments would only add tables.
-        let counters = demand.and_then(|_| self.repeated_demand(program, rule, branch));
-        let (mut left, mut deferred): (Vec<&Node>, Vec<&Node>) = body
-            .iter()
-            .partition(|node| counters.as_ref().is_none_or(|counters| calls_or_counts(node, counters)));
+        let counters = demand.and_then(|_| self.repeated_demand(program, rule, branch, small));
+        let split = counters.and_then(|counters| split_at_call(body, &known, &counters));
+        let (mut left, mut deferred) = split.unwrap_or_else(|| (body.iter().collect(), Vec::new()));
         loop {
             absorb(&mut left, &mut known, &mut done, demand.is_none());
             left.append(&mut deferred);
@@ -154,13 +155,14 @@ impl Search<'_, '_> {
         drafts.push(RuleDraft { table: rule.answers, head: head.clone(), body: done });
     }
 
-    /// If the only recursive call of a branch passes on each bound argument unchanged or counted towards a limit: the
+    /// If the only recursive call of a branch passes on each bound argument unchanged or counted for a few steps: the
     /// variables of those counters.
     fn repeated_demand(
         &self,
         program: &RuleComponent,
         rule: &AdornedRule,
         RuleBranch { head, body }: &RuleBranch,
+        small: &[bool],
     ) -> Option<VarSet> {
         let mut calls = body.iter().filter(|node| matches!(node, Node::Table(_)));
         let (Some(Node::Table(call)), None) = (calls.next(), calls.next()) else { return None };
@@ -173,7 +175,9 @@ impl Search<'_, '_> {
             if body.iter().any(is_result) && !program.preds[rule.pred].required[at] {
                 continue;
             }
-            self.limited_stride(body, head[at], args[at], |var| self.fixed.has(var))?;
+            if small.get(at) != Some(&true) || !self.has_small_limit(&program.preds[rule.pred], at) {
+                return None;
+            }
             counters.extend([head[at], args[at]]);
         }
         Some(counters)
@@ -226,13 +230,29 @@ pub(crate) fn absorb(left: &mut Vec<&Node>, known: &mut VarSet, done: &mut Conju
     }
 }
 
-/// True for a recursive call, and for a node that computes or compares one of `counters`.
-fn calls_or_counts(node: &Node, counters: &VarSet) -> bool {
-    match node {
-        Node::Filter(call) => matches!(call.function, Function::Compare(_)) && node.vars().meets(counters),
-        Node::Bind(_, binding) => binding.vars().any(|var| counters.has(var)),
-        _ => matches!(node, Node::Table(_)),
+/// Splits `body` into its only recursive call with the nodes that guard it, and the nodes that are connected to its free
+/// arguments. `None` if one of the latter uses a counter, because it could end the recursion.
+fn split_at_call<'n>(
+    body: &'n [Node],
+    known: &VarSet,
+    counters: &VarSet,
+) -> Option<(Vec<&'n Node>, Vec<&'n Node>)> {
+    let (mut first, mut rest): (Vec<&Node>, Vec<&Node>) =
+        body.iter().partition(|node| matches!(node, Node::Table(_)));
+    // Without counters, the call adds no demand.
+    if counters.is_empty() {
+        return Some((first, rest));
     }
+    let free_in = |node: &Node| -> VarSet {
+        node.vars().iter().filter(|var| !known.has(*var) && !counters.has(*var)).collect()
+    };
+    let (mut free, mut deferred) = (free_in(first.first()?), Vec::new());
+    while let Some(at) = rest.iter().position(|node| node.vars().meets(&free)) {
+        free.join(&free_in(rest[at]));
+        deferred.push(rest.remove(at));
+    }
+    first.append(&mut rest);
+    deferred.iter().all(|node| !node.vars().meets(counters)).then_some((first, deferred))
 }
 
 /// The table call with the most bound arguments.

@@ -98,7 +98,7 @@ impl AtOnce {
         }
         let args = without(args, &self.varying);
         let bound = bind::bind_rows(&prepared.checked, &prepared.logic, &args, *input, questions)?;
-        let mut plan = prepared.planned(&bound, None)?;
+        let mut plan = prepared.planned(&bound, ctx, None)?;
         let wanted = self.part.skip.saturating_add(self.part.most);
         if wanted < usize::MAX && plan.shape.mode == Mode::Whole && !plan.shape.aggregates {
             let keys = if self.scaled.is_empty() { self.varying.len() } else { 1 };
@@ -201,9 +201,9 @@ impl Prepared {
     ///
     /// # Errors
     /// As [`Prepared::run`].
-    pub(crate) fn expected(&self, args: &[Argument]) -> Result<f64, Error> {
+    pub(crate) fn expected(&self, args: &[Argument], ctx: QueryCtx<'_>) -> Result<f64, Error> {
         let bound = bind::bind(&self.checked, &self.logic, args)?;
-        let ShapedPlan { plan, shape } = self.planned(&bound, None)?;
+        let ShapedPlan { plan, shape } = self.planned(&bound, ctx, None)?;
         let query = &self.checked.query;
         let once = matches!(query.find.shape, FindShape::Scalar | FindShape::Tuple);
         let most = if once { 1 } else { query.limit.unwrap_or(u64::MAX) };

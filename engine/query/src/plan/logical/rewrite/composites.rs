@@ -11,6 +11,7 @@ use annals_db::{AttrId, Attribute, Db, ValueType};
 
 use super::{Rewriter, value_type};
 use crate::plan::logical::computed::{Computed, SourceAttribute};
+use crate::plan::logical::point_query::is_point;
 use crate::plan::logical::{CompositeOrder, DataPattern, Node};
 use crate::syntax::ast::FindShape;
 use crate::values::variable::VarId;
@@ -23,6 +24,10 @@ impl Rewriter<'_> {
     pub(super) fn find_composites(&mut self, databases: &[Option<&Db>]) {
         let once = matches!(self.query.find.shape, FindShape::Scalar | FindShape::Tuple);
         if !self.optimistic || self.query.aggregates() || !(once || self.query.limit.is_some()) {
+            return;
+        }
+        // Earlier rewrites can produce a point query, whose only plan must be valid for every database value.
+        if is_point(self.logic) {
             return;
         }
         let result = self.query.basis();
