@@ -187,7 +187,7 @@ async fn multiplexed(channel: &Channel, bearer: Option<&Bearer>, database: &str)
         vec![v1::MultiplexedCall { method, request: message.encode_to_vec().into(), ..Default::default() }];
     let requests = request(bearer, v1::MultiplexRequest { calls, cancelled: Vec::new() });
     let mut client = MultiplexServiceClient::new(channel.clone());
-    let status = match client.multiplex(requests.map(tokio_stream::once)).await {
+    let status = match client.multiplex(requests.map(|one| futures_util::stream::iter([one]))).await {
         Ok(mut responses) => loop {
             let response = responses.get_mut().message().await.expect("a response");
             if let Some(outcome) = response.expect("an outcome").outcomes.pop() {
