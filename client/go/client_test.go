@@ -198,7 +198,10 @@ func TestConcurrentCallersOnASharedStreamGetTheirOwnResults(t *testing.T) {
 				var pulled item
 				equal(t, db.Pull(ctx, "[:item/code]", report.TempIDs["new"], &pulled), nil)
 				equal(t, pulled.Code, code)
-				equal(t, round < 10_000, true)
+				if round == 1000 {
+					t.Error("no shared stream was opened")
+					return
+				}
 				shared += int(min(annals.MultiplexedCalls(db), 1))
 			}
 		}()
