@@ -165,6 +165,7 @@ async fn reflection_lists_just_what_is_there_to_those_who_may_ask() {
     let mut names = list_services(stand.reader()).await.expect("an answer");
     names.sort();
     let expected = [
+        "annals.v1.MultiplexService",
         "annals.v1.QueryService",
         "grpc.health.v1.Health",
         "grpc.reflection.v1.ServerReflection",

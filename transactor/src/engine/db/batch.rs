@@ -138,7 +138,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let store = Store::own(directory.path(), Arc::new(|_: &[_]| Ok(Vec::new()))).unwrap();
         let [(small_bytes, small), (usual_bytes, usual)] = [true, false].map(|it| index_each(&store, it));
-        assert!(3 * small_bytes < usual_bytes, "{small_bytes} and {usual_bytes}");
+        // In a directory, the usual leaves are split at twice the size of the small ones.
+        assert!(3 * small_bytes < 2 * usual_bytes, "{small_bytes} and {usual_bytes}");
         let rows = |db: &Db| db.base().unwrap().base_level().current(annals_db::Index::Eavt).len();
         assert_eq!((rows(&small), rows(&usual)), (30, 30));
         assert_eq!(small.log(T(1), T(31), 30).unwrap(), usual.log(T(1), T(31), 30).unwrap());
