@@ -8165,7 +8165,7 @@ pub mod multiplex_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Saves a busy client the HTTP/2 overhead of each call, which is most of the cost of a point read.
+    /// Saves a busy client the HTTP/2 overhead of each call.
     #[derive(Debug, Clone)]
     pub struct MultiplexServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -8294,7 +8294,7 @@ pub mod multiplex_service_server {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
-    /// Saves a busy client the HTTP/2 overhead of each call, which is most of the cost of a point read.
+    /// Saves a busy client the HTTP/2 overhead of each call.
     #[derive(Debug)]
     pub struct MultiplexServiceServer<T> {
         inner: Arc<T>,

@@ -117,8 +117,29 @@ mod tests {
     use crate::engine::db::DbEngine;
     use crate::engine::{Engine, Request};
 
+    /// A sink whose leaves are not split, like that of a bucket.
+    struct Unsplit<S>(S);
+
+    impl<S: SegmentSink> SegmentSink for Unsplit<S> {
+        fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<(), Error> {
+            self.0.put(hash, stored)
+        }
+
+        fn flush(&mut self) -> Result<(), Error> {
+            self.0.flush()
+        }
+    }
+
+    fn build_full_leaves(store: &Store, (value, job): (Db, IndexJob)) -> RootRef {
+        let mut sink = Unsplit(store.sink());
+        let mut batch = Batch { sink: &mut sink, roots: Vec::new(), has_small_leaves: false, failure: None };
+        let root = batch.add(store, &value, &job).unwrap();
+        batch.finish().unwrap();
+        root
+    }
+
     /// Indexes each of 30 documents with a job of its own. Returns the bytes written, and the database.
-    fn index_each(store: &Store, has_small_leaves: bool) -> (u64, Db) {
+    fn index_each(store: &Store, build: impl Fn((Db, IndexJob)) -> RootRef) -> (u64, Db) {
         let (incarnation, progress) = (Incarnation(7), Arc::<JobProgress>::default());
         let (mut db, mut rng) = (Db::empty(incarnation, Options::default()), fastrand::Rng::with_seed(1));
         for number in 1..=30 {
@@ -127,7 +148,7 @@ mod tests {
             let after = DbEngine::default().evaluate(&db, &request, 1).unwrap().after;
             let (lineage, progress) = (Lineage::default(), progress.clone());
             let job = IndexJob { incarnation, build: number, base: None, number, lineage, progress };
-            let root = build_part(store, &[(after, job)], has_small_leaves).remove(0).unwrap();
+            let root = build((after, job));
             db = Db::open(store.open_root(incarnation, Hash(root.hash)).unwrap().0);
         }
         (progress.written(), db)
@@ -137,7 +158,10 @@ mod tests {
     fn small_leaves_hold_the_same_data_and_are_cheaper_to_rewrite() {
         let directory = tempfile::tempdir().unwrap();
         let store = Store::own(directory.path(), Arc::new(|_: &[_]| Ok(Vec::new()))).unwrap();
-        let [(small_bytes, small), (usual_bytes, usual)] = [true, false].map(|it| index_each(&store, it));
+        let [(small_bytes, small), (usual_bytes, usual)] = [true, false]
+            .map(|it| index_each(&store, |job| build_part(&store, &[job], it).remove(0).unwrap()));
+        let (full_bytes, _) = index_each(&store, |job| build_full_leaves(&store, job));
+        assert!(3 * small_bytes < full_bytes, "{small_bytes} and {full_bytes}");
         // In a directory, the usual leaves are split at twice the size of the small ones.
         assert!(3 * small_bytes < 2 * usual_bytes, "{small_bytes} and {usual_bytes}");
         let rows = |db: &Db| db.base().unwrap().base_level().current(annals_db::Index::Eavt).len();

@@ -27,8 +27,6 @@ const SPANS: usize = 8;
 const SPAN_ROWS: usize = 16;
 /// How many of those are sampled.
 const SPAN_SAMPLES: usize = 4;
-/// The most values of an attribute that are examined.
-const MAX_VALUES: usize = 128;
 /// The assumed number of values of a keyword or boolean attribute that no sampled entity has.
 const CATEGORIES: f64 = 8.0;
 
@@ -130,8 +128,7 @@ impl Statistics<'_> {
         for tenant in self.tenants(source)? {
             let values = tenant.db.probe_entities(a.id, &tenant.entities, false)?.v;
             if !values.is_empty() {
-                let rows = (0..values.len()).step_by(values.len().div_ceil(MAX_VALUES));
-                return Ok(Some((tenant, rows.map(|row| values.get(row).to_value()).collect())));
+                return Ok(Some((tenant, (0..values.len()).map(|row| values.get(row).to_value()).collect())));
             }
         }
         Ok(None)

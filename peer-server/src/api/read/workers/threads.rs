@@ -1,6 +1,6 @@
 //! Hands admitted reads to blocking threads.
 //!
-//! Waking a thread costs as much as a point read. The reads that one task starts together, such as the calls of a
+//! Waking a thread is a large part of a point read. The reads that one task starts together, such as the calls of a
 //! multiplexed message, therefore share threads while recent reads have been short. Those that end up behind a long one
 //! get their own after [`MAX_WAIT`].
 
