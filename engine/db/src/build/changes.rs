@@ -68,6 +68,9 @@ pub(crate) struct TreeChanges {
     pub(crate) exact_from: T,
 }
 
+/// An event and its t, after a copy of its entity, which decides most comparisons without a cache miss.
+type KeyedEvent<'a> = (u64, &'a Event, T);
+
 /// Whether an entity was created after `old`, which then has no facts about it. This cannot be inferred from explicit
 /// ids, or from the ids of schema elements and transactions.
 fn is_new(e: EntityId, old: &Db) -> bool {
@@ -78,17 +81,18 @@ fn is_new(e: EntityId, old: &Db) -> bool {
 impl TreeChanges {
     /// Computes the net effect of the transactions between the root `base` and `db`.
     pub(crate) fn of(db: &Db, base: Option<&Base>, pace: &Pace) -> Result<TreeChanges> {
-        let mut events: Vec<(&Event, T)> = Vec::with_capacity(db.novelty_datoms() as usize);
-        events.extend(pace.each(db.novel_events()));
+        let mut events: Vec<KeyedEvent<'_>> = Vec::with_capacity(db.novelty_datoms() as usize);
+        events.extend(pace.each(db.novel_events()).map(|(event, t)| (event.e, event, t)));
         // Oldest first within a fact, a retraction before an assertion of the same transaction.
-        pace.sort(&mut events, |(x, x_t), (y, y_t)| {
-            x.cmp_eav(y, Index::Eavt).then(x_t.cmp(y_t)).then(x.added().cmp(&y.added()))
+        pace.sort(&mut events, |(x_e, x, x_t), (y_e, y, y_t)| {
+            let within = || x.cmp_eav(y, Index::Eavt).then(x_t.cmp(y_t)).then(x.added().cmp(&y.added()));
+            x_e.cmp(y_e).then_with(within)
         });
         let mut changes = TreeChanges { current: Vec::with_capacity(events.len()), ..TreeChanges::default() };
         let old = base.map(|base| Db::open(base.clone()));
-        for fact in events.chunk_by(|(x, _), (y, _)| x.same_fact(y)) {
+        for fact in events.chunk_by(|(_, x, _), (_, y, _)| x.same_fact(y)) {
             pace.step();
-            let (first, _) = fact[0];
+            let (_, first, _) = fact[0];
             let before = match &old {
                 Some(old) if !is_new(EntityId(first.e), old) => {
                     old.indexed_as_written(EntityId(first.e), AttrId(first.a()), &first.v())?.map(|t| t.0)
@@ -100,10 +104,10 @@ impl TreeChanges {
         Ok(changes)
     }
 
-    fn settle(&mut self, db: &Db, before: Option<u64>, events: &[(&Event, T)]) {
-        let (first, _) = events[0];
+    fn settle(&mut self, db: &Db, before: Option<u64>, events: &[KeyedEvent<'_>]) {
+        let (_, first, _) = events[0];
         let (e, a, mut live) = (first.e, AttrId(first.a()), before);
-        for &(event, t) in events {
+        for &(_, event, t) in events {
             if event.added() {
                 live = live.or(Some(t.0));
                 continue;

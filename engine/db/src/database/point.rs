@@ -13,7 +13,7 @@ use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::{Batch, Columns, Key, Range};
 use crate::datoms::value::{Value, ValueRef, ValueType};
-use crate::novelty::{KeyHash, LayerView, SeekKey};
+use crate::novelty::{Event, KeyHash, LayerView, SeekKey};
 use crate::scan::transaction_table::TableColumn;
 use crate::scan::trees::TreeRow;
 use crate::schema::Cardinality;
@@ -316,23 +316,28 @@ impl Db {
         let key = KeyHash::of_prefix(index, seek);
         for held in &self.sources.layers {
             let Some(span) = LayerWindow::of(window, held) else { continue };
-            let (events, levels) = (held.layer.events(), held.layer.sorted_runs(index, held.end));
+            let (events, (levels, unsorted)) =
+                (held.layer.events(), held.layer.nearly_sorted_runs(index, held.end));
+            let mut found = |event: &Event| {
+                if event.t <= span.read {
+                    let t = held.layer.t_offset + u64::from(event.t);
+                    visit(
+                        TreeRow::Event(event),
+                        FactEvent { t, added: event.added(), unkept: event.unkept() },
+                    );
+                }
+            };
+            let matches = |event: &&Event| seek.cmp_event(index, event) == Ordering::Equal;
+            let may_match = |event: &&Event| {
+                seek.a.is_none_or(|a| a == event.a())
+                    && seek.e.is_none_or(|e| e == event.e)
+                    && (index != Index::Avet || event.in_avet())
+            };
+            unsorted.map(|at| &events[at as usize]).filter(may_match).filter(matches).for_each(&mut found);
             for run in levels.runs().filter(|run| key.is_none_or(|key| run.may_have(key))) {
                 let run = run.for_view(&span, window.history);
-                let start = run.lower(events, seek);
-                for &at in &run.positions[start..] {
-                    let event = &events[at as usize];
-                    if seek.cmp_event(index, event) != Ordering::Equal {
-                        break;
-                    }
-                    if event.t <= span.read {
-                        let t = held.layer.t_offset + u64::from(event.t);
-                        visit(
-                            TreeRow::Event(event),
-                            FactEvent { t, added: event.added(), unkept: event.unkept() },
-                        );
-                    }
-                }
+                let rows = run.positions[run.lower(events, seek)..].iter();
+                rows.map(|at| &events[*at as usize]).take_while(matches).for_each(&mut found);
             }
         }
     }

@@ -24,6 +24,8 @@ use crate::transaction::TxBody;
 
 /// With a maintainer, the writer leaves at most this fraction of a tail unsorted.
 const UNSORTED_PER_TAIL: usize = 4;
+/// A point read searches at most this fraction of a tail without sorting it.
+const SEARCHED_PER_TAIL: usize = 8;
 /// If the maintainer falls behind so far that an index has more runs, the writer merges them.
 const MAX_RUNS: usize = 16;
 
@@ -230,7 +232,7 @@ impl Layer {
     pub(crate) fn sorted_runs(&self, index: Index, needed: u32) -> arc_swap::Guard<Arc<SortedRuns>> {
         let sorted = &self.sorted[index as usize];
         loop {
-            match sorted.covering(needed) {
+            match sorted.covering(needed, 0) {
                 Some(runs) => return runs,
                 None if self.maintainer.is_polled() => {
                     sorted.is_used.store(true, Ordering::Relaxed);
@@ -241,6 +243,20 @@ impl Layer {
                 None => sorted.extend_and_merge(&self.events, needed, self.published.load(Ordering::Acquire)),
             }
         }
+    }
+
+    /// Like [`Layer::sorted_runs`], but leaves the last few events unsorted, and returns their positions. For one key,
+    /// testing them is much faster than rebuilding the tail after every transaction.
+    pub(crate) fn nearly_sorted_runs(
+        &self,
+        index: Index,
+        needed: u32,
+    ) -> (arc_swap::Guard<Arc<SortedRuns>>, std::ops::Range<u32>) {
+        let unsorted = (self.tuning.tail / SEARCHED_PER_TAIL) as u32;
+        let runs = self.sorted[index as usize].covering(needed, unsorted);
+        let runs = runs.unwrap_or_else(|| self.sorted_runs(index, needed));
+        let unsorted = runs.upto..needed;
+        (runs, unsorted)
     }
 
     /// The number of events below `end` that the next reader of `index` would have to sort.

@@ -15,7 +15,10 @@ pub(crate) fn order_prefix(v: &ValueRef<'_>) -> u64 {
         ValueRef::String(x) | ValueRef::Uri(x) => leading(x.as_bytes()),
         ValueRef::Bytes(x) => leading(x),
         ValueRef::Keyword(x) | ValueRef::Symbol(x) => name(x),
-        ValueRef::BigInt(_) | ValueRef::BigDec(_) | ValueRef::Tuple(_) => 0,
+        ValueRef::Tuple(slots) => {
+            slots.first().and_then(Option::as_ref).map_or(0, |x| first_slot(&x.as_ref()))
+        }
+        ValueRef::BigInt(_) | ValueRef::BigDec(_) => 0,
     };
     (u64::from(v.value_type().rank()) << 60) | (bits >> 4)
 }
@@ -24,6 +27,12 @@ pub(crate) fn order_prefix(v: &ValueRef<'_>) -> u64 {
 fn integer(x: i64) -> u64 {
     let exact = x.clamp(-(1 << 58), 1 << 58);
     ((exact + ((x - exact) >> 6) + (1 << 59)) as u64) << 4
+}
+
+/// The prefix of a tuple's first slot in 60 leading bits. Those of entity ids and other small natural numbers differ.
+fn first_slot(v: &ValueRef<'_>) -> u64 {
+    let above_zero = order_prefix(v).saturating_sub(order_prefix(&ValueRef::Long(0)));
+    above_zero.min((1 << 58) + (above_zero >> 5)) << 4
 }
 
 /// Bits of a double that compare as IEEE total order does.
@@ -92,6 +101,13 @@ mod tests {
             ValueRef::String("ü"),
             ValueRef::Bytes(&[255]),
         ];
+        let tuples = [None]
+            .into_iter()
+            .chain(values.iter().map(|first| Some(first.to_value())))
+            .map(|first| [first, None]);
+        let tuples: Vec<_> = tuples.collect();
+        let values: Vec<_> =
+            values.into_iter().chain(tuples.iter().map(|slots| ValueRef::Tuple(slots))).collect();
         for pair in values.windows(2) {
             assert!(pair[0].cmp_index(&pair[1]).is_le(), "{pair:?}");
             assert!(order_prefix(&pair[0]) <= order_prefix(&pair[1]), "{pair:?}");

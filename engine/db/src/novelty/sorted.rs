@@ -43,7 +43,7 @@ type Runs = SmallVec<[Arc<SortedRun>; LEVELS + 1]>;
 pub(crate) struct SortedRuns {
     runs: Runs,
     /// events below this position are in the runs
-    upto: u32,
+    pub(super) upto: u32,
     /// The runs just before the tail was last sealed. Readers that were running at that time use them, because a run
     /// that also has later events is slower to read.
     earlier: Option<Arc<SortedRuns>>,
@@ -82,14 +82,14 @@ impl LayerIndex {
         }
     }
 
-    /// Runs that cover at least the events below `needed`, if those have been sorted.
+    /// Runs that cover at least the events below `needed` except for the last `unsorted`, if there are such runs.
     #[inline]
-    pub(crate) fn covering(&self, needed: u32) -> Option<Guard<Arc<SortedRuns>>> {
+    pub(crate) fn covering(&self, needed: u32, unsorted: u32) -> Option<Guard<Arc<SortedRuns>>> {
         let levels = self.levels.load();
         if let Some(earlier) = levels.earlier.as_ref().filter(|earlier| needed <= earlier.upto) {
             return Some(Guard::from_inner(earlier.clone()));
         }
-        (needed <= levels.upto).then_some(levels)
+        (needed.saturating_sub(unsorted) <= levels.upto).then_some(levels)
     }
 
     /// The number of events below `end` that have not been sorted.
@@ -272,7 +272,7 @@ mod tests {
                 sorted.merge(&events);
             }
         });
-        let levels = sorted.covering(20_000).unwrap();
+        let levels = sorted.covering(20_000, 0).unwrap();
         assert_eq!(levels.runs().map(|run| run.len()).sum::<usize>(), 20_000);
         assert!(levels.runs.is_sorted_by(|newer, older| newer.t_min == older.t_max + 1));
     }
@@ -293,7 +293,7 @@ mod tests {
             if is_merged {
                 sorted.merge(&events);
             }
-            let levels = sorted.covering(i + 1).unwrap();
+            let levels = sorted.covering(i + 1, 0).unwrap();
             let mut held: Vec<u32> = levels.runs().flat_map(|run| run.positions.iter().copied()).collect();
             held.sort_unstable();
             assert!(held.into_iter().eq(0..=i));
