@@ -3,7 +3,7 @@
 use annals_db::ValueType;
 use annals_db::identify::{entid, free_literal, show};
 use annals_edn::{Code, Edn, Error, Kind, Node};
-use annals_query::ast::{Binding, Input};
+use annals_query::ast::{Binding, Clause, Input, Pattern, Term, visit_vars};
 use annals_query::{Argument, CheckedQuery};
 use annals_wire::db::Untyped;
 use annals_wire::value::without_schema;
@@ -30,6 +30,9 @@ pub(crate) fn convert(
         if !matches!(&arguments[at], Argument::Form(form) if is_structured || Untyped::are_in(form)) {
             continue;
         }
+        if is_plain_key(checked, arguments, at) {
+            continue;
+        }
         let uses = uses.get_or_insert_with(|| Uses::of(checked, arguments));
         let Argument::Form(form) = &mut arguments[at] else { continue };
         let mut form = std::mem::replace(form, Edn::nil());
@@ -40,6 +43,37 @@ pub(crate) fn convert(
         arguments[at] = Argument::Form(form);
     }
     Ok(())
+}
+
+/// Whether argument `at` is a scalar that only patterns use, as the value of attributes of its own type. That is the usual
+/// input of a point read, which would spend much of its time on [`Uses`].
+fn is_plain_key(checked: &CheckedQuery, arguments: &[Argument], at: usize) -> bool {
+    let query = &checked.query;
+    let (Input::Binding(Binding::Scalar(var), _), Argument::Form(form)) = (&query.inputs[at], &arguments[at])
+    else {
+        return false;
+    };
+    let ty = match form.node {
+        Node::Long(_) => ValueType::Long,
+        Node::Str(_) => ValueType::String,
+        Node::Uuid(_) => ValueType::Uuid,
+        _ => return false,
+    };
+    // In some patterns, the checker has replaced the variable with its resolved form.
+    let resolved = checked.given.iter().find(|given| given.given == *var).map(|given| given.resolved);
+    let is_input = |used| used == *var || Some(used) == resolved;
+    let has_type = |pattern: &Pattern| {
+        let (Term::Const(name), Term::Var(value)) = (pattern.a(), pattern.v()) else { return None };
+        let db = database(arguments, Some(query.sources.get(usize::from(pattern.source.0))?.input))?;
+        let attribute = db.schema().attribute_of(query.constant(name).as_keyword()?)?;
+        (is_input(value) && attribute.value_type == Some(ty)).then_some(())
+    };
+    let (mut uses, mut typed) = (0, 0);
+    for clause in &query.clauses {
+        visit_vars(clause, &mut |used| uses += usize::from(is_input(used)));
+        typed += usize::from(matches!(clause, Clause::Pattern(pattern) if has_type(pattern).is_some()));
+    }
+    typed > 0 && uses == typed
 }
 
 impl Converter<'_> {
