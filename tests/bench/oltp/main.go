@@ -87,7 +87,7 @@ func main() {
 			measureFloor(must(strconv.Atoi(count)))
 		}
 	}
-	for _, s := range []schema{ledger, wholesale, ycsb, tickets} {
+	for _, s := range []schema{ledger, wholesale, ycsb, tickets, forum} {
 		s.workloads = slices.DeleteFunc(s.workloads, func(w workload) bool { return !selected.MatchString(s.name + "/" + w.name) })
 		if len(s.workloads) > 0 {
 			s.run()

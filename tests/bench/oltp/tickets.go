@@ -16,7 +16,7 @@ const (
 
 func email(buyer int64) string { return fmt.Sprintf("buyer%d@example.org", buyer) }
 
-// tickets has string keys, a composite key, deletions and pages. It checks the tuning for the other schemas.
+// tickets has string keys, a composite key, deletions and pages.
 var tickets = schema{
 	name: "tickets",
 	tables: []table{
