@@ -21,6 +21,7 @@ import (
 
 const (
 	busyCalls          = 32              // this many short calls within sharedLifetime open a shared stream
+	crowdedCalls       = 8               // this many at once use a second stream
 	sharedLifetime     = 2 * time.Second // a stream takes calls for this long, so that load stays balanced
 	unsupportedPause   = time.Minute     // until an older server is asked again
 	maxSharedBytes     = 16 << 10        // of one request
@@ -28,10 +29,10 @@ const (
 )
 
 // maxShortQueryTime is the server time beyond which a query is worth balancing separately.
-var maxShortQueryTime = 500 * time.Microsecond
+var maxShortQueryTime = 2 * time.Millisecond
 
 // WithoutMultiplexing makes every call a separate gRPC call, for a proxy that routes or limits calls by method. By
-// default, a busy client sends its short reads and small transactions on one stream per endpoint.
+// default, a busy client sends its short reads and small transactions on one or two streams per endpoint.
 func WithoutMultiplexing() Option {
 	return func(s *settings) { s.separate = true }
 }
@@ -44,9 +45,22 @@ type multiplexer struct {
 	until  time.Time     // the end of that period
 }
 
-// sharedStream returns the stream for calls with this authorization header, or nil.
+// sharedStream returns a stream for calls with this authorization header, or nil. A server may run all the calls of a
+// stream on one core, so a crowded stream gets a second one.
 func (e *endpoint) sharedStream(authorization string) *sharedStream {
-	m, now := &e.multiplexer, time.Now()
+	first := e.multiplexers[0].current(e.ClientConn, authorization)
+	if calls, _ := first.load(); calls >= crowdedCalls {
+		second := e.multiplexers[1].current(e.ClientConn, authorization)
+		if others, isOpen := second.load(); isOpen && others < calls {
+			return second
+		}
+	}
+	return first
+}
+
+// current counts a call, and returns the stream for it, or nil.
+func (m *multiplexer) current(connection *grpc.ClientConn, authorization string) *sharedStream {
+	now := time.Now()
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 	if now.After(m.until) {
@@ -54,7 +68,7 @@ func (e *endpoint) sharedStream(authorization string) *sharedStream {
 	}
 	if m.calls++; m.calls == busyCalls {
 		m.stream, m.until = newSharedStream(authorization), now.Add(sharedLifetime)
-		go m.run(m.stream, e.ClientConn)
+		go m.run(m.stream, connection)
 	}
 	if m.stream == nil || m.stream.authorization != authorization {
 		return nil

@@ -23,7 +23,7 @@ func init() { maxShortQueryTime = time.Second }
 
 // MultiplexedCalls returns the number of calls on the latest shared stream.
 func MultiplexedCalls(db *Database) (calls uint64) {
-	m := &db.client.pool.endpoints[0].multiplexer
+	m := &db.client.pool.endpoints[0].multiplexers[0]
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 	if s := m.stream; s != nil {
@@ -132,5 +132,29 @@ func TestASharedStreamCarriesNoCallWithOtherHeaders(t *testing.T) {
 	for _, header := range []string{"authorization", "x-route"} {
 		_, err := db.Transact(metadata.AppendToOutgoingContext(background, header, "other"))
 		is(t, err, RoleMissing)
+	}
+}
+
+func TestASecondSharedStreamTakesCallsOnlyFromACrowdedOne(t *testing.T) {
+	for _, c := range []struct {
+		running    [2]uint64
+		secondOpen bool
+		want       int
+	}{
+		{[2]uint64{crowdedCalls - 1, 0}, true, 0},
+		{[2]uint64{crowdedCalls, 0}, true, 1},
+		{[2]uint64{crowdedCalls, 0}, false, 0},
+		{[2]uint64{crowdedCalls, crowdedCalls}, true, 0},
+	} {
+		e := &endpoint{}
+		for at, running := range c.running {
+			stream := newSharedStream("")
+			stream.confirmed = at == 0 || c.secondOpen
+			for number := range running {
+				stream.waiting[number] = nil
+			}
+			e.multiplexers[at].stream = stream
+		}
+		same(t, "the expected stream", e.sharedStream("") == e.multiplexers[c.want].stream, true)
 	}
 }

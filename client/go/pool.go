@@ -42,7 +42,7 @@ type endpoint struct {
 	*grpc.ClientConn // for unary calls, and the first lane
 	dial             func() (*grpc.ClientConn, error)
 	failedAt         atomic.Pointer[time.Time]
-	multiplexer      multiplexer
+	multiplexers     [2]multiplexer
 
 	mutex sync.Mutex
 	lanes []*lane

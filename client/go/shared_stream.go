@@ -77,6 +77,16 @@ func (s *sharedStream) call(ctx context.Context, timeout time.Duration, message 
 	return nil, status.FromContextError(err).Err()
 }
 
+// load returns the number of running calls, and whether the stream takes more. The stream may be nil.
+func (s *sharedStream) load() (calls int, isOpen bool) {
+	if s == nil {
+		return 0, false
+	}
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	return len(s.waiting), s.confirmed && !s.retired
+}
+
 func (s *sharedStream) retire() { s.update(func() { s.retired = true }) }
 
 // update changes the state, and wakes the sender if it has something to do.
