@@ -12,14 +12,16 @@ pub(crate) mod status;
 mod stream;
 mod unary;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::Peer;
 use annals_transport::auth::{is_denial, unknown_outcome};
+use annals_transport::server::LocalTransactions;
 use annals_transport::{Backoff, Channel, ConnectOptions, Connections, TlsIdentity, Transactions};
 use annals_wire::{from_status, is_broken, may_have_acted, to_status, v1};
+use futures_util::TryFutureExt;
 use futures_util::stream::BoxStream;
 use tonic::{Request, Response, Status};
 
@@ -47,6 +49,8 @@ pub struct Forward {
     /// For transaction streams, because a few stalled ones use up the flow control window of their connection.
     streams: Connections,
     contact: Arc<Contact>,
+    /// Set if the transactor runs in this process.
+    pub(crate) local: OnceLock<LocalTransactions>,
 }
 
 impl Forward {
@@ -55,7 +59,8 @@ impl Forward {
     pub fn new(peer: Peer, identity: TlsIdentity) -> Forward {
         let contact = Arc::new(Contact::new(peer.group()));
         let streams = Connections::new(identity.clone(), ConnectOptions::node());
-        Forward { peer, transactors: Connections::new(identity, ConnectOptions::node()), streams, contact }
+        let transactors = Connections::new(identity, ConnectOptions::node());
+        Forward { peer, transactors, streams, contact, local: OnceLock::new() }
     }
 
     /// Waits for `read`, which depends on the transactors, unless this server is cut off from them.
@@ -90,10 +95,19 @@ impl Forward {
         message: &v1::TransactRequest,
         deadline: Instant,
     ) -> Result<v1::TransactResponse, Status> {
+        if let Some(local) = self.local.get() {
+            let transact = |(), request: Request<v1::TransactRequest>| {
+                let answer_bytes = message.answer_bytes.min(MESSAGE_BYTES as u32);
+                let (timeout_ms, request) = (millis_until(deadline), request.into_inner());
+                local
+                    .transact(v1::TransactRequest { timeout_ms, answer_bytes, ..request })
+                    .map_ok(Response::new)
+            };
+            return self.call_over(message, deadline, |_| Ok(()), transact).await;
+        }
         let connect = |endpoint: &str| self.transactors.transactions(endpoint);
         let transact = |connection: Transactions, mut request: Request<v1::TransactRequest>| {
-            let left = deadline.saturating_duration_since(Instant::now()).as_millis();
-            request.get_mut().timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
+            request.get_mut().timeout_ms = millis_until(deadline);
             async move { connection.transact(request).await }
         };
         self.call_over(message, deadline, connect, transact).await
@@ -176,6 +190,12 @@ impl Forward {
             || error.kind() == annals_edn::Kind::Unavailable
             || (disk && self.peer.by_likelihood().len() > 1)
     }
+}
+
+/// The timeout of a request that must end at `deadline`.
+fn millis_until(deadline: Instant) -> u32 {
+    let left = deadline.saturating_duration_since(Instant::now()).as_millis();
+    u32::try_from(left).unwrap_or(u32::MAX).max(1)
 }
 
 fn unanswered(endpoint: &str) -> Error {

@@ -69,8 +69,8 @@ pub fn routes(api: Arc<Api>) -> Routes {
         .add_service(transact)
         .add_service(databases)
         .add_service(ActivityServiceServer::new(service.clone()))
-        .add_service(AdminServiceServer::new(service));
-    reserving(with_multiplexing(routes), &REQUESTS)
+        .add_service(AdminServiceServer::new(service.clone()));
+    reserving(with_multiplexing(routes, (service.clone(), service), &REQUESTS), &REQUESTS)
 }
 
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {

@@ -35,6 +35,8 @@ use crate::config::{Quota, Quotas};
 
 /// How often a waiting job checks whether it may continue or must stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A job that runs inline is abandoned after this time.
+const MAX_INLINE_TIME: Duration = Duration::from_millis(1);
 /// The error detail that names the configuration key of an exceeded limit.
 const SETTING: &str = "setting";
 /// The key of the limit on result size.
@@ -330,6 +332,12 @@ fn without_measurements(error: Error) -> Error {
 impl Governor for Job {
     fn pace(&self, rows_scanned: u64) {
         let Some((scheduler, _)) = self.scheduled.get() else { return };
+        if let Some(time) = self.inline_time() {
+            if time > MAX_INLINE_TIME {
+                self.abandon_inline();
+            }
+            return;
+        }
         let Some(has_used_turn) = cpu::look(self.id) else { return };
         self.usage.rows_scanned.fetch_max(rows_scanned, Relaxed);
         if has_used_turn {
@@ -344,14 +352,19 @@ impl Governor for Job {
         }
     }
 
+    fn allows_helpers(&self) -> bool {
+        !self.abandon_inline()
+    }
+
     fn try_reserve(&self, bytes: usize) -> bool {
         let Some((scheduler, quota)) = self.scheduled.get() else { return true };
-        memory::is_granted(self, bytes) || scheduler.memory.try_grow(self, quota, bytes)
+        memory::is_granted(self, bytes)
+            || !self.abandon_inline() && scheduler.memory.try_grow(self, quota, bytes)
     }
 
     fn reserve(&self, bytes: usize) {
         let Some((scheduler, quota)) = self.scheduled.get() else { return };
-        if memory::is_granted(self, bytes) {
+        if memory::is_granted(self, bytes) || self.abandon_inline() {
             return;
         }
         let (limit, _) = scheduler.memory.job_limit(quota);

@@ -14,6 +14,7 @@ use annals_peer::query::{QueryLimits, Resources};
 use annals_peer::store::{CacheConfig, MemoryConfig};
 use annals_peer::{Peer, Selection};
 use annals_transport::auth::routes::Route;
+use annals_transport::server::LocalTransactions;
 use annals_transport::{
     Audit, CancellationToken, Handle, Limits, Readiness, Server, State, Tasks, TlsFiles, TlsIdentity,
     machine_name,
@@ -124,7 +125,7 @@ impl Reads {
 
 /// A running peer server.
 pub struct PeerServer {
-    peer: Peer,
+    api: Arc<Api>,
     handle: Handle,
     http_routes: Vec<&'static Route>,
     web: Web,
@@ -231,7 +232,7 @@ impl PeerServer {
         let front_ends = web.front_ends(api.clone())?;
         let http_routes = front_ends.routes();
         let server = server.with_access(peer.access()).with_front_ends(front_ends);
-        let handle = server.serve(routes(api))?;
+        let handle = server.serve(routes(api.clone()))?;
         let tasks = Tasks::default();
         tasks.spawn("certificate reload", identity.watch(CERTIFICATE_INTERVAL));
         if let Some(tls) = &web.tls {
@@ -240,8 +241,14 @@ impl PeerServer {
         if let Some(address) = web.address {
             tracing::info!(%address, tls = web.tls.is_some(), "web listener started");
         }
-        tasks.spawn("readiness report", report(peer.clone(), handle.readiness()));
-        Ok(PeerServer { peer, handle, web, http_routes, stop: CancellationToken::new(), tasks })
+        tasks.spawn("readiness report", report(peer, handle.readiness()));
+        Ok(PeerServer { api, handle, web, http_routes, stop: CancellationToken::new(), tasks })
+    }
+
+    /// Sends single transactions to a transactor in this process by calling it. It must be the only one that this
+    /// server is configured with.
+    pub fn commit_through(&self, transactor: LocalTransactions) {
+        self.api.forward.local.get_or_init(|| transactor);
     }
 
     /// The address that the server listens on.
@@ -273,7 +280,7 @@ impl PeerServer {
     /// # Errors
     /// `NOT_READY` when the server is stopped first.
     pub async fn ready(&self) -> Result<()> {
-        self.peer.ready().await?;
+        self.api.peer.ready().await?;
         self.handle.readiness().set(State::Ready).await;
         Ok(())
     }
@@ -282,7 +289,7 @@ impl PeerServer {
     pub async fn failed(&self) -> Error {
         tokio::select! {
             error = self.handle.lost() => error,
-            error = self.peer.lost() => error,
+            error = self.api.peer.lost() => error,
             error = self.tasks.lost() => error,
             () = self.stop.cancelled() => Error::new(Code::Draining, "the peer server was stopped"),
         }
@@ -296,7 +303,7 @@ impl PeerServer {
             );
         }
         self.tasks.stop();
-        self.peer.stop().await;
+        self.api.peer.stop().await;
         self.stop.cancel();
     }
 }

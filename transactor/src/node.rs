@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_store::Probe;
+use annals_transport::server::LocalTransactions;
 use annals_transport::{
     Audit, ConnectOptions, Handle, JwtVerifiers, Limits, Readiness, SegmentSource, Server, Tasks,
     TlsIdentity, connect,
@@ -31,7 +32,7 @@ use crate::raft::{Channels, Member, RaftConfig, RaftHandle};
 use crate::replica::Replica;
 use crate::replica::committed::Committed;
 use crate::replica::subscribers::Subscribers;
-use crate::service::routes;
+use crate::service::{local_transactions, routes};
 use readiness::Watcher;
 
 /// The time for running requests to finish at shutdown.
@@ -104,6 +105,14 @@ impl<E: Engine> Node<E> {
     #[must_use]
     pub fn group(&self) -> &GroupMember<E> {
         &self.group
+    }
+
+    /// Lets a peer server in this process, whose certificate is in `identity`, commit without a connection.
+    ///
+    /// # Errors
+    /// The certificate does not permit that.
+    pub fn local_transactions(&self, identity: &TlsIdentity) -> Result<LocalTransactions, Error> {
+        local_transactions(&self.group, &self.server, identity)
     }
 
     /// The address that it listens on.

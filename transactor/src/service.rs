@@ -13,9 +13,11 @@ mod transact;
 
 use std::time::Duration;
 
+use annals_edn::Error;
 use annals_transactions::catalog::incarnation_of;
 use annals_transport::process::memory::{RequestMemory, reserving};
-use annals_transport::{Caller, Routes};
+use annals_transport::server::LocalTransactions;
+use annals_transport::{Caller, Handle, Routes, TlsIdentity};
 use annals_wire::to_status;
 use annals_wire::v1::access_service_server::AccessServiceServer;
 use annals_wire::v1::activity_service_server::ActivityServiceServer;
@@ -66,6 +68,16 @@ pub fn routes<E: Engine>(group: &GroupMember<E>, draining: CancellationToken) ->
     let routes = reserving(Routes::new(transact), &REQUESTS);
     let routes = routes.add_service(raft).add_service(database).add_service(admin);
     routes.add_service(activity).add_service(access).add_service(segments).add_service(feed)
+}
+
+/// The `Transact` method of the member that `server` serves, for the holder of `identity` in the same process.
+pub(crate) fn local_transactions<E: Engine>(
+    group: &GroupMember<E>,
+    server: &Handle,
+    identity: &TlsIdentity,
+) -> Result<LocalTransactions, Error> {
+    let service = transact::Service::new(group.clone(), server.readiness().draining());
+    LocalTransactions::new(server, service, identity)
 }
 
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {

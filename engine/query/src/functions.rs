@@ -47,7 +47,7 @@ use crate::values::datum::{Datum, DatumColumn};
 use crate::values::identify::Role;
 pub use crate::values::number::{self, Arithmetic};
 
-pub use registered::register;
+pub use registered::{has_registered, register};
 
 pub(crate) use callee::{check as check_callee, makes as makes_callee};
 pub(crate) use database::get_else_column;

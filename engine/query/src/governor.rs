@@ -14,6 +14,11 @@ pub trait Governor: Sync {
 
     /// Blocks until the query may hold `bytes` in total, or cancels it.
     fn reserve(&self, bytes: usize);
+
+    /// Whether the query may start helper threads, for which its own thread then waits.
+    fn allows_helpers(&self) -> bool {
+        true
+    }
 }
 
 /// The governor of a query that shares nothing.

@@ -1,6 +1,7 @@
 //! The port of a store: a cache of decoded segments, bounded in bytes. Concurrent reads of a segment share one fetch.
 
 mod memory;
+mod memory_only;
 mod policy;
 
 use std::collections::{HashMap, HashSet};
@@ -23,6 +24,7 @@ use crate::remote_segments::{self, RemoteSegments};
 use crate::spans::FetchSpan;
 use crate::traffic::{Event, Origin, Wait, came, happened};
 use memory::MemoryCache;
+pub use memory_only::MemoryOnly;
 
 /// The default size of the memory cache, in bytes.
 pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
@@ -168,6 +170,7 @@ impl CacheTiers {
             came(Origin::Memory, 0);
             return Ok(known);
         }
+        MemoryOnly::check_fetch()?;
         let _span = FetchSpan::begin();
         self.cache.load(hash, || self.fetch(hash))
     }
@@ -252,7 +255,7 @@ impl SegmentPort for CachedPort {
     fn get(&self, hashes: &[Hash]) -> Result<Vec<Arc<Segment>>> {
         let shelf = &*self.shelf;
         let taken = match hashes {
-            [_, _, ..] if self.ahead.is_some() => shelf.fetch_many(hashes)?,
+            [_, _, ..] if self.ahead.is_some() && !MemoryOnly::is_active() => shelf.fetch_many(hashes)?,
             _ => HashMap::new(),
         };
         let one = |hash: &Hash| taken.get(hash).cloned().map_or_else(|| shelf.one(hash), Ok);

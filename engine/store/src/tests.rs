@@ -11,6 +11,7 @@ use annals_db::{
 };
 use annals_edn::{Code, Symbol, read_one};
 
+use crate::cache::MemoryOnly;
 use crate::remote_segments::Name;
 use crate::{Caches, Position, Store};
 
@@ -105,6 +106,22 @@ fn a_database_is_opened_from_the_store_alone() {
     let found = opened.lookup(a, &annals_db::ValueRef::String("text 1")).unwrap();
     assert!(found.is_some() && found == db.lookup(a, &annals_db::ValueRef::String("text 1")).unwrap());
     assert_eq!(opened.log(T(1), T(9), 99).unwrap().len(), 4);
+}
+
+#[test]
+fn a_read_from_memory_only_fails_on_a_miss_and_has_no_lasting_effect() {
+    let (dir, store) = store();
+    let root = History::new(2, 100).index(&store, 2);
+    let reader = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+    let db = Db::open(reader.open_root(INCARNATION, root).unwrap().0);
+    let read = || db.log(T(2), T(3), 1).map(|log| log.len()).map_err(|error| error.code());
+    let from_memory = || {
+        let _period = MemoryOnly::begin();
+        (read(), MemoryOnly::has_missed())
+    };
+    assert_eq!(from_memory(), (Err(Code::SegmentUnavailable), true));
+    assert_eq!((read(), MemoryOnly::has_missed()), (Ok(1), false));
+    assert_eq!(from_memory(), (Ok(1), false));
 }
 
 #[test]

@@ -3,11 +3,13 @@
 //! This file has the operations that stream their results, `pages` returns those results in parts, and `unary` has the
 //! operations that return one message. A read can be [`Prepared`] first, to check whether a cached response is still
 //! valid. [`request`] resolves the database values that a request names, `policy` restricts them, `context` validates
-//! the resume token, [`cursor`] produces the chunks, [`stream`] delivers them, and [`workers`] runs each read as a job.
+//! the resume token, [`cursor`] produces the chunks, [`stream`] delivers them, and [`workers`] runs each read as a job,
+//! on another thread unless `inline` expects it to be short.
 
 pub(super) mod clock;
 mod context;
 pub mod cursor;
+mod inline;
 mod pages;
 pub mod plans;
 pub(super) mod policy;
@@ -28,8 +30,8 @@ use annals_peer::db::{Db, T};
 use annals_peer::query::policy::FeedReader;
 pub use annals_results::QUERY_BYTES;
 use annals_transport::Caller;
-use annals_wire::v1;
 pub use annals_wire::v1::next_request::Request as AnyRead;
+use annals_wire::{Message, v1};
 use futures_util::StreamExt;
 
 use self::context::ReadContext;
@@ -39,6 +41,7 @@ pub use self::prepared::Prepared;
 use self::request::{NextToken, Resolver, point_of};
 use self::stream::{Delivery, Event, Events, RowLimit};
 pub use self::unary::Description;
+use self::workers::Thread;
 use super::{Api, recreated};
 use crate::Result;
 use crate::scheduler::Job;
@@ -53,6 +56,13 @@ struct Read {
     chunk_rows: u32,
     start: Start,
     token: NextToken,
+    allows_inline: bool,
+}
+
+impl Read {
+    fn row_limit(&self) -> RowLimit {
+        RowLimit { rows: self.chunk_rows.into(), origin: 0 }
+    }
 }
 
 impl Api {
@@ -61,8 +71,17 @@ impl Api {
     /// # Errors
     /// Any error that occurs before the first chunk. A later error is the last item of the stream.
     pub async fn query(&self, caller: &Caller, request: v1::QueryRequest) -> Result<Events> {
-        let (read, _) = self.resolve_query(caller, request).await?;
-        self.start(read).await
+        let (read, _) = self.resolve_query(caller, &request).await?;
+        let is_inline =
+            read.allows_inline && self.workers.favors_inline(&request.query, request.encoded_len());
+        let (job, limit) = (read.job.clone(), read.row_limit());
+        let attempt =
+            self.start_on(if is_inline { Thread::Inline } else { Thread::Worker }, read, limit).await;
+        if job.is_abandoned() {
+            Box::pin(self.on_worker(caller, AnyRead::Query(request))).await
+        } else {
+            attempt
+        }
     }
 
     /// Streams the datoms of an index.
@@ -119,8 +138,10 @@ impl Api {
     /// # Errors
     /// As for [`Api::query`].
     pub async fn read(&self, caller: &Caller, request: AnyRead) -> Result<Events> {
-        let (read, _) = self.resolve(caller, request).await?;
-        self.start(read).await
+        match request {
+            AnyRead::Query(request) => self.query(caller, request).await,
+            request => Box::pin(self.on_worker(caller, request)).await,
+        }
     }
 
     /// Prepares [`Api::read`].
@@ -185,14 +206,19 @@ impl Api {
         }))
     }
 
-    async fn start(&self, read: Read) -> Result<Events> {
-        let limit = RowLimit { rows: read.chunk_rows.into(), origin: 0 };
-        self.start_with(read, limit).await
+    async fn on_worker(&self, caller: &Caller, request: AnyRead) -> Result<Events> {
+        let (read, _) = self.resolve(caller, request).await?;
+        self.start(read).await
     }
 
-    async fn start_with(&self, read: Read, limit: RowLimit) -> Result<Events> {
+    async fn start(&self, read: Read) -> Result<Events> {
+        let limit = read.row_limit();
+        self.start_on(Thread::Worker, read, limit).await
+    }
+
+    async fn start_on(&self, thread: Thread, read: Read, limit: RowLimit) -> Result<Events> {
         let Read { job, delivery, start, mut token, .. } = read;
-        let events = self.workers.stream(job.clone(), delivery, limit, move || start(job)).await?;
+        let events = self.workers.stream_on(thread, job.clone(), delivery, limit, move || start(job)).await?;
         if !token.is_needed() {
             return Ok(events);
         }
@@ -206,7 +232,7 @@ impl Api {
 
     async fn resolve(&self, caller: &Caller, request: AnyRead) -> Result<(Read, Dependencies)> {
         match request {
-            AnyRead::Query(request) => self.resolve_query(caller, request).await,
+            AnyRead::Query(request) => self.resolve_query(caller, &request).await,
             AnyRead::Datoms(request) => Box::pin(self.resolve_datoms(caller, request)).await,
             AnyRead::Log(request) => Box::pin(self.resolve_log(caller, request, |_| Ok(None))).await,
             AnyRead::IndexPull(request) => Box::pin(self.resolve_index_pull(caller, request)).await,
@@ -216,19 +242,14 @@ impl Api {
     async fn resolve_query(
         &self,
         caller: &Caller,
-        request: v1::QueryRequest,
+        request: &v1::QueryRequest,
     ) -> Result<(Read, Dependencies)> {
-        let context = ReadContext::new(self, &request, caller)?;
+        let context = ReadContext::new(self, request, caller)?;
         let mut resolver = context.resolver();
         let token = resolver.join(request.database.as_ref(), false).await?;
-        let query = self.ask(caller, &request, &context, &mut resolver).await?;
-        Ok(resolved(
-            &context,
-            resolver,
-            token,
-            ("query", request.query),
-            Box::new(move |job| query.start(job)),
-        ))
+        let query = self.ask(caller, request, &context, &mut resolver).await?;
+        let start = Box::new(move |job| query.start(job));
+        Ok(resolved(&context, resolver, token, ("query", request.query.clone()), start))
     }
 
     async fn resolve_datoms(
@@ -303,8 +324,9 @@ fn resolved(
 ) -> (Read, Dependencies) {
     let (job, mut dependencies) = (resolver.job(operation, text), resolver.take_dependencies());
     dependencies.is_volatile |= context.options.want_stats;
+    let (allows_inline, chunk_rows) = (resolver.allows_inline(), context.chunk_rows);
     (
-        Read { job, delivery: context.delivery(resolver), chunk_rows: context.chunk_rows, start, token },
+        Read { job, delivery: context.delivery(resolver), chunk_rows, start, token, allows_inline },
         dependencies,
     )
 }

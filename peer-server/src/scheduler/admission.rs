@@ -253,7 +253,7 @@ impl Principal {
         let queued = Duration::from_micros(job.usage.queued_us.load(Relaxed));
         let (taken, timeout) = (job.started.elapsed().saturating_sub(queued), job.timeout());
         if taken < timeout / 10 {
-            self.window = (self.window.max(self.starting) + 1).min(self.concurrency);
+            self.window = self.window.max(self.starting).saturating_add(1).min(self.concurrency);
         } else if taken > timeout / 4 && self.starting > min_window {
             self.window = (self.window.min(self.starting) * 9 / 10).max(min_window);
         }

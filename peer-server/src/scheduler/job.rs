@@ -18,6 +18,9 @@ use tokio::sync::Notify;
 use super::Scheduler;
 use crate::config::{ANONYMOUS, Quota};
 
+/// The detail in the reason of an abandoned job, which no client receives.
+const ABANDONED: &str = "abandoned";
+
 /// A read in progress. Clones refer to the same read.
 #[derive(Clone)]
 pub struct Job(Arc<JobData>);
@@ -86,6 +89,8 @@ pub struct JobData {
     pub usage: Usage,
     state: AtomicU8,
     is_stopped: AtomicBool,
+    /// When it began to run on the thread that received it, if it does.
+    inline_since: OnceLock<Instant>,
     reason: OnceLock<Error>,
     /// Notified when the job is admitted or stopped.
     changed: Notify,
@@ -116,6 +121,7 @@ impl Job {
             usage: Usage::default(),
             state: AtomicU8::new(State::Queued as u8),
             is_stopped: AtomicBool::new(false),
+            inline_since: OnceLock::new(),
             reason: OnceLock::new(),
             changed: Notify::new(),
             planner: OnceLock::new(),
@@ -183,6 +189,30 @@ impl Job {
     pub fn stop(&self, reason: Error) {
         let _ = self.reason.set(reason);
         self.cancel();
+    }
+
+    /// Makes the job stop instead of waiting or running for long, because its thread has other tasks.
+    pub(crate) fn run_inline(&self) {
+        let _ = self.inline_since.set(Instant::now());
+    }
+
+    /// For how long the job has been running inline; `None` on a worker.
+    pub(crate) fn inline_time(&self) -> Option<Duration> {
+        self.inline_since.get().map(Instant::elapsed)
+    }
+
+    /// Stops the job if it runs inline, so that its request starts again on a worker. Returns false on a worker.
+    pub(crate) fn abandon_inline(&self) -> bool {
+        let is_inline = self.inline_since.get().is_some();
+        if is_inline {
+            self.stop(Error::new(Code::Cancelled, "the read is not short").with(ABANDONED, true));
+        }
+        is_inline
+    }
+
+    /// Whether it was stopped by [`Job::abandon_inline`].
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.reason().is_some_and(|reason| reason.detail(ABANDONED).is_some())
     }
 
     /// The reason that was given to [`Job::stop`].

@@ -13,6 +13,7 @@ mod cutoffs;
 pub mod health;
 mod in_process;
 mod limits;
+mod local;
 pub mod log_level;
 mod metrics;
 mod middleware;
@@ -46,6 +47,7 @@ use health::{Readiness, State};
 use middleware::Middleware;
 use middleware::authenticate::Authenticator;
 use middleware::count::CallMetrics;
+use middleware::direct::DirectLayers;
 use plain::Plain;
 use port::Port;
 use registry::{Capacity, Registry};
@@ -54,6 +56,7 @@ pub use buffered_requests::{Backlog, BufferedRequests};
 pub use connection::{RemoteAddr, with_multiplexing};
 pub use in_process::serve_in_process;
 pub use limits::Limits;
+pub use local::LocalTransactions;
 pub use middleware::deadline::{Deadline, timed};
 pub use middleware::dispatch::unreadable_request;
 pub use outcomes::{Outcomes, outcomes};
@@ -88,6 +91,7 @@ struct Shared {
     registry: Arc<Registry>,
     access: AccessControl,
     middleware: Middleware,
+    direct: DirectLayers,
     /// The runtime that serves segment transfers.
     bulk: Option<SideRuntime>,
     readiness: Readiness,
@@ -101,6 +105,9 @@ struct Shared {
 #[derive(Clone)]
 pub struct Handle {
     local_addr: SocketAddr,
+    direct: DirectLayers,
+    access: AccessControl,
+    audit: Audit,
     readiness: Readiness,
     running: TaskTracker,
     tasks: Tasks,
@@ -270,12 +277,26 @@ impl Server {
         let call_metrics = CallMetrics::new(&self.front_ends);
         let authenticator = Arc::new(Authenticator::new(self.access.clone()));
         self.record(&registry, &call_metrics, &authenticator);
+        let (readiness, timeout_max) = (self.readiness, self.limits.call_timeout_max);
+        let direct =
+            DirectLayers { call_metrics: call_metrics.clone(), readiness: readiness.clone(), timeout_max };
+        let handle = Handle {
+            local_addr: self.local_addr,
+            direct: direct.clone(),
+            access: self.access.clone(),
+            audit: self.audit.clone(),
+            readiness: readiness.clone(),
+            running: running.clone(),
+            tasks: tasks.clone(),
+            stop: stop.clone(),
+        };
         let shared = Shared {
             registry,
+            direct,
             middleware: middleware::build(
                 router,
-                self.readiness.clone(),
-                self.limits.call_timeout_max,
+                readiness.clone(),
+                timeout_max,
                 call_metrics,
                 authenticator,
                 self.audit,
@@ -286,13 +307,12 @@ impl Server {
             identity: self.identity,
             limits: self.limits,
             web_idle: self.web_idle,
-            readiness: self.readiness.clone(),
+            readiness,
             metrics: self.metrics,
-            running: running.clone(),
-            tasks: tasks.clone(),
-            stop: stop.clone(),
+            running,
+            tasks,
+            stop,
         };
-        let handle = Handle { local_addr: self.local_addr, readiness: self.readiness, running, tasks, stop };
         (Arc::new(shared), handle)
     }
 

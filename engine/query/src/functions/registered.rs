@@ -49,6 +49,12 @@ pub fn register(
     Ok(())
 }
 
+/// Whether this process has registered a function.
+#[must_use]
+pub fn has_registered() -> bool {
+    ENTRIES[0].get().is_some()
+}
+
 /// Whether `text` is exactly `symbol`, in a namespace that is not an alias of the built-in functions.
 fn is_available(symbol: &Symbol, text: &str) -> bool {
     symbol.as_str() == text && symbol.namespace().is_some() && names::plain(text) == text

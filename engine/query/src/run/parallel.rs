@@ -87,6 +87,9 @@ pub(crate) fn run<S: Sink>(
     let may_share = |resources: &&Resources| resources.threads_per_query > 1 && run.budget.meter.is_none();
     let Some(resources) = run.context.resources.as_deref().filter(may_share) else { return Ok(None) };
     let Some((done, morsels)) = morsels(run, pipeline, resources.part_rows)? else { return Ok(None) };
+    if !run.budget.ctx.governor().allows_helpers() {
+        return Ok(None);
+    }
     let counters = run.budget.counters.borrow().clone();
     let bytes = if let Some(Morsel::Rows(made, _)) = morsels.front() { made.bytes() } else { 0 };
     let shared = Mutex::new(SharedWork { morsels, sinks: Vec::new(), counters, bytes, failure: None });

@@ -11,6 +11,7 @@ use futures_util::{StreamExt, stream};
 use super::context::ReadContext;
 use super::cursor::parked::{Limits, Parking, Position};
 use super::stream::{Event, Events, RowLimit, out_of_time, worker_lost};
+use super::workers::Thread;
 use super::{AnyRead, Prepared, Read};
 use crate::Result;
 use crate::api::Api;
@@ -87,7 +88,7 @@ impl Api {
             }
         }
         let job = read.job.clone();
-        let mut events = self.start_with(read, RowLimit { rows, origin: first }).await?;
+        let mut events = self.start_on(Thread::Worker, read, RowLimit { rows, origin: first }).await?;
         let Some(Event::Header(header)) = events.next().await.transpose()? else { return Err(worker_lost()) };
         PageReader { events, start: Position { header, rows: first, job }, rows, parking }.into_events().await
     }

@@ -38,6 +38,8 @@ const PINNED_STALENESS: Duration = Duration::from_secs(1);
 const PINNED_REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of filters on one database value.
 const MAX_FILTERS: usize = 16;
+/// A read runs on a worker if it has waited longer for its databases.
+const MAX_INLINE_WAIT: Duration = Duration::from_millis(10);
 /// How long a read waits for a basis that this peer has not reached.
 pub(crate) const BASIS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -136,6 +138,9 @@ pub struct Resolver<'a> {
     /// The name of the first database that was resolved.
     first: String,
     speculates: bool,
+    /// Whether a filter or a policy applies to any value.
+    has_predicates: bool,
+    started: Instant,
     transaction: Option<Box<Transaction>>,
     /// The request field that is being resolved.
     within: String,
@@ -162,6 +167,8 @@ impl<'a> Resolver<'a> {
             held: Vec::new(),
             first: String::new(),
             speculates: false,
+            has_predicates: false,
+            started: Instant::now(),
             transaction: None,
             within: "database".to_owned(),
         }
@@ -204,6 +211,12 @@ impl<'a> Resolver<'a> {
     #[must_use]
     pub fn speculates(&self) -> bool {
         self.speculates
+    }
+
+    /// Whether the request may be attempted inline. Nothing could abandon it while a predicate runs, and its next attempt
+    /// would repeat the speculation and have a new timeout.
+    pub(super) fn allows_inline(&self) -> bool {
+        !self.has_predicates && !self.speculates && self.started.elapsed() <= MAX_INLINE_WAIT
     }
 
     /// The value that `wanted` names.
@@ -420,7 +433,8 @@ impl<'a> Resolver<'a> {
     }
 
     /// Applies the request's filters to a database value.
-    fn filtered(&self, db: Db, filters: &[String]) -> Result<Db> {
+    fn filtered(&mut self, db: Db, filters: &[String]) -> Result<Db> {
+        self.has_predicates |= db.is_restricted() || !filters.is_empty();
         if filters.len() > MAX_FILTERS {
             let message = format!("{} filters exceed the maximum of {MAX_FILTERS}", filters.len());
             return Err(Error::new(Code::InvalidView, message));

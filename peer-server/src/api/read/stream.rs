@@ -169,7 +169,7 @@ impl Sink for ChunkSender<'_> {
             return Err(out_of_time());
         }
         self.job.usage.bytes_sent.fetch_add(chunk.encoded_len() as u64, Relaxed);
-        if more {
+        if more && !self.job.abandon_inline() {
             self.job.pace(0);
         }
         self.job.check_quota()?;

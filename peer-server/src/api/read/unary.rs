@@ -17,6 +17,7 @@ use super::Prepared;
 use super::cursor::places::Texts;
 use super::cursor::{self, datoms};
 use super::request::{NextToken, Resolver, deadline};
+use super::workers::Thread;
 use crate::Result;
 use crate::api::Api;
 use crate::scheduler::Job;
@@ -46,6 +47,13 @@ impl Api {
     /// # Errors
     /// An error in the database value, the pattern or an entity identifier; `MESSAGE_TOO_LARGE`.
     pub async fn pull(&self, caller: &Caller, request: v1::PullRequest) -> Result<v1::PullResponse> {
+        if self.workers.favors_inline(&request.pattern, request.encoded_len()) {
+            let (job, attempt) = self.pull_on(Thread::Inline, caller, request.clone()).await?;
+            let attempt = attempt.run().await;
+            if !job.is_abandoned() {
+                return attempt;
+            }
+        }
         self.prepare_pull(caller, request).await?.run().await
     }
 
@@ -56,8 +64,17 @@ impl Api {
     pub async fn prepare_pull<'a>(
         &'a self,
         caller: &'a Caller,
-        mut request: v1::PullRequest,
+        request: v1::PullRequest,
     ) -> Result<Prepared<'a, v1::PullResponse>> {
+        Ok(self.pull_on(Thread::Worker, caller, request).await?.1)
+    }
+
+    async fn pull_on<'a>(
+        &'a self,
+        thread: Thread,
+        caller: &'a Caller,
+        mut request: v1::PullRequest,
+    ) -> Result<(Job, Prepared<'a, v1::PullResponse>)> {
         let (database, timeout_ms) = (request.database.take(), request.timeout_ms);
         let (pattern, max_bytes) = (request.pattern.clone(), limit(request.answer_bytes));
         let work = move |db: &Db, job: &Job, token: NextToken| {
@@ -65,7 +82,8 @@ impl Api {
             Ok(v1::PullResponse { incarnation, basis_t, values, transaction_token: token.issue()? })
         };
         let hint = "pull fewer entities at once, or pull in a query, whose result is streamed";
-        self.prepare_unary(caller, ("pull", pattern), database, (timeout_ms, max_bytes, hint), work).await
+        self.prepare_unary(caller, ("pull", pattern, thread), database, (timeout_ms, max_bytes, hint), work)
+            .await
     }
 
     /// Returns the attributes of each entity of the request.
@@ -89,7 +107,10 @@ impl Api {
         let (database, limits) =
             (request.database.take(), (request.timeout_ms, limit(request.answer_bytes), hint));
         let work = move |db: &Db, job: &Job, token| entities(db, &request, job, token);
-        self.prepare_unary(caller, ("entity", String::new()), database, limits, work).await
+        Ok(self
+            .prepare_unary(caller, ("entity", String::new(), Thread::Worker), database, limits, work)
+            .await?
+            .1)
     }
 
     /// Counts the datoms of a database value, in total and by attribute.
@@ -114,7 +135,8 @@ impl Api {
         request: v1::DbStatsRequest,
     ) -> Result<Prepared<'a, v1::DbStatsResponse>> {
         let limits = (request.timeout_ms, usize::MAX, "");
-        self.prepare_unary(caller, ("db-stats", String::new()), request.database, limits, stats).await
+        let operation = ("db-stats", String::new(), Thread::Worker);
+        Ok(self.prepare_unary(caller, operation, request.database, limits, stats).await?.1)
     }
 
     /// Describes a database value.
@@ -173,11 +195,11 @@ impl Api {
     async fn prepare_unary<'a, R, W>(
         &'a self,
         caller: &'a Caller,
-        (operation, text): (&'static str, String),
+        (operation, text, thread): (&'static str, String, Thread),
         database: Option<v1::DatabaseValue>,
         (timeout_ms, max_bytes, hint): (u32, usize, &'static str),
         work: W,
-    ) -> Result<Prepared<'a, R>>
+    ) -> Result<(Job, Prepared<'a, R>)>
     where
         R: Message + 'static,
         W: FnOnce(&Db, &Job, NextToken) -> Result<R> + Send + 'static,
@@ -187,13 +209,14 @@ impl Api {
         let token = resolver.join(database.as_ref(), false).await?;
         let db = resolver.database(database.as_ref()).await?;
         let job = resolver.job(operation, text);
-        Ok(Prepared::new(caller, resolver.take_dependencies(), async move {
-            checked(
-                self.workers.call(job.clone(), deadline, move || work(&db, &job, token)).await?,
-                max_bytes,
-                hint,
-            )
-        }))
+        let thread = if resolver.allows_inline() { thread } else { Thread::Worker };
+        let (running, working) = (job.clone(), job.clone());
+        let run = async move {
+            let response =
+                self.workers.call_on(thread, running, deadline, move || work(&db, &working, token));
+            checked(response.await?, max_bytes, hint)
+        };
+        Ok((job, Prepared::new(caller, resolver.take_dependencies(), run)))
     }
 }
 

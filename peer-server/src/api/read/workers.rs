@@ -1,21 +1,21 @@
-//! Runs jobs on worker threads once the scheduler admits them, and records how they end.
-
-mod threads;
+//! Runs jobs on worker threads or inline once the scheduler admits them, and records how they end.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use annals_peer::store::cache::MemoryOnly;
 use annals_peer::store::trace_reads;
 use annals_transport::child_span;
 use annals_transport::context::RequestContext;
 use annals_transport::telemetry::metrics::{Counter, Durations};
 use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
 use tracing::field::Empty;
 
-use self::threads::Threads;
 use super::cursor::Producer;
+use super::inline::Scores;
 use super::stream::{ChunkSender, Delivery, Events, RowLimit, out_of_time, worker_lost};
 use crate::Result;
 use crate::activity::{Activity, redacted};
@@ -33,7 +33,15 @@ struct Shared {
     scheduler: Arc<Scheduler>,
     activity: Activity,
     tally: Tally,
-    threads: Threads,
+    scores: Scores,
+}
+
+/// Where a job runs; see [`super::inline`].
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Thread {
+    Worker,
+    /// The current one, unless the job has to queue. It can then fail with [`Job::is_abandoned`].
+    Inline,
 }
 
 /// The workers' metrics.
@@ -66,7 +74,7 @@ impl Workers {
             scheduler: Arc::new(scheduler),
             activity,
             tally: Tally::default(),
-            threads: Threads::default(),
+            scores: Scores::default(),
         }))
     }
 
@@ -104,20 +112,7 @@ impl Workers {
     where
         S: FnOnce() -> Result<Box<dyn Producer>> + Send + 'static,
     {
-        let (guard, deadline) = (CancelOnDrop(job.clone()), delivery.deadline);
-        let work = move |workers: &Workers, job: &Job, slot: &mut Slot, first| {
-            let (tally, begun) = (workers.tally(), Instant::now());
-            tally.resumed.add(u64::from(delivery.rows_before > 0));
-            let mut sender = ChunkSender::new(delivery, limit, job, slot, first);
-            // Dropped after the response is sent, unless that is an error.
-            let mut producer = None;
-            let ended = start().and_then(|started| sender.send_all(producer.insert(started).as_mut(), begun));
-            producer.take_if(|_| ended.is_err());
-            // The metrics come first, so that a client that has the whole result sees it counted.
-            tally.results.add(begun.elapsed());
-            sender.end(workers.record(job, ended));
-        };
-        Ok(self.spawn(job, deadline, work).await?.into_events(guard))
+        self.stream_on(Thread::Worker, job, delivery, limit, start).await
     }
 
     /// Runs `work` on a worker and returns its result. `job` is cancelled when the caller stops waiting.
@@ -129,15 +124,59 @@ impl Workers {
         R: Send + 'static,
         W: FnOnce() -> Result<R> + Send + 'static,
     {
-        let _guard = CancelOnDrop(job.clone());
-        let work = move |workers: &Workers, job: &Job, _: &mut Slot, done: oneshot::Sender<_>| {
-            let _ = done.send(workers.record(job, work()));
-        };
-        self.spawn(job, deadline, work).await
+        self.call_on(Thread::Worker, job, deadline, work).await
     }
 
-    /// Runs `work` on a worker once `job` is admitted, and waits for what it sends.
-    async fn spawn<R, W>(&self, job: Job, deadline: Instant, work: W) -> Result<R>
+    /// Whether to attempt a request of `bytes` with this query or pull pattern on [`Thread::Inline`].
+    pub(super) fn favors_inline(&self, text: &str, bytes: usize) -> bool {
+        self.0.scores.favor_inline(text, bytes)
+    }
+
+    /// [`Workers::stream`] on the given thread.
+    pub(super) async fn stream_on(
+        &self,
+        thread: Thread,
+        job: Job,
+        delivery: Delivery,
+        limit: RowLimit,
+        start: impl FnOnce() -> Result<Box<dyn Producer>> + Send + 'static,
+    ) -> Result<Events> {
+        let (guard, deadline) = (CancelOnDrop(job.clone()), delivery.deadline);
+        let work = move |workers: &Workers, job: &Job, slot: &mut Slot, first| {
+            let (tally, begun, is_resumed) = (workers.tally(), Instant::now(), delivery.rows_before > 0);
+            let mut sender = ChunkSender::new(delivery, limit, job, slot, first);
+            // Dropped after the response is sent, unless that is an error.
+            let mut producer = None;
+            let ended = start().and_then(|started| sender.send_all(producer.insert(started).as_mut(), begun));
+            producer.take_if(|_| ended.is_err());
+            // The metrics come first, so that a client that has the whole result sees it counted.
+            let ended = workers.record(job, begun, ended);
+            if !job.is_abandoned() {
+                tally.resumed.add(u64::from(is_resumed));
+                tally.results.add(begun.elapsed());
+            }
+            sender.end(ended);
+        };
+        Ok(self.execute(thread, job, deadline, work).await?.into_events(guard))
+    }
+
+    /// [`Workers::call`] on the given thread.
+    pub(super) async fn call_on<R: Send + 'static>(
+        &self,
+        thread: Thread,
+        job: Job,
+        deadline: Instant,
+        work: impl FnOnce() -> Result<R> + Send + 'static,
+    ) -> Result<R> {
+        let _guard = CancelOnDrop(job.clone());
+        let work = move |workers: &Workers, job: &Job, _: &mut Slot, done: oneshot::Sender<_>| {
+            let _ = done.send(workers.record(job, Instant::now(), work()));
+        };
+        self.execute(thread, job, deadline, work).await
+    }
+
+    /// Runs `work` once `job` is admitted, and waits for what it sends.
+    async fn execute<R, W>(&self, thread: Thread, job: Job, deadline: Instant, work: W) -> Result<R>
     where
         R: Send + 'static,
         W: FnOnce(&Workers, &Job, &mut Slot, oneshot::Sender<Result<R>>) + Send + 'static,
@@ -145,9 +184,15 @@ impl Workers {
         let admitted = tokio::time::timeout_at(deadline.into(), self.0.scheduler.admit(&job)).await;
         let admitted = admitted.unwrap_or_else(|_| Err(self.0.scheduler.queue_timeout()));
         let mut slot = admitted.inspect_err(|error| self.activity().record(&job, Some(error)))?;
-        let (workers, context, (sender, receiver)) =
-            (self.clone(), RequestContext::current(), oneshot::channel());
-        self.0.threads.run(move || {
+        let (sender, mut receiver) = oneshot::channel();
+        if thread == Thread::Inline && job.usage.queued_us.load(Relaxed) == 0 {
+            let _memory_only = MemoryOnly::begin();
+            job.run_inline();
+            trace_reads(&read_span(&job), || work(self, &job, &mut slot, sender));
+            return receiver.try_recv().map_err(|_| worker_lost())?;
+        }
+        let (workers, context) = (self.clone(), RequestContext::current());
+        spawn_blocking(move || {
             context.in_scope(|| trace_reads(&read_span(&job), || work(&workers, &job, &mut slot, sender)));
         });
         let left = deadline.saturating_duration_since(Instant::now()) + GRACE;
@@ -155,14 +200,21 @@ impl Workers {
         sent.map_err(|_| worker_lost())?
     }
 
-    /// Records the end of a job, and returns its outcome for the client.
-    fn record<R>(&self, job: &Job, ended: Result<R>) -> Result<R> {
+    /// Records the end of a job that has run since `begun`, and returns its outcome for the client.
+    fn record<R>(&self, job: &Job, begun: Instant, ended: Result<R>) -> Result<R> {
+        if MemoryOnly::has_missed() {
+            job.abandon_inline();
+        }
         if ended.is_err() {
             // The client's next request must not be rejected because of the memory of this one.
             self.scheduler().release_memory(job);
         }
         // Work that is cancelled may end early without an error.
         let ended = ended.and_then(|value| job.reason().cloned().map_or(Ok(value), Err));
+        self.0.scores.record(&job.work.text, ended.is_ok().then(|| begun.elapsed()));
+        if job.is_abandoned() {
+            return ended;
+        }
         let ended = ended.map_err(|error| job.failure(error));
         let (sent, scanned) = (job.usage.rows_sent.load(Relaxed), job.usage.rows_scanned.load(Relaxed));
         self.tally().rows.add(sent);

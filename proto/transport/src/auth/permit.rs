@@ -15,6 +15,7 @@ use super::denial::unknown_outcome;
 use super::identity::Role;
 use super::principal::Principal;
 use super::routes::{Protocol, Route, UPDATE_ACCESS_PATH};
+use crate::context::note_caller;
 
 /// How often the permit of a waiting call is checked.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -71,6 +72,15 @@ impl Permit {
     pub(crate) fn rerouted(&self, route: &Route) -> Result<Self, Error> {
         let caller = self.caller.on_route(route)?;
         Ok(Self { caller, can_change: route.can_change(), ..self.clone() })
+    }
+
+    /// Authorizes the same principal for a further call, which is the current request.
+    pub(crate) fn for_call(&self, route: &Route) -> Result<Self, Error> {
+        note_caller(&self.caller.principal);
+        let mut caller = Caller::authorize(self.caller.principal.clone(), route)?;
+        caller.access.clone_from(&self.caller.access);
+        let (forwarder, can_change) = (self.forwarder.clone(), route.can_change());
+        Ok(Self { caller, forwarder, can_change, ..*self })
     }
 
     /// Continues with another credential, which must prove the same principal with the same rights.

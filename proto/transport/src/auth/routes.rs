@@ -13,6 +13,9 @@ pub const METRICS_PATH: &str = "/metrics";
 /// The path of the method that carries other calls.
 pub(crate) const MULTIPLEX_PATH: &str = "/annals.v1.MultiplexService/Multiplex";
 
+/// The path of the method that commits one transaction.
+pub(crate) const TRANSACT_PATH: &str = "/annals.v1.TransactService/Transact";
+
 /// The path of the method that changes the access rules.
 pub(super) const UPDATE_ACCESS_PATH: &str = "/annals.v1.AccessService/UpdateAccess";
 
@@ -112,7 +115,7 @@ pub const ROUTES: &[Route] = &[
     grpc("/annals.v1.QueryService/Entity", Needs(Reader), Databases, Bounded),
     grpc("/annals.v1.QueryService/DbStats", Needs(Reader), Databases, Bounded),
     // Transactions.
-    grpc("/annals.v1.TransactService/Transact", Needs(Writer), Databases, Bounded),
+    grpc(TRANSACT_PATH, Needs(Writer), Databases, Bounded),
     grpc("/annals.v1.TransactService/TransactMany", Needs(Writer), Databases, Bounded),
     grpc("/annals.v1.TransactService/TransactStream", Needs(Writer), Databases, Bounded),
     grpc("/annals.v1.TransactService/TxStatus", Needs(Reader), Databases, Bounded),

@@ -13,6 +13,7 @@ use crate::auth::control::cache::limit_principal_cache;
 pub use held::Held;
 pub(crate) use held::holding;
 pub use messages::reserving;
+pub(crate) use messages::with_room_for;
 pub use requests::{RequestMemory, Reservation, RunningRead};
 
 /// 0 until a server sets it.

@@ -360,8 +360,7 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
         }
         self.describe(request.extensions_mut());
         if request.uri().path() == MULTIPLEX_PATH {
-            let origin = multiplex::Origin::new(self.clone(), request.headers());
-            request.extensions_mut().insert(origin);
+            request.extensions_mut().insert(self.clone());
         }
         let Shared { limits, middleware, .. } = &*self.shared;
         let call = Call::begin(self.usage.clone(), &request);

@@ -10,7 +10,8 @@
 //! 5. [`dispatch`] calls the service or the front end, and converts panics and tonic's statuses into Annals errors.
 //!
 //! Layer 4 is inside 3 so that rejected calls need no timer. Separately, [`stalled_streams`] terminates streams whose
-//! client has stopped reading, and [`websocket`] turns a WebSocket into a call.
+//! client has stopped reading, [`websocket`] turns a WebSocket into a call, and [`direct`] applies layers 2 to 4 to a call
+//! that is not an HTTP request.
 //!
 //! No layer spawns a task or moves a call to another thread.
 
@@ -19,6 +20,7 @@ mod authorize;
 mod body;
 pub(crate) mod count;
 pub(crate) mod deadline;
+pub(crate) mod direct;
 pub(crate) mod dispatch;
 mod lease;
 pub(crate) mod routing;

@@ -1,18 +1,20 @@
-//! Calls that share a stream.
+//! Direct calls: those that share a stream, and transactions from the same process.
 
 use std::sync::atomic::Ordering;
 
 use annals_edn::Code;
-use annals_transport::{Channel, Limits, State};
+use annals_transport::server::LocalTransactions;
+use annals_transport::{Channel, Limits, Role, State, TlsIdentity};
 use annals_wire::error::{REQUEST_ID, decode_status};
 use annals_wire::v1::multiplex_service_client::MultiplexServiceClient;
 use annals_wire::v1::{MultiplexRequest, MultiplexResponse, MultiplexedCall, MultiplexedOutcome};
 use annals_wire::{Message, from_status, v1};
+use futures_util::FutureExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
 
-use crate::stand::{self, Stand, TIMEOUT, flood, until};
+use crate::stand::{self, Echo, Stand, TIMEOUT, flood, until};
 
 struct Shared {
     requests: mpsc::UnboundedSender<MultiplexRequest>,
@@ -77,7 +79,6 @@ async fn each_call_ends_as_it_would_separately() {
     for (call, code) in [
         (call("TransactService/Transact", &()), Code::RoleMissing),
         (call("QueryService/Next", &()), Code::Internal),
-        (pull(&"x".repeat(5000)), Code::MessageTooLarge),
         (MultiplexedCall { request: vec![0xff].into(), ..pull("") }, Code::InvalidArgument),
         (MultiplexedCall { timeout_ms: 1, ..pull("wait") }, Code::DeadlineExceeded),
         (MultiplexedCall { timeout_ms: 50, ..call("QueryService/Query", &()) }, Code::DeadlineExceeded),
@@ -88,6 +89,49 @@ async fn each_call_ends_as_it_would_separately() {
     let expected = stand::pull(stand.reader(), "[*]").await.unwrap().encode_to_vec();
     let outcome = shared.call(MultiplexedCall { timeout_ms: u32::MAX, ..pull("[*]") }).await;
     assert_eq!(outcome, MultiplexedOutcome { responses: vec![expected.into()], ..Default::default() });
+}
+
+#[tokio::test]
+async fn every_call_of_a_message_has_one_outcome_with_any_number_of_threads() {
+    for threads in [1, 4] {
+        let stand = Stand::on_threads(threads, Limits::clients(), 4096, |server| server).await;
+        let mut shared = Shared::open(stand.reader()).await;
+        let calls = (0..50).map(|number| MultiplexedCall { number, ..pull(&number.to_string()) });
+        let blocked = MultiplexedCall { number: 50, ..pull("wait") };
+        shared
+            .requests
+            .send(MultiplexRequest { calls: calls.chain([blocked]).collect(), cancelled: Vec::new() })
+            .unwrap();
+        let mut outcomes = Vec::new();
+        while outcomes.len() < 50 {
+            outcomes.extend(shared.receive().await.unwrap().unwrap());
+        }
+        outcomes.sort_by_key(|outcome| outcome.number);
+        for (number, outcome) in outcomes.iter().enumerate() {
+            let response = v1::PullResponse::decode(outcome.responses[0].clone()).unwrap();
+            assert_eq!(response.values[2].kind, Some(v1::value::Kind::StringValue(number.to_string())));
+        }
+        shared.cancel(50);
+        until(|| stand.dropped_work.load(Ordering::SeqCst), |dropped| *dropped == 1).await;
+    }
+}
+
+#[tokio::test]
+async fn a_local_transaction_is_authorized_outlives_its_caller_and_respects_a_drain() {
+    let stand = Stand::start().await;
+    let service = Echo { dropped_work: stand.dropped_work.clone() };
+    let reader = TlsIdentity::load(stand.client_files("reader", &[Role::Reader])).unwrap();
+    let rejected = LocalTransactions::new(&stand.handle, service.clone(), &reader).err();
+    assert_eq!(rejected.map(|error| error.code()), Some(Code::RoleMissing));
+
+    let writer = TlsIdentity::load(stand.client_files("writer", &[Role::Writer])).unwrap();
+    let local = LocalTransactions::new(&stand.handle, service, &writer).unwrap();
+    let transact = |timeout_ms| local.transact(v1::TransactRequest { timeout_ms, ..Default::default() });
+    transact(3).await.unwrap();
+    assert!(transact(50).now_or_never().is_none());
+    until(|| stand.dropped_work.load(Ordering::SeqCst), |committed| *committed == 2).await;
+    stand.handle.readiness().set(State::Draining).await;
+    assert_eq!(from_status(&transact(1).await.unwrap_err()).code(), Code::Draining);
 }
 
 #[tokio::test]

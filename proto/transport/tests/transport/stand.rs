@@ -8,13 +8,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use annals_edn::Error;
+use annals_transport::process::memory::RequestMemory;
 use annals_transport::server::with_multiplexing;
 use annals_transport::{
-    Authority, Channel, ConnectOptions, Deadline, Handle, Identity, Limits, Metrics, Principal, Role, Routes,
+    Authority, Caller, Channel, ConnectOptions, Deadline, Handle, Identity, Limits, Metrics, Role, Routes,
     Server, State, TlsFiles, TlsIdentity, connect,
 };
 use annals_wire::v1::query_service_client::QueryServiceClient;
 use annals_wire::v1::query_service_server::{QueryService, QueryServiceServer};
+use annals_wire::v1::transact_service_server::TransactService;
 use annals_wire::{from_status, v1};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -25,6 +27,8 @@ use tonic::{IntoRequest, Request, Response, Status, Streaming};
 pub(crate) const CLUSTER: &str = "test";
 /// Longer than anything here takes, shorter than a hang.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+
+static REQUESTS: RequestMemory = RequestMemory::new();
 
 /// The result of a method of a test service.
 pub(crate) type Reply<T> = Result<Response<T>, Status>;
@@ -53,6 +57,15 @@ impl Stand {
         message_bytes: usize,
         configure: impl FnOnce(Server) -> Server,
     ) -> Self {
+        Self::on_threads(1, limits, message_bytes, configure).await
+    }
+
+    pub(crate) async fn on_threads(
+        threads: usize,
+        limits: Limits,
+        message_bytes: usize,
+        configure: impl FnOnce(Server) -> Server,
+    ) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(&folder.path().join("ca"), CLUSTER).unwrap();
         let files =
@@ -62,8 +75,10 @@ impl Stand {
         let metrics = server.metrics();
         let dropped_work = Arc::new(AtomicUsize::new(0));
         let service = Echo { dropped_work: dropped_work.clone() };
-        let service = QueryServiceServer::new(service).max_decoding_message_size(message_bytes);
-        let handle = server.serve_on_threads(with_multiplexing(Routes::new(service)), 1).unwrap();
+        let routes =
+            Routes::new(QueryServiceServer::new(service.clone()).max_decoding_message_size(message_bytes));
+        let routes = with_multiplexing(routes, (service.clone(), service), &REQUESTS);
+        let handle = server.serve_on_threads(routes, threads).unwrap();
         handle.readiness().set(State::Ready).await;
         Self { folder, authority, handle, identity, metrics, dropped_work }
     }
@@ -200,8 +215,9 @@ pub(crate) async fn read_until_error(mut stream: Streaming<v1::QueryResponse>) -
 }
 
 /// Answers pulls with what it saw; queries with an endless stream, slow or as fast as it can.
-struct Echo {
-    dropped_work: Arc<AtomicUsize>,
+#[derive(Clone)]
+pub(crate) struct Echo {
+    pub(crate) dropped_work: Arc<AtomicUsize>,
 }
 
 type Results<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -238,7 +254,7 @@ impl QueryService for Echo {
     }
 
     async fn pull(&self, request: Request<v1::PullRequest>) -> Reply<v1::PullResponse> {
-        let principal = request.extensions().get::<Arc<Principal>>().map(|principal| principal.name.clone());
+        let principal = Caller::of(&request).map(|caller| caller.principal().name.clone());
         let has_deadline = request.extensions().get::<Deadline>().is_some();
         let texts = [principal.unwrap_or_default(), has_deadline.to_string(), request.into_inner().pattern];
         if texts[2] == "wait" {
@@ -288,6 +304,37 @@ impl QueryService for Echo {
 
     async fn db_stats(&self, _: Request<v1::DbStatsRequest>) -> Reply<v1::DbStatsResponse> {
         Ok(Response::new(v1::DbStatsResponse::default()))
+    }
+}
+
+/// A transaction commits after `timeout_ms`.
+#[tonic::async_trait]
+impl TransactService for Echo {
+    type TransactStreamStream = Results<v1::TransactStreamResponse>;
+    type TransactManyStream = Results<v1::TransactManyResponse>;
+
+    async fn transact(&self, request: Request<v1::TransactRequest>) -> Reply<v1::TransactResponse> {
+        tokio::time::sleep(Duration::from_millis(request.into_inner().timeout_ms.into())).await;
+        self.dropped_work.fetch_add(1, Ordering::SeqCst);
+        Ok(Response::new(v1::TransactResponse::default()))
+    }
+
+    async fn tx_status(&self, _: Request<v1::TxStatusRequest>) -> Reply<v1::TxStatusResponse> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn transact_stream(
+        &self,
+        _: Request<Streaming<v1::TransactStreamRequest>>,
+    ) -> Reply<Self::TransactStreamStream> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn transact_many(
+        &self,
+        _: Request<Streaming<v1::TransactManyRequest>>,
+    ) -> Reply<Self::TransactManyStream> {
+        Err(Status::unimplemented(""))
     }
 }
 

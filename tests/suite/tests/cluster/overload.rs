@@ -138,6 +138,26 @@ async fn reads_end_at_a_named_limit_and_the_server_goes_on() {
     assert_eq!(peer().await, pid);
 }
 
+/// Reads that have been short run on the thread that receives them, until one needs a segment, time or several chunks.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_result_is_complete_after_small_ones_of_the_same_query() {
+    const RANGE: &str = "[:find ?k ?t :in $ ?from ?to :where [?e :item/key ?k] [(<= ?from ?k)] [(< ?k ?to)] [?e :item/text ?t]]";
+    let folder = Folder::empty();
+    let cluster = folder.dev(&[]);
+    load(&folder.client()).await;
+    // Empties the cache.
+    assert_eq!(cluster.terminate(), Some(0));
+    let _cluster = folder.dev(&[]);
+    let ann = User::new(&folder, "ann");
+    for (from, to) in [(1_000, 1_001), (1_900, 1_950), (0, 2_000), (0, 2_000), (0, 300)] {
+        for _ in 0..40 {
+            assert_eq!(ann.run(RANGE, &["0", "0"]).await.0, 0);
+        }
+        let (rows, error) = ann.run(RANGE, &[&from.to_string(), &to.to_string()]).await;
+        assert_eq!((rows, error.map(|error| error.code())), (to - from, None));
+    }
+}
+
 async fn runaway_queries(folder: &Folder) {
     let (ann, memory) = (User::new(folder, "ann"), Code::MemoryBudgetExceeded);
     let endless = "[[(up ?z ?n) [(ground 0) ?z] [_ :item/key ?n]] [(up ?z ?n) (up ?z ?m) [(+ ?m 2000) ?n]]]";

@@ -1,4 +1,5 @@
-//! Runs a transactor and a peer server in this process. They communicate over loopback as separate processes would.
+//! Runs a transactor and a peer server in this process. Single transactions are passed by a call, and
+//! everything else over loopback, as between separate processes.
 
 use annals_edn::Error;
 use annals_peer_server::PeerServer;
@@ -6,9 +7,9 @@ use annals_store::cache::SharedCache;
 use annals_transactor::config::Config;
 use annals_transactor::engine::db::DbEngine;
 use annals_transactor::node::{Node, process};
-use annals_transport::AuditConfig;
 use annals_transport::process::settings::Kind;
 use annals_transport::telemetry::traces::{self, LastSpans};
+use annals_transport::{AuditConfig, TlsIdentity};
 
 use super::layout::Layout;
 use super::overrides::Overrides;
@@ -57,7 +58,9 @@ pub async fn start(
     let transactor = process::start(&transactor).await?;
     // The configured port may be 0.
     peer.transactors = vec![transactor.local_addr().to_string()];
+    let transactions = transactor.local_transactions(&TlsIdentity::load(peer.tls_files())?)?;
     let server = PeerServer::start_configured(complete).await?;
+    server.commit_through(transactions);
     Ok(Parts { transactor, server, _last_spans })
 }
 

@@ -17,6 +17,7 @@ use futures_util::future::{BoxFuture, Either};
 use futures_util::{TryStreamExt, stream};
 use http::{Request, Response};
 use tokio::task::spawn_blocking;
+use tonic::Status;
 use tonic::service::Routes;
 use tower::Service;
 use tower::layer::layer_fn;
@@ -52,6 +53,25 @@ struct Messages {
 #[must_use]
 pub fn reserving(routes: Routes, memory: &'static RequestMemory) -> Routes {
     routes.into_axum_router().layer(layer_fn(move |inner| Reserving { inner, memory })).into()
+}
+
+/// Starts `call` once there is room to decode its only request message, which is at most [`INLINE_BYTES`] long.
+pub(crate) async fn with_room_for<T, F: Future<Output = Result<T, Status>>>(
+    memory: &'static RequestMemory,
+    path: &str,
+    message: &Bytes,
+    call: impl FnOnce() -> F,
+) -> Result<T, Status> {
+    let Some(of) = (message.len() > SMALL_BYTES).then(|| MessageType::of_method(path)).flatten() else {
+        return call().await;
+    };
+    let reservation = memory.reserve(of.footprint(message).peak_bytes()).await;
+    let reservation = Arc::new(reservation.map_err(|error| to_status(&error))?);
+    holding(async {
+        Held::current().hold(reservation);
+        call().await
+    })
+    .await
 }
 
 #[derive(Clone)]

@@ -1,38 +1,42 @@
 //! `annals.v1.MultiplexService`: many short calls on one stream.
 //!
-//! Each call becomes a request of the same connection, and passes through all middleware. It is therefore authenticated,
-//! limited, traced, counted and audited like any other. The calls of a stream run in one task, and end with it.
+//! Each call is a [direct call](crate::server::middleware::direct) of the stream's sender, and counts against the limits
+//! of the connection. The calls of a stream end with it.
+
+mod methods;
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_wire::error::encode_status;
 use annals_wire::v1::multiplex_service_server::{MultiplexService, MultiplexServiceServer};
+use annals_wire::v1::query_service_server::QueryService;
+use annals_wire::v1::transact_service_server::TransactService;
 use annals_wire::v1::{MultiplexRequest, MultiplexResponse, MultiplexedCall, MultiplexedOutcome};
 use annals_wire::{Message, to_status};
-use bytes::{Buf, Bytes};
 use futures_util::future::{AbortHandle, Abortable, BoxFuture, abortable};
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
-use http_body_util::{BodyExt, Full};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 use tonic::{Status, Streaming};
-use tower::Service;
 
-use super::request::{Call, PREFIX_BYTES};
+use super::Calls;
+use super::request::Call;
 use super::response::Progress;
-use super::{Calling, Calls};
-use crate::auth::{CALLER_HEADER, routes};
-use crate::context::TRACEPARENT_HEADER;
-use crate::server::middleware::deadline::TIMEOUT_HEADER;
+use crate::auth::routes;
+use crate::context::TraceParent;
+use crate::front_end::panicked;
+use crate::process::memory::{RequestMemory, with_room_for};
+use crate::server::middleware::direct::{Head, Sender};
 use crate::server::unreadable_request;
+use methods::{Encoded, Methods, Responses, is_carried};
 
 /// The maximum size of a request message of the stream.
 const REQUEST_BYTES: usize = 256 << 10;
@@ -40,41 +44,42 @@ const REQUEST_BYTES: usize = 256 << 10;
 const MAX_CALLS: usize = 1024;
 /// The maximum size of the responses of one call. No more outcomes are added to a message of this size.
 const RESPONSE_BYTES: usize = 128 << 10;
-/// The largest number that fits in a timeout header.
-const MAX_TIMEOUT_MS: u32 = 99_999_999;
+/// After working for this long, a stream sends its outcomes, so that the client works while the other calls run.
+const SLICE: Duration = Duration::from_millis(1);
+/// With more than two cores, only so many calls of a message run in the task of the stream, and others in their own.
+const CALLS_PER_TASK: usize = 4;
 
-/// Adds the service to `routes`. It is available only behind a [`Server`](crate::Server).
+/// Adds the service to `routes`, for calls of these two services, whose requests reserve `memory`. It is available only
+/// behind a [`Server`](crate::Server).
 #[must_use]
-pub fn with_multiplexing(routes: Routes) -> Routes {
-    routes.add_service(MultiplexServiceServer::new(Multiplexer).max_decoding_message_size(REQUEST_BYTES))
+pub fn with_multiplexing(
+    routes: Routes,
+    services: (impl QueryService, impl TransactService),
+    memory: &'static RequestMemory,
+) -> Routes {
+    let service = Multiplexer { methods: Arc::new(services), memory };
+    routes.add_service(MultiplexServiceServer::new(service).max_decoding_message_size(REQUEST_BYTES))
 }
 
-struct Multiplexer;
-
-/// The connection of a stream, and the headers that its calls inherit.
 #[derive(Clone)]
-pub(super) struct Origin {
-    calls: Calls,
-    headers: HeaderMap,
+struct Multiplexer {
+    methods: Arc<dyn Methods>,
+    memory: &'static RequestMemory,
 }
 
 /// One stream.
 struct Session {
-    origin: Origin,
+    service: Multiplexer,
+    connection: Calls,
+    sender: Sender,
     running: FuturesUnordered<Abortable<BoxFuture<'static, Ended>>>,
     /// The calls in `running` that are not cancelled, by number.
     handles: HashMap<u64, AbortHandle>,
     unsent: VecDeque<Ended>,
 }
 
-/// An outcome, with what its call holds until it is sent.
-type Ended = (MultiplexedOutcome, Option<Admitted>);
-
-/// The share of a call in the limits of its connection.
-struct Admitted {
-    buffers: Arc<Call>,
-    _permit: OwnedSemaphorePermit,
-}
+/// An outcome, with its share in the limits of the connection, which it holds until it is sent.
+type Ended = (MultiplexedOutcome, Option<(Arc<Call>, OwnedSemaphorePermit)>);
 
 #[tonic::async_trait]
 impl MultiplexService for Multiplexer {
@@ -82,9 +87,14 @@ impl MultiplexService for Multiplexer {
         &self,
         mut request: tonic::Request<Streaming<MultiplexRequest>>,
     ) -> Result<tonic::Response<BoxStream<'static, Result<MultiplexResponse, Status>>>, Status> {
-        let origin: Origin = request.extensions_mut().remove().ok_or_else(|| Status::unimplemented(""))?;
+        let extensions = request.extensions_mut();
+        let (connection, permit) =
+            extensions.remove::<Calls>().zip(extensions.remove()).ok_or_else(|| Status::unimplemented(""))?;
+        let (layers, certificate) = (connection.shared.direct.clone(), connection.principal.clone());
         let session = Session {
-            origin,
+            service: self.clone(),
+            connection,
+            sender: Sender { layers, permit, certificate, record: extensions.remove() },
             running: FuturesUnordered::new(),
             handles: HashMap::new(),
             unsent: VecDeque::new(),
@@ -101,31 +111,39 @@ impl MultiplexService for Multiplexer {
 }
 
 impl Session {
-    /// While the client does not read, no calls start, but the running ones continue. During a drain, the middleware
-    /// rejects new calls until the others have ended.
+    /// While the client does not read, no calls start, but the running ones continue. During a drain, new calls are
+    /// rejected until the others have ended.
     async fn run(
         mut self,
         mut requests: Streaming<MultiplexRequest>,
         responses: mpsc::Sender<MultiplexResponse>,
     ) -> Result<(), Error> {
-        let mut draining = pin!(self.origin.calls.shared.readiness.draining().cancelled_owned());
-        let mut is_open = true;
+        let mut draining = pin!(self.connection.shared.readiness.draining().cancelled_owned());
+        let (mut is_open, mut unsent_since) = (true, Instant::now());
         loop {
-            let is_idle = self.running.is_empty();
+            let (is_idle, was_empty) = (self.running.is_empty(), self.unsent.is_empty());
+            // Calls that have already arrived run first, so that their outcomes share a message.
+            let accepts = is_open && (was_empty || responses.capacity() > 0);
             tokio::select! {
                 biased;
                 Some(ended) = self.running.next() => {
                     self.unsent.extend(ended.inspect(|(outcome, _)| drop(self.handles.remove(&outcome.number))));
                 }
-                Ok(room) = responses.reserve(), if !self.unsent.is_empty() => room.send(self.next_message()),
                 () = &mut draining, if is_open && is_idle => is_open = false,
-                request = requests.message(), if is_open && self.unsent.is_empty() => {
+                request = requests.message(), if accepts => {
                     match request.map_err(|status| unreadable_request(&status))? {
                         Some(request) => self.accept(request)?,
                         None => is_open = false,
                     }
                 }
+                Ok(room) = responses.reserve(), if !was_empty => room.send(self.next_message()),
                 else => return Ok(()),
+            }
+            if was_empty {
+                unsent_since = Instant::now();
+            } else if !self.unsent.is_empty() && unsent_since.elapsed() >= SLICE {
+                responses.try_reserve().into_iter().for_each(|room| room.send(self.next_message()));
+                tokio::task::yield_now().await;
             }
         }
     }
@@ -136,27 +154,61 @@ impl Session {
                 format!("{} calls exceed the maximum of {MAX_CALLS} per message", request.calls.len());
             return Err(Error::new(Code::InvalidArgument, message).with("limit", MAX_CALLS));
         }
-        for call in request.calls {
+        self.sender.permit.check()?;
+        for (at, call) in request.calls.into_iter().enumerate() {
             let number = call.number;
             if self.handles.contains_key(&number) {
                 let error = Error::new(Code::InvalidArgument, format!("call {number} is already running"));
                 return Err(error.hint("give each call of a stream a different number"));
             }
-            let blank = MultiplexedOutcome { number, ..MultiplexedOutcome::default() };
-            let Some((calling, admitted)) = self.origin.start(call) else {
-                self.unsent.push_back((MultiplexedOutcome { declined: true, ..blank }, None));
+            let Some(mut ended) = self.start(call) else {
+                self.unsent
+                    .push_back((MultiplexedOutcome { number, declined: true, ..Default::default() }, None));
                 continue;
             };
-            let outcome = collect(number, calling, admitted.buffers.clone());
-            let ended = outcome.map(move |it| {
-                (it.unwrap_or(MultiplexedOutcome { too_large: true, ..blank }), Some(admitted))
-            });
-            let (ended, handle) = abortable(ended.boxed());
+            if at >= CALLS_PER_TASK && Handle::current().metrics().num_workers() > 2 {
+                ended = spawned(number, ended);
+            }
+            let (ended, handle) = abortable(ended);
             self.running.push(ended);
             self.handles.insert(number, handle);
         }
         request.cancelled.iter().filter_map(|number| self.handles.remove(number)).for_each(|it| it.abort());
         Ok(())
+    }
+
+    /// Starts a call, unless it needs a stream of its own.
+    fn start(&self, call: MultiplexedCall) -> Option<BoxFuture<'static, Ended>> {
+        let Calls { shared, usage, multiplexed, .. } = &self.connection;
+        let MultiplexedCall { number, method, request, timeout_ms, traceparent } = call;
+        let permit = Arc::clone(multiplexed).try_acquire_owned().ok()?;
+        let route = routes::find(&method).filter(|route| is_carried(route.path))?;
+        let buffers = Arc::new(Call::grpc(usage.clone()));
+        buffers.reserve(request.len()).ok()?;
+        let progress = Progress::begin(buffers.clone(), shared.limits.local_error_resets);
+        let timeout = (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms.into()));
+        let admitted = self.sender.admit(Head { route, parent: TraceParent::parse(&traceparent), timeout });
+        let Multiplexer { methods, memory } = self.service.clone();
+        Some(Box::pin(async move {
+            let mut out = Responses { messages: Vec::new(), is_too_large: false, buffers, bytes: 0 };
+            let (methods, request, responses) = (&*methods, &request, &mut out);
+            let serve = move |extensions| {
+                let call = move || methods.call(route.path, Encoded(request.clone(), extensions), responses);
+                with_room_for(memory, route.path, request, call)
+            };
+            let outcome = admitted.run(serve).await;
+            let is_sendable = outcome.is_ok() && !out.is_too_large;
+            let error = outcome.flatten().err().filter(|_| !out.is_too_large);
+            progress.finish(error.as_ref());
+            let outcome = MultiplexedOutcome {
+                number,
+                responses: if is_sendable { out.messages } else { Vec::new() },
+                status: error.as_ref().map(encode_status).unwrap_or_default(),
+                declined: false,
+                too_large: out.is_too_large,
+            };
+            (outcome, Some((out.buffers, permit)))
+        }))
     }
 
     fn next_message(&mut self) -> MultiplexResponse {
@@ -169,76 +221,11 @@ impl Session {
     }
 }
 
-impl Origin {
-    pub(super) fn new(calls: Calls, all: &HeaderMap) -> Origin {
-        let inherited = [CONTENT_TYPE, AUTHORIZATION, USER_AGENT, HeaderName::from_static(CALLER_HEADER)];
-        let headers =
-            inherited.into_iter().filter_map(|name| all.get(&name).map(|value| (name, value.clone())));
-        Origin { calls, headers: headers.collect() }
-    }
-
-    /// Passes a call to the middleware, unless it needs a stream of its own.
-    fn start(&self, call: MultiplexedCall) -> Option<(Calling, Admitted)> {
-        let Calls { shared, usage, multiplexed, .. } = &self.calls;
-        let _permit = Arc::clone(multiplexed).try_acquire_owned().ok()?;
-        let route = routes::find(&call.method).filter(|route| is_repeatable(route.path))?;
-        let length = call.request.len();
-        let framed = [&[0], &(length as u32).to_be_bytes()[..], &call.request].concat();
-        let mut request = Request::new(Full::new(Bytes::from(framed)));
-        *request.method_mut() = Method::POST;
-        *request.version_mut() = Version::HTTP_2;
-        *request.uri_mut() = Uri::from_static(route.path);
-        *request.headers_mut() = self.headers_of(call)?;
-        self.calls.describe(request.extensions_mut());
-        let buffers = Call::begin(usage.clone(), &request);
-        buffers.reserve(length).ok()?;
-        let progress = Progress::begin(buffers.clone(), shared.limits.local_error_resets);
-        Some((progress.track(shared.middleware.clone().call(request)), Admitted { buffers, _permit }))
-    }
-
-    fn headers_of(&self, call: MultiplexedCall) -> Option<HeaderMap> {
-        let mut headers = self.headers.clone();
-        if call.timeout_ms > 0 {
-            headers
-                .insert(TIMEOUT_HEADER, format!("{}m", call.timeout_ms.min(MAX_TIMEOUT_MS)).try_into().ok()?);
-        }
-        if !call.traceparent.is_empty() {
-            let fits = call.traceparent.len() <= self.calls.shared.limits.header_list_bytes as usize;
-            headers
-                .insert(TRACEPARENT_HEADER, HeaderValue::try_from(call.traceparent).ok().filter(|_| fits)?);
-        }
-        Some(headers)
-    }
-}
-
-/// Waits for all responses of a call. `None` if they are too large or incomplete.
-async fn collect(number: u64, calling: Calling, buffers: Arc<Call>) -> Option<MultiplexedOutcome> {
-    let Ok(response) = calling.await;
-    let (head, mut body) = response.into_parts();
-    // A call that fails at once has its status in the headers.
-    let (mut trailers, mut data) = (head.headers, Vec::new());
-    while let Some(frame) = body.frame().await {
-        match frame.ok()?.into_data() {
-            Ok(part) if data.len() + part.remaining() > RESPONSE_BYTES => return None,
-            Ok(part) => data.extend_from_slice(part.chunk()),
-            Err(frame) => trailers = frame.into_trailers().ok()?,
-        }
-        buffers.reserve(data.len()).ok()?;
-    }
-    let mut outcome = MultiplexedOutcome { number, ..MultiplexedOutcome::default() };
-    if trailers.get(Status::GRPC_STATUS)? != "0" {
-        outcome.status = encode_status(&Status::from_header_map(&trailers)?);
-    }
-    let mut data = Bytes::from(data);
-    while let Some([_, length @ ..]) = data.first_chunk::<PREFIX_BYTES>() {
-        let end =
-            Some(PREFIX_BYTES + u32::from_be_bytes(*length) as usize).filter(|end| *end <= data.len())?;
-        outcome.responses.push(data.split_to(end).slice(PREFIX_BYTES..));
-    }
-    Some(outcome)
-}
-
-/// Whether the method can safely be called again if its response turns out to be too large.
-fn is_repeatable(path: &str) -> bool {
-    path.starts_with("/annals.v1.QueryService/") || path == "/annals.v1.TransactService/Transact"
+/// Runs a call in a task of its own.
+fn spawned(number: u64, call: BoxFuture<'static, Ended>) -> BoxFuture<'static, Ended> {
+    let failed = move |_| {
+        let status = encode_status(&to_status(&panicked()));
+        (MultiplexedOutcome { number, status, ..Default::default() }, None)
+    };
+    AbortOnDropHandle::new(tokio::spawn(call)).map(move |ended| ended.unwrap_or_else(failed)).boxed()
 }

@@ -35,7 +35,7 @@ const SMALL_MESSAGE_BYTES: usize = 64 << 10;
 /// The retry delay for a message that is rejected for lack of buffer space.
 const RETRY_DELAY_MS: u64 = 200;
 /// The size of the prefix of a gRPC message: a compression flag and a 32-bit length.
-pub(super) const PREFIX_BYTES: usize = 5;
+const PREFIX_BYTES: usize = 5;
 /// The only method whose client may pause between messages before the response has begun.
 const UPLOAD_PATH: &str = "/annals.v1.SegmentService/Keep";
 /// How much of an unread body is discarded. That also ends after a pause of [`DISCARD_PAUSE`], or the stall timeout.
@@ -83,17 +83,26 @@ struct Framing {
 
 impl Call {
     pub(super) fn begin<B>(usage: Arc<Usage>, request: &Request<B>) -> Arc<Self> {
+        let (is_grpc, mut call) = (is_grpc(request), Self::grpc(usage));
+        call.may_pause = AtomicBool::new(request.uri().path() == UPLOAD_PATH);
+        call.is_grpc = is_grpc;
+        call.is_http1 = request.version() < Version::HTTP_2;
+        call.expects_continue = !is_grpc && request.headers().contains_key(EXPECT);
+        Arc::new(call)
+    }
+
+    /// Begins a gRPC call whose request has arrived.
+    pub(super) fn grpc(usage: Arc<Usage>) -> Self {
         usage.charge(CALL_BYTES);
-        let is_grpc = is_grpc(request);
-        Arc::new(Self {
+        Self {
             usage,
             message_bytes: AtomicUsize::new(0),
-            may_pause: AtomicBool::new(request.uri().path() == UPLOAD_PATH),
-            is_grpc,
-            is_http1: request.version() < Version::HTTP_2,
-            expects_continue: !is_grpc && request.headers().contains_key(EXPECT),
+            may_pause: AtomicBool::new(false),
+            is_grpc: true,
+            is_http1: false,
+            expects_continue: false,
             must_close: AtomicBool::new(false),
-        })
+        }
     }
 
     /// Charges a message as soon as its length is known, which is when the decoder allocates it.

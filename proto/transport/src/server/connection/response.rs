@@ -22,6 +22,7 @@ use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
+use tonic::Status;
 
 use super::request::Call;
 use crate::server::cutoffs::Reason;
@@ -83,6 +84,14 @@ impl Progress {
         Responding { inner, progress: Some(self) }
     }
 
+    /// Ends a call that has no response body, with `error` if it has failed.
+    pub(super) fn finish(mut self, error: Option<&Status>) {
+        self.has_responded = true;
+        if error.is_some_and(|status| asks_to_reconnect(&annals_wire::from_status(status))) {
+            self.call.usage.reconnect.notify_one();
+        }
+    }
+
     fn set_working(&mut self, is_working: bool) {
         match (std::mem::replace(&mut self.is_working, is_working), is_working) {
             (false, true) => _ = self.call.usage.working.fetch_add(1, Relaxed),
@@ -135,7 +144,7 @@ where
 /// Whether the headers contain an error that asks the client to reconnect. Only UNAVAILABLE is decoded.
 fn is_reconnect(headers: &HeaderMap) -> bool {
     headers.get("grpc-status").is_some_and(|status| status == "14")
-        && tonic::Status::from_header_map(headers)
+        && Status::from_header_map(headers)
             .is_some_and(|status| asks_to_reconnect(&annals_wire::from_status(&status)))
 }
 

@@ -16,7 +16,7 @@ use super::lease::Rights;
 use super::routing::{Routed, Target};
 use crate::auth::identity::Principal;
 use crate::auth::permit::Permit;
-use crate::auth::routes::{Access, Protocol, Route};
+use crate::auth::routes::{Access, MULTIPLEX_PATH, Protocol, Route};
 use crate::auth::{AccessControl, CALLER_HEADER, supported_version};
 use crate::front_end::HttpCall;
 
@@ -109,6 +109,9 @@ fn authorize_grpc<B>(
         None => _ = extensions.insert(sender),
     }
     extensions.insert(permit.caller().clone());
+    if route.path == MULTIPLEX_PATH {
+        extensions.insert(permit.clone());
+    }
     Ok(Rights::Grpc(permit))
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use axum::Router;
 use axum::body::Body;
-use http::{HeaderMap, HeaderName, Request, Response};
+use http::{Extensions, HeaderMap, HeaderName, Request, Response};
 use pin_project_lite::pin_project;
 use tokio::time::{Instant, Sleep};
 
@@ -24,7 +24,7 @@ use super::stalled_streams::StreamMonitor;
 use crate::auth::routes::{Lifetime, Protocol, Route};
 use crate::server::health::{CallGuard, Readiness, State};
 
-pub(crate) const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("grpc-timeout");
+const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// The time by which a call must complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,18 +74,26 @@ impl Deadlines {
         }
         let guard = is_bounded.then(|| self.readiness.begin_call());
         let limit = (route.lifetime != Lifetime::Unbounded).then_some(self.timeout_max);
-        let deadline = requested.into_iter().chain(limit).min().map(|timeout| Instant::now() + timeout);
-        if let Some(deadline) = deadline {
-            request.extensions_mut().insert(Deadline(deadline));
-            if requested.is_some() {
-                request.extensions_mut().insert(ClientDeadline(deadline));
-            }
-        }
+        let deadline = set_deadline(request.extensions_mut(), requested, limit);
         let monitor = request.extensions_mut().remove::<Arc<StreamMonitor>>();
         let inner = Some(dispatch(&self.router, request, route, rights.http())?);
         let lease = Lease { deadline, rights, until_drain: ends_at_drain.then(|| self.readiness.clone()) };
         Ok(Timed { inner, lease, sleep: None, monitor, guard })
     }
+}
+
+/// Returns the deadline of a call with these timeouts, and adds it to the extensions of its request.
+pub(super) fn set_deadline(
+    extensions: &mut Extensions,
+    requested: Option<Duration>,
+    limit: Option<Duration>,
+) -> Option<Instant> {
+    let deadline = Instant::now() + requested.into_iter().chain(limit).min()?;
+    extensions.insert(Deadline(deadline));
+    if requested.is_some() {
+        extensions.insert(ClientDeadline(deadline));
+    }
+    Some(deadline)
 }
 
 pin_project! {

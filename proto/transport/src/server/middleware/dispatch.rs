@@ -73,6 +73,11 @@ pub fn unreadable_request(status: &tonic::Status) -> Error {
     error_of_tonic(status).unwrap_or_else(|| annals_wire::from_status(status))
 }
 
+/// The error for a request message that is not of its method's type.
+pub(crate) fn undecodable() -> Error {
+    Error::new(Code::InvalidArgument, "the request is not a valid protobuf message for this method")
+}
+
 fn error_of_tonic(status: &tonic::Status) -> Option<Error> {
     let message = status.message();
     match status.code() {
@@ -83,10 +88,7 @@ fn error_of_tonic(status: &tonic::Status) -> Option<Error> {
                     .hint("split the request"),
             )
         }
-        tonic::Code::Internal if message.contains("decode Protobuf") => Some(Error::new(
-            Code::InvalidArgument,
-            "the request is not a valid protobuf message for this method",
-        )),
+        tonic::Code::Internal if message.contains("decode Protobuf") => Some(undecodable()),
         tonic::Code::Internal if message.contains("protocol error") || message.contains("Unexpected EOF") => {
             Some(Error::new(Code::InvalidArgument, "the request has invalid gRPC framing"))
         }

@@ -78,6 +78,11 @@ impl Record {
         Self { notes: self.notes.fork(), ..self.clone() }
     }
 
+    /// Begins the record of another call of the same sender.
+    pub(crate) fn fork_for(&self, route: &'static Route) -> Self {
+        self.audit.begin(Some(route), self.certificate.clone(), self.address)
+    }
+
     /// Writes the record, if the level asks for it.
     pub(crate) fn end(&self, request_id: Option<RequestId>, outcome: Outcome) {
         let Some(log) = &self.audit.0 else { return };
