@@ -36,7 +36,7 @@ use crate::run::budget::QueryCtx;
 use crate::run::context::BoundArguments;
 use crate::run::meter::{Meter, Spent, Timer};
 use crate::run::resources::Resources;
-use crate::syntax::ast::{FindShape, Input, Query};
+use crate::syntax::ast::{Clause, FindShape, Input, Query, visit_clauses};
 use crate::syntax::check::{CheckedQuery, InputShape, check};
 use crate::syntax::parse::{parse, parse_inputs, parse_text};
 use crate::syntax::stored::link::{Linked, calls_unknown, link};
@@ -144,6 +144,19 @@ impl Prepared {
     #[must_use]
     pub fn checked(&self) -> &CheckedQuery {
         &self.checked
+    }
+
+    /// Whether the query has no rules, and no call that can take long without consulting the governor, such as `re-find`.
+    #[must_use]
+    pub fn is_simple(&self) -> bool {
+        let query = &self.checked().query;
+        let mut is_simple = query.rules.is_empty();
+        visit_clauses(&query.clauses, &mut |clause| {
+            if let Clause::Predicate(call) | Clause::Function(call, _) = clause {
+                is_simple &= call.function.is_cheap();
+            }
+        });
+        is_simple
     }
 
     /// Runs the query on `args`. Rows are computed on demand.

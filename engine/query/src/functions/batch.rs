@@ -16,7 +16,28 @@ use crate::values::datum::{Datum, DatumColumn};
 /// The rows that failed and why.
 type FailedRows = Vec<(u32, Error)>;
 
+/// The scalar functions whose time and result size are proportional to the size of their arguments.
+#[rustfmt::skip]
+const CHEAP_FUNCTIONS: &[&str] = &[
+    "identity", "not", "if", "and", "or", "inc", "dec", "min", "max", "abs", "quot", "rem", "mod", "long", "int",
+    "double", "str", "subs", "name", "keyword", "parse-long", "parse-double", "parse-uuid", "Long/parseLong",
+    "clojure.string/lower-case", "clojure.string/upper-case", "clojure.string/trim", "inst-ms", "java.util.Date.",
+    ".toInstant", "clojure.instant/read-instant-date", "year", "month", "day", "tx->t", "t->tx", "vector", "list",
+    "hash-set", "set", "count", "first", "second", "last", "nth", "get",
+];
+
 impl Function {
+    /// Whether the time of a call is at most proportional to the size of its arguments.
+    pub(crate) fn is_cheap(self) -> bool {
+        match self {
+            Function::Scalar(_) => CHEAP_FUNCTIONS.contains(&self.name()),
+            Function::Query | Function::Fulltext | Function::TxIds | Function::TxData | Function::Entity => {
+                false
+            }
+            _ => true,
+        }
+    }
+
     /// Calls the function once for each of `rows` rows.
     #[must_use]
     pub fn eval_batch(self, args: &[Operand<'_>], rows: usize, nested: &dyn Nested) -> Evaluated {

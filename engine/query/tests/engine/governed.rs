@@ -118,3 +118,18 @@ fn a_long_string_is_not_copied_for_each_row() {
     let found = prepared.run(&args, memory_budget(2 << 20)).and_then(all);
     assert_eq!(found.expect("it fits"), [row(0), row(1), row(2)]);
 }
+
+#[test]
+fn a_query_with_rules_or_a_costly_call_is_not_simple() {
+    let db = people(1);
+    for (clause, rules, is_simple) in [
+        ("[(< ?n \"b\")] [(str ?n) ?s]", "", true),
+        ("[(re-find \"a\" ?n)]", "", false),
+        ("(not (or [(re-find \"a\" ?n)] [(= ?n \"b\")]))", "", false),
+        ("(above ?e _)", RULES, false),
+    ] {
+        let inputs = if rules.is_empty() { "$" } else { "$ %" };
+        let query = format!("[:find ?e :in {inputs} :where [?e :p/name ?n] {clause}]");
+        assert_eq!(prepared(&query, &arguments(&db, rules)).is_simple(), is_simple, "{query}");
+    }
+}

@@ -3,11 +3,14 @@
 //! Handing a point read to a worker and back takes longer than the read. If the recent reads with the same text were
 //! short, a read therefore first runs *inline*. That must not delay the other tasks of the thread, so the attempt is
 //! abandoned as soon as it would wait or has run for a millisecond, and the request starts again on a worker.
+//!
+//! A job notices that only between steps. One step can still be long, such as a pull of a million references, so all reads
+//! run on workers for a while after that has happened.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::atomic::AtomicU8;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU8, AtomicU64};
+use std::time::{Duration, Instant};
 
 /// The maximum size of a request that runs inline. Its arguments are converted without a time limit.
 const MAX_REQUEST_BYTES: usize = 4 << 10;
@@ -17,13 +20,30 @@ const SHORT: Duration = Duration::from_micros(500);
 const MAX_SCORE: u8 = 32;
 /// A read runs inline from this score on. Any other read subtracts as much, so a few that were preempted do no harm.
 const INLINE_SCORE: u8 = 8;
+/// An attempt may take this long, like the turn of a job on a core.
+const TOLERATED: Duration = Duration::from_millis(10);
+/// After a longer one, no read runs inline for this multiple of the excess.
+const PAUSE_FACTOR: u32 = 50;
 
-/// How short the recent reads were, by the hash of their query or pull pattern. A collision affects only speed.
-pub(super) struct Scores(Box<[AtomicU8]>);
+/// How short the recent reads were.
+pub(super) struct Scores {
+    /// By the hash of their query or pull pattern. A collision causes at most a futile attempt.
+    by_text: Box<[AtomicU8]>,
+    hasher: RandomState,
+    created: Instant,
+    /// The end of the latest pause, in milliseconds after `created`.
+    paused_until: AtomicU64,
+}
 
 impl Default for Scores {
     fn default() -> Scores {
-        Scores((0..4096).map(|_| AtomicU8::new(0)).collect())
+        let by_text = (0..4096).map(|_| AtomicU8::new(0)).collect();
+        Scores {
+            by_text,
+            hasher: RandomState::new(),
+            created: Instant::now(),
+            paused_until: AtomicU64::new(0),
+        }
     }
 }
 
@@ -34,6 +54,15 @@ impl Scores {
         bytes <= MAX_REQUEST_BYTES
             && !annals_peer::query::functions::has_registered()
             && self.of(text).load(Relaxed) >= INLINE_SCORE
+            && self.created.elapsed().as_millis() as u64 >= self.paused_until.load(Relaxed)
+    }
+
+    /// Records that an attempt has occupied its thread for `time`.
+    pub(super) fn ran_inline(&self, time: Duration) {
+        if let Some(excess) = time.checked_sub(TOLERATED) {
+            let until = self.created.elapsed() + excess * PAUSE_FACTOR;
+            self.paused_until.fetch_max(until.as_millis() as u64, Relaxed);
+        }
     }
 
     /// Records a read that took `time`, or `None` if it failed or was abandoned.
@@ -50,16 +79,14 @@ impl Scores {
     }
 
     fn of(&self, text: &str) -> &AtomicU8 {
-        let mut hasher = DefaultHasher::new();
-        text.get(..MAX_REQUEST_BYTES).unwrap_or(text).hash(&mut hasher);
-        &self.0[hasher.finish() as usize % self.0.len()]
+        let hash = self.hasher.hash_one(text.get(..MAX_REQUEST_BYTES).unwrap_or(text));
+        &self.by_text[hash as usize % self.by_text.len()]
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::time::Instant;
 
     use annals_peer::query::Governor;
     use annals_transport::auth::routes;
@@ -70,15 +97,19 @@ mod tests {
     use crate::scheduler::{Job, Work};
 
     #[test]
-    fn a_text_runs_inline_while_most_of_its_reads_are_short() {
+    fn a_text_runs_inline_while_most_of_its_reads_are_short_and_no_attempt_was_long() {
         let scores = Scores::default();
         let after = |count, time| {
             (0..count).for_each(|_| scores.record("text", time));
             scores.favor_inline("text", 100)
         };
         assert!(!after(7, Some(SHORT)) && after(1, Some(SHORT)) && after(1000, Some(SHORT)));
-        assert!(!scores.favor_inline("text", MAX_REQUEST_BYTES + 1) && !scores.favor_inline("other", 100));
+        assert!(!scores.favor_inline("text", MAX_REQUEST_BYTES + 1));
         assert!(after(2, Some(2 * SHORT)) && !after(2, None));
+        scores.ran_inline(TOLERATED);
+        assert!(after(1000, Some(SHORT)));
+        scores.ran_inline(Duration::from_secs(60));
+        assert!(!after(1000, Some(SHORT)));
     }
 
     #[tokio::test]
@@ -88,8 +119,8 @@ mod tests {
                 job.pace(0);
             }
         };
-        let (large, parallel): (fn(&Job), fn(&Job)) =
-            (|job| job.reserve(64 << 20), |job| assert!(!job.allows_helpers()));
+        let large: fn(&Job) = |job| job.reserve(64 << 20);
+        let parallel: fn(&Job) = |job| assert!(!job.allows_helpers());
         for (work, is_abandoned) in [(endless, true), (large, true), (parallel, true), (|_| (), false)] {
             let principal = Principal::new("dev", &["annals://dev/client/ann?roles=reader".to_owned()], &[]);
             let route = routes::find("/annals.v1.QueryService/Query").unwrap();

@@ -189,6 +189,7 @@ impl Workers {
             let _memory_only = MemoryOnly::begin();
             job.run_inline();
             trace_reads(&read_span(&job), || work(self, &job, &mut slot, sender));
+            self.0.scores.ran_inline(job.inline_time().unwrap_or_default());
             return receiver.try_recv().map_err(|_| worker_lost())?;
         }
         let (workers, context) = (self.clone(), RequestContext::current());

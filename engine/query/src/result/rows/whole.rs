@@ -26,6 +26,7 @@ impl<'a> Rows<'a> {
         let Some(space) = resources.as_ref().and_then(|resources| resources.spill.as_deref()) else {
             return Err(refusal);
         };
+        self.budget.check()?;
         self.context.tolerates_repeats = true;
         self.count_anew();
         let on_disk = self.builder().on_disk(self.pipeline(&self.running.root), space);

@@ -151,6 +151,9 @@ impl Ask {
     /// An error in the query, with its span.
     pub fn start(mut self, job: Job) -> Result<Box<dyn Producer>> {
         let (prepared, _) = child_span!("prepare").in_scope(|| self.prepare())?;
+        if !prepared.is_simple() && job.abandon_inline() {
+            return Err(Error::new(Code::Cancelled, "the query needs a worker"));
+        }
         let position = position(&self.window)?;
         let (texts, arguments, budget) = (self.texts, Arc::<[_]>::from(self.arguments), self.budget);
         let planned = (prepared.clone(), arguments.clone());

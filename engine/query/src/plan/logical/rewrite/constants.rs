@@ -9,7 +9,6 @@ use annals_db::{Cardinality, ValueType};
 use rustc_hash::FxHashMap;
 
 use super::{Rewriter, value_type};
-use crate::functions::Function;
 use crate::plan::logical::computed::Computed;
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Fixed, Node};
 use crate::syntax::ast::Binding;
@@ -17,16 +16,6 @@ use crate::values::variable::{VarId, VarSet};
 
 /// No more clauses are folded once there are this many computed values, because binding cannot be cancelled.
 const MAX_COMPUTED: usize = 64;
-
-/// The scalar functions whose time and result size are proportional to the size of their arguments.
-#[rustfmt::skip]
-const CHEAP_FUNCTIONS: &[&str] = &[
-    "identity", "not", "if", "and", "or", "inc", "dec", "min", "max", "abs", "quot", "rem", "mod", "long", "int",
-    "double", "str", "subs", "name", "keyword", "parse-long", "parse-double", "parse-uuid", "Long/parseLong",
-    "clojure.string/lower-case", "clojure.string/upper-case", "clojure.string/trim", "inst-ms", "java.util.Date.",
-    ".toInstant", "clojure.instant/read-instant-date", "year", "month", "day", "tx->t", "t->tx", "vector", "list",
-    "hash-set", "set", "count", "first", "second", "last", "nth", "get",
-];
 
 /// The positions in which variables occur. Sources resolve a fixed variable as an identifier, but match any other by
 /// identity. Both agree if the value has the type of its position.
@@ -112,7 +101,7 @@ impl Rewriter<'_> {
         };
         let mut bound = self.fixed.clone();
         if !call.args.iter().all(is_fixed)
-            || !is_cheap(call.function)
+            || !call.function.is_cheap()
             || !binding.vars().all(|var| bound.add(var) && positions.allow(var, None))
         {
             return false;
@@ -145,14 +134,6 @@ impl Rewriter<'_> {
                 self.fixed.add(end);
             }
         }
-    }
-}
-
-fn is_cheap(function: Function) -> bool {
-    match function {
-        Function::Scalar(_) => CHEAP_FUNCTIONS.contains(&function.name()),
-        Function::Query | Function::Fulltext | Function::TxIds | Function::TxData | Function::Entity => false,
-        _ => true,
     }
 }
 

@@ -72,14 +72,11 @@ impl<Q: QueryService, T: TransactService> Methods for (Q, T) {
     }
 }
 
-fn unary<'a, Q: Message + Default, A: Message>(
+fn unary<'a, Q: Message + Default, A: Message + 'a>(
     request: Encoded,
     out: &'a mut Responses,
     method: impl FnOnce(Request<Q>) -> BoxFuture<'a, Result<Response<A>, Status>>,
-) -> Served<'a>
-where
-    A: 'a,
-{
+) -> Served<'a> {
     let response = request.decode().map(method);
     Box::pin(async { out.push(response?.await?.get_ref()) })
 }
