@@ -281,6 +281,7 @@ fn scattered(i: usize, rows: usize, parts: usize) -> usize {
 /// Estimates how often the leading component changes in the attribute's rows, from evenly spread samples. With few
 /// values, each is hit by a sample; with many, the samples' neighbours give the rate of change.
 fn changes(layer: &Layer, run: &SortedRun, Rows { start, end }: Rows<usize>) -> u64 {
+    const CHANCE_CHANGES: usize = 2;
     let events = layer.events();
     let rows = end - start;
     if rows < 2 {
@@ -296,6 +297,10 @@ fn changes(layer: &Layer, run: &SortedRun, Rows { start, end }: Rows<usize>) -> 
     let place = |i: usize| start + i * pairs / places;
     let met = 1 + (1..places).filter(|&i| differ(place(i - 1), place(i))).count();
     let changed = (0..places).filter(|&i| differ(place(i), place(i) + 1)).count();
+    // Among values that span several samples, a few neighbours differ by chance.
+    if places < pairs && met < places && changed <= CHANCE_CHANGES {
+        return met as u64;
+    }
     (met as u64).max(1 + (changed as f64 / places as f64 * pairs as f64) as u64)
 }
 

@@ -275,7 +275,7 @@ impl FrameColumn {
     }
 
     /// Copies a contiguous range of rows.
-    fn slice(&self, rows: std::ops::Range<usize>) -> FrameColumn {
+    pub(crate) fn slice(&self, rows: std::ops::Range<usize>) -> FrameColumn {
         match self {
             FrameColumn::Absent | FrameColumn::Const(_) => self.clone(),
             FrameColumn::Decimals(decimals) => FrameColumn::Decimals(decimals.rows()[rows].to_vec().into()),

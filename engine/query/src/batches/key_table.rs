@@ -1,10 +1,11 @@
 //! A table of rows by key, used for deduplication, hash joins, grouping and the tables of recursive rules.
 //!
 //! Keys are compared by *identity* (see `annals_db::value`). A key of one or two integer columns, or of one column of
-//! another small type, is stored as machine words. Any other key is hashed column by column, and its first row is
-//! stored next to the table. Key ids are assigned in order of first appearance, so iteration by id never exposes hash
-//! order. Insertion and lookup are O(1).
+//! another small type, is stored as machine words, and so is a pair with repeated strings. Any other key is hashed
+//! column by column, and its first row is stored next to the table. Key ids are assigned in order of first appearance,
+//! so iteration by id never exposes hash order. Insertion and lookup are O(1).
 
+mod coded;
 mod words;
 
 use std::hash::{Hash, Hasher};
@@ -20,6 +21,7 @@ use crate::batches::pace::{BULK, Check, every_bulk};
 use crate::batches::sharded_table::ShardedTable;
 use crate::batches::text_places::{TextPlaces, texts};
 use crate::values::datum::{Datum, DatumColumn, Sharing};
+use coded::CodedPairs;
 use words::{WordType, words};
 
 /// No such key.
@@ -42,6 +44,7 @@ enum KeyForm {
     Word(WordType, IntMap),
     /// a key and its id
     Two(ShardedTable<((u64, u64), u32)>),
+    Coded(Box<CodedPairs>),
     /// the hash and id of each key, and the key columns with one row per id
     Any(ShardedTable<(u64, u32)>, Vec<FrameColumn>),
 }
@@ -125,8 +128,12 @@ impl KeyTable {
 
     /// The approximate size of the strings and collections in the keys.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let KeyForm::Any(_, keys) = &self.form else { return 0 };
-        keys.iter().map(|key| key.heap_bytes(Sharing::Divided) + key.pinned_bytes()).sum()
+        let bytes = |key: &FrameColumn| key.heap_bytes(Sharing::Divided) + key.pinned_bytes();
+        match &self.form {
+            KeyForm::Any(_, keys) => keys.iter().map(bytes).sum(),
+            KeyForm::Coded(coded) => coded.heap_bytes(),
+            _ => 0,
+        }
     }
 
     /// Inserts the keys of `rows`, and calls `each` with every row, the id of its key and whether the key is new.
@@ -137,7 +144,7 @@ impl KeyTable {
         rows: Range<usize>,
         mut each: impl FnMut(usize, u32, bool),
     ) {
-        self.suit(cols);
+        self.suit(cols, &rows);
         let len = &mut self.len;
         match &mut self.form {
             KeyForm::One(map) => {
@@ -164,7 +171,7 @@ impl KeyTable {
                     each(row, id, new);
                 }
             }
-            KeyForm::Word(..) | KeyForm::Any(..) => self.insert_any(cols, rows, each),
+            KeyForm::Word(..) | KeyForm::Coded(_) | KeyForm::Any(..) => self.insert_any(cols, rows, each),
         }
     }
 
@@ -172,7 +179,7 @@ impl KeyTable {
     /// hashed once per address.
     pub(crate) fn number(&mut self, col: &FrameColumn, from: usize, ids: &mut [u32]) {
         let rows = from..from + ids.len();
-        self.suit(&[col]);
+        self.suit(&[col], &rows);
         match (&mut self.form, ints(col)) {
             (KeyForm::One(map), Some(IntegerColumn::Refs(x))) => self.len = map.number(&x[rows], |x| x, ids),
             (KeyForm::One(map), Some(IntegerColumn::Longs(x))) => {
@@ -202,15 +209,23 @@ impl KeyTable {
         rows: Range<usize>,
         mut each: impl FnMut(usize, u32, bool),
     ) {
-        if !matches!(self.form, KeyForm::Word(..)) && !matches!(cols, [col] if texts(col).is_some()) {
-            return self.insert_hashed(cols, rows, each);
-        }
-        let (mut next, mut ids) = (self.len, vec![0; rows.len()]);
-        self.number(cols[0], rows.start, &mut ids);
+        let mut next = self.len;
+        let ids = match &mut self.form {
+            KeyForm::Coded(coded) => coded.insert(cols, rows.clone()),
+            KeyForm::Any(..) if !matches!(cols, [col] if texts(col).is_some()) => {
+                return self.insert_hashed(cols, rows, each);
+            }
+            _ => {
+                let mut ids = vec![0; rows.len()];
+                self.number(cols[0], rows.start, &mut ids);
+                ids
+            }
+        };
         for (row, id) in rows.zip(ids) {
             each(row, id, id == next);
             next += u32::from(id == next);
         }
+        self.len = next;
     }
 
     fn insert_hashed(
@@ -289,6 +304,7 @@ impl KeyTable {
                 }
                 _ => (0..rows).map(|row| self.find_mixed(cols, row)).collect(),
             },
+            KeyForm::Coded(coded) => coded.find(cols, rows),
             KeyForm::Any(table, keys) => {
                 let hashes = hash_rows(cols, 0..rows);
                 let find = |(row, &hash): (usize, &u64)| {
@@ -306,20 +322,23 @@ impl KeyTable {
             KeyForm::One(map) => int(cols[0]).and_then(|x| map.get(x)),
             KeyForm::Word(ty, map) => cols[0].get_ref(row).and_then(|value| map.get(ty.word(&value)?)),
             KeyForm::Two(map) => int(cols[0]).zip(int(cols[1])).and_then(|key| find_pair(map, key)),
-            KeyForm::Any(..) => None,
+            KeyForm::Coded(_) | KeyForm::Any(..) => None,
         };
         found.unwrap_or(NONE)
     }
 
     /// Converts the table to a form that can hold the keys of `cols`.
-    fn suit(&mut self, cols: &[&FrameColumn]) {
+    fn suit(&mut self, cols: &[&FrameColumn], rows: &Range<usize>) {
         let ty = if let [col] = cols { WordType::of(col) } else { None };
         match (&self.form, ty) {
-            (KeyForm::Any(..), _) => {}
+            (KeyForm::Coded(_) | KeyForm::Any(..), _) => {}
             (KeyForm::Word(known, _), Some(ty)) if *known == ty => {}
             (KeyForm::One(_) | KeyForm::Two(_), _) if cols.iter().all(|col| ints(col).is_some()) => {}
             (_, Some(ty)) if self.len == 0 => self.form = KeyForm::Word(ty, IntMap::default()),
-            _ => self.generalize(),
+            _ => match (self.len == 0).then(|| CodedPairs::suited_to(cols, rows)).flatten() {
+                Some(coded) => self.form = KeyForm::Coded(Box::new(coded)),
+                None => self.generalize(),
+            },
         }
     }
 
@@ -330,7 +349,7 @@ impl KeyTable {
             KeyForm::Two(map) => map.iter().for_each(|((x, y), id)| {
                 (keys[0][*id as usize], keys[1][*id as usize]) = (*x, *y);
             }),
-            KeyForm::Any(..) => {}
+            KeyForm::Coded(_) | KeyForm::Any(..) => {}
         }
         let column = |words: Vec<u64>| match &self.form {
             KeyForm::Word(ty, _) => ty.column(words.into_iter()),
