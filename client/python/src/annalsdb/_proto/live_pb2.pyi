@@ -26,14 +26,30 @@ class LiveRequest(_message.Message):
     def __init__(self, token: _Optional[str] = ..., open: _Optional[_Union[LiveOpen, _Mapping]] = ..., unsubscribe: _Optional[_Iterable[int]] = ..., subscribe: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., transactions: _Optional[_Iterable[_Union[LiveTransaction, _Mapping]]] = ..., at_least_t: _Optional[int] = ...) -> None: ...
 
 class LiveOpen(_message.Message):
-    __slots__ = ("database", "min_interval_ms", "row_format")
+    __slots__ = ("database", "min_interval_ms", "row_format", "for_replica", "seen", "fragments")
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     MIN_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     ROW_FORMAT_FIELD_NUMBER: _ClassVar[int]
+    FOR_REPLICA_FIELD_NUMBER: _ClassVar[int]
+    SEEN_FIELD_NUMBER: _ClassVar[int]
+    FRAGMENTS_FIELD_NUMBER: _ClassVar[int]
     database: _common_pb2.DatabaseValue
     min_interval_ms: int
     row_format: int
-    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., min_interval_ms: _Optional[int] = ..., row_format: _Optional[int] = ...) -> None: ...
+    for_replica: bool
+    seen: HistoryPoint
+    fragments: bool
+    def __init__(self, database: _Optional[_Union[_common_pb2.DatabaseValue, _Mapping]] = ..., min_interval_ms: _Optional[int] = ..., row_format: _Optional[int] = ..., for_replica: _Optional[bool] = ..., seen: _Optional[_Union[HistoryPoint, _Mapping]] = ..., fragments: _Optional[bool] = ...) -> None: ...
+
+class HistoryPoint(_message.Message):
+    __slots__ = ("t", "instant_ms", "fingerprint")
+    T_FIELD_NUMBER: _ClassVar[int]
+    INSTANT_MS_FIELD_NUMBER: _ClassVar[int]
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    t: int
+    instant_ms: int
+    fingerprint: bytes
+    def __init__(self, t: _Optional[int] = ..., instant_ms: _Optional[int] = ..., fingerprint: _Optional[bytes] = ...) -> None: ...
 
 class Subscription(_message.Message):
     __slots__ = ("id", "query", "pull", "scope", "resume_token")
@@ -76,40 +92,62 @@ class LiveScope(_message.Message):
     def __init__(self, query: _Optional[str] = ..., inputs: _Optional[_Iterable[_Union[_query_pb2.QueryInput, _Mapping]]] = ..., pattern: _Optional[str] = ...) -> None: ...
 
 class LiveTransaction(_message.Message):
-    __slots__ = ("tx_id", "data", "resent")
+    __slots__ = ("tx_id", "data", "resent", "made_on")
     TX_ID_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     RESENT_FIELD_NUMBER: _ClassVar[int]
+    MADE_ON_FIELD_NUMBER: _ClassVar[int]
     tx_id: bytes
     data: _common_pb2.TransactionData
     resent: bool
-    def __init__(self, tx_id: _Optional[bytes] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., resent: _Optional[bool] = ...) -> None: ...
+    made_on: _containers.RepeatedCompositeFieldContainer[HistoryPoint]
+    def __init__(self, tx_id: _Optional[bytes] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., resent: _Optional[bool] = ..., made_on: _Optional[_Iterable[_Union[HistoryPoint, _Mapping]]] = ...) -> None: ...
 
 class LiveResponse(_message.Message):
-    __slots__ = ("changes", "outcomes", "advance", "error")
+    __slots__ = ("changes", "outcomes", "advance", "error", "former_idents", "fragment")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     OUTCOMES_FIELD_NUMBER: _ClassVar[int]
     ADVANCE_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    FORMER_IDENTS_FIELD_NUMBER: _ClassVar[int]
+    FRAGMENT_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[LiveChange]
     outcomes: _containers.RepeatedCompositeFieldContainer[LiveOutcome]
     advance: LiveAdvance
     error: bytes
-    def __init__(self, changes: _Optional[_Iterable[_Union[LiveChange, _Mapping]]] = ..., outcomes: _Optional[_Iterable[_Union[LiveOutcome, _Mapping]]] = ..., advance: _Optional[_Union[LiveAdvance, _Mapping]] = ..., error: _Optional[bytes] = ...) -> None: ...
+    former_idents: FormerIdents
+    fragment: bytes
+    def __init__(self, changes: _Optional[_Iterable[_Union[LiveChange, _Mapping]]] = ..., outcomes: _Optional[_Iterable[_Union[LiveOutcome, _Mapping]]] = ..., advance: _Optional[_Union[LiveAdvance, _Mapping]] = ..., error: _Optional[bytes] = ..., former_idents: _Optional[_Union[FormerIdents, _Mapping]] = ..., fragment: _Optional[bytes] = ...) -> None: ...
+
+class FormerIdents(_message.Message):
+    __slots__ = ("idents",)
+    IDENTS_FIELD_NUMBER: _ClassVar[int]
+    idents: _containers.RepeatedCompositeFieldContainer[FormerIdent]
+    def __init__(self, idents: _Optional[_Iterable[_Union[FormerIdent, _Mapping]]] = ...) -> None: ...
+
+class FormerIdent(_message.Message):
+    __slots__ = ("ident", "entity")
+    IDENT_FIELD_NUMBER: _ClassVar[int]
+    ENTITY_FIELD_NUMBER: _ClassVar[int]
+    ident: str
+    entity: int
+    def __init__(self, ident: _Optional[str] = ..., entity: _Optional[int] = ...) -> None: ...
 
 class LiveAdvance(_message.Message):
-    __slots__ = ("incarnation", "basis_t", "instant_ms", "excised_t", "schema_on_read")
+    __slots__ = ("incarnation", "basis_t", "instant_ms", "excised_t", "schema_on_read", "fingerprint")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     BASIS_T_FIELD_NUMBER: _ClassVar[int]
     INSTANT_MS_FIELD_NUMBER: _ClassVar[int]
     EXCISED_T_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_ON_READ_FIELD_NUMBER: _ClassVar[int]
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
     basis_t: int
     instant_ms: int
     excised_t: int
     schema_on_read: bool
-    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., instant_ms: _Optional[int] = ..., excised_t: _Optional[int] = ..., schema_on_read: _Optional[bool] = ...) -> None: ...
+    fingerprint: bytes
+    def __init__(self, incarnation: _Optional[bytes] = ..., basis_t: _Optional[int] = ..., instant_ms: _Optional[int] = ..., excised_t: _Optional[int] = ..., schema_on_read: _Optional[bool] = ..., fingerprint: _Optional[bytes] = ...) -> None: ...
 
 class LiveChange(_message.Message):
     __slots__ = ("id", "reset", "header", "splices", "rows", "left", "retracted", "asserted", "error", "ended", "resume_token", "digest")

@@ -64,16 +64,20 @@ class TransactStreamRequest(_message.Message):
     def __init__(self, start: _Optional[_Union[TransactStreamStart, _Mapping]] = ..., transaction: _Optional[_Union[StreamedTransaction, _Mapping]] = ...) -> None: ...
 
 class TransactStreamStart(_message.Message):
-    __slots__ = ("database", "incarnation", "omit_datoms", "answer_bytes")
+    __slots__ = ("database", "incarnation", "omit_datoms", "answer_bytes", "seen_t", "seen_lineage")
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     OMIT_DATOMS_FIELD_NUMBER: _ClassVar[int]
     ANSWER_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SEEN_T_FIELD_NUMBER: _ClassVar[int]
+    SEEN_LINEAGE_FIELD_NUMBER: _ClassVar[int]
     database: str
     incarnation: bytes
     omit_datoms: bool
     answer_bytes: int
-    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., omit_datoms: _Optional[bool] = ..., answer_bytes: _Optional[int] = ...) -> None: ...
+    seen_t: int
+    seen_lineage: bytes
+    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., omit_datoms: _Optional[bool] = ..., answer_bytes: _Optional[int] = ..., seen_t: _Optional[int] = ..., seen_lineage: _Optional[bytes] = ...) -> None: ...
 
 class StreamedTransaction(_message.Message):
     __slots__ = ("tx_id", "tx_data", "data", "traceparent")

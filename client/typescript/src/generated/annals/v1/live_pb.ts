@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/live.proto.
  */
 export const file_annals_v1_live: GenFile = /*@__PURE__*/
-  fileDesc("ChRhbm5hbHMvdjEvbGl2ZS5wcm90bxIJYW5uYWxzLnYxIsYBCgtMaXZlUmVxdWVzdBINCgV0b2tlbhgBIAEoCRIhCgRvcGVuGAIgASgLMhMuYW5uYWxzLnYxLkxpdmVPcGVuEhMKC3Vuc3Vic2NyaWJlGAMgAygEEioKCXN1YnNjcmliZRgEIAMoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb24SMAoMdHJhbnNhY3Rpb25zGAUgAygLMhouYW5uYWxzLnYxLkxpdmVUcmFuc2FjdGlvbhISCgphdF9sZWFzdF90GAYgASgEImMKCExpdmVPcGVuEioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSFwoPbWluX2ludGVydmFsX21zGAIgASgNEhIKCnJvd19mb3JtYXQYAyABKA0irgEKDFN1YnNjcmlwdGlvbhIKCgJpZBgBIAEoBBIlCgVxdWVyeRgCIAEoCzIULmFubmFscy52MS5MaXZlUXVlcnlIABIjCgRwdWxsGAMgASgLMhMuYW5uYWxzLnYxLkxpdmVQdWxsSAASJQoFc2NvcGUYBCABKAsyFC5hbm5hbHMudjEuTGl2ZVNjb3BlSAASFAoMcmVzdW1lX3Rva2VuGAUgASgMQgkKB3N1YmplY3QiQQoJTGl2ZVF1ZXJ5Eg0KBXF1ZXJ5GAEgASgJEiUKBmlucHV0cxgCIAMoCzIVLmFubmFscy52MS5RdWVyeUlucHV0IkMKCExpdmVQdWxsEg8KB3BhdHRlcm4YASABKAkSJgoIZW50aXRpZXMYAiADKAsyFC5hbm5hbHMudjEuRW50aXR5UmVmIlIKCUxpdmVTY29wZRINCgVxdWVyeRgBIAEoCRIlCgZpbnB1dHMYAiADKAsyFS5hbm5hbHMudjEuUXVlcnlJbnB1dBIPCgdwYXR0ZXJuGAMgASgJIloKD0xpdmVUcmFuc2FjdGlvbhINCgV0eF9pZBgBIAEoDBIoCgRkYXRhGAIgASgLMhouYW5uYWxzLnYxLlRyYW5zYWN0aW9uRGF0YRIOCgZyZXNlbnQYAyABKAgimAEKDExpdmVSZXNwb25zZRImCgdjaGFuZ2VzGAEgAygLMhUuYW5uYWxzLnYxLkxpdmVDaGFuZ2USKAoIb3V0Y29tZXMYAiADKAsyFi5hbm5hbHMudjEuTGl2ZU91dGNvbWUSJwoHYWR2YW5jZRgDIAEoCzIWLmFubmFscy52MS5MaXZlQWR2YW5jZRINCgVlcnJvchgEIAEoDCJyCgtMaXZlQWR2YW5jZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIPCgdiYXNpc190GAIgASgEEhIKCmluc3RhbnRfbXMYAyABKBISEQoJZXhjaXNlZF90GAQgASgEEhYKDnNjaGVtYV9vbl9yZWFkGAUgASgIIq8CCgpMaXZlQ2hhbmdlEgoKAmlkGAEgASgEEg0KBXJlc2V0GAIgASgIEicKBmhlYWRlchgDIAEoCzIXLmFubmFscy52MS5SZXN1bHRIZWFkZXISIgoHc3BsaWNlcxgEIAMoCzIRLmFubmFscy52MS5TcGxpY2USHgoEcm93cxgFIAEoCzIQLmFubmFscy52MS5DaHVuaxIMCgRsZWZ0GAYgAygGEiMKCXJldHJhY3RlZBgHIAEoCzIQLmFubmFscy52MS5DaHVuaxIiCghhc3NlcnRlZBgIIAEoCzIQLmFubmFscy52MS5DaHVuaxINCgVlcnJvchgJIAEoDBINCgVlbmRlZBgKIAEoCBIUCgxyZXN1bWVfdG9rZW4YCyABKAwSDgoGZGlnZXN0GAwgASgMIjcKBlNwbGljZRIKCgJhdBgBIAEoDRIPCgdyZW1vdmVkGAIgASgNEhAKCGluc2VydGVkGAMgASgNIm4KC0xpdmVPdXRjb21lEg0KBXR4X2lkGAEgASgMEjEKCWNvbW1pdHRlZBgCIAEoCzIcLmFubmFscy52MS5UcmFuc2FjdGlvblJlcG9ydEgAEhIKCHJlamVjdGVkGAMgASgMSABCCQoHb3V0Y29tZSJxCg1Gb2xsb3dSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSFAoHYWZ0ZXJfdBgCIAEoBEgAiAEBEhIKCnJvd19mb3JtYXQYAyABKA1CCgoIX2FmdGVyX3QiWgoORm9sbG93UmVzcG9uc2USIAoGZGF0b21zGAEgASgLMhAuYW5uYWxzLnYxLkNodW5rEhEKCXRocm91Z2hfdBgCIAEoBBITCgtpbmNhcm5hdGlvbhgDIAEoDCJ3ChpFeHBsYWluU3Vic2NyaXB0aW9uUmVxdWVzdBIqCghkYXRhYmFzZRgBIAEoCzIYLmFubmFscy52MS5EYXRhYmFzZVZhbHVlEi0KDHN1YnNjcmlwdGlvbhgCIAEoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb24iXwobRXhwbGFpblN1YnNjcmlwdGlvblJlc3BvbnNlEhMKC2luY2FybmF0aW9uGAEgASgMEg8KB2Jhc2lzX3QYAiABKAQSDAoEdGV4dBgDIAEoCRIMCgRkYXRhGAQgASgJMvEBCgtMaXZlU2VydmljZRI7CgRMaXZlEhYuYW5uYWxzLnYxLkxpdmVSZXF1ZXN0GhcuYW5uYWxzLnYxLkxpdmVSZXNwb25zZSgBMAESPwoGRm9sbG93EhguYW5uYWxzLnYxLkZvbGxvd1JlcXVlc3QaGS5hbm5hbHMudjEuRm9sbG93UmVzcG9uc2UwARJkChNFeHBsYWluU3Vic2NyaXB0aW9uEiUuYW5uYWxzLnYxLkV4cGxhaW5TdWJzY3JpcHRpb25SZXF1ZXN0GiYuYW5uYWxzLnYxLkV4cGxhaW5TdWJzY3JpcHRpb25SZXNwb25zZUIhCglhbm5hbHMudjFQAVoSYW5uYWxzL3YxO2FubmFsc3YxYgZwcm90bzM", [file_annals_v1_common, file_annals_v1_query, file_annals_v1_value]);
+  fileDesc("ChRhbm5hbHMvdjEvbGl2ZS5wcm90bxIJYW5uYWxzLnYxIsYBCgtMaXZlUmVxdWVzdBINCgV0b2tlbhgBIAEoCRIhCgRvcGVuGAIgASgLMhMuYW5uYWxzLnYxLkxpdmVPcGVuEhMKC3Vuc3Vic2NyaWJlGAMgAygEEioKCXN1YnNjcmliZRgEIAMoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb24SMAoMdHJhbnNhY3Rpb25zGAUgAygLMhouYW5uYWxzLnYxLkxpdmVUcmFuc2FjdGlvbhISCgphdF9sZWFzdF90GAYgASgEIrIBCghMaXZlT3BlbhIqCghkYXRhYmFzZRgBIAEoCzIYLmFubmFscy52MS5EYXRhYmFzZVZhbHVlEhcKD21pbl9pbnRlcnZhbF9tcxgCIAEoDRISCgpyb3dfZm9ybWF0GAMgASgNEhMKC2Zvcl9yZXBsaWNhGAQgASgIEiUKBHNlZW4YBSABKAsyFy5hbm5hbHMudjEuSGlzdG9yeVBvaW50EhEKCWZyYWdtZW50cxgGIAEoCCJCCgxIaXN0b3J5UG9pbnQSCQoBdBgBIAEoBBISCgppbnN0YW50X21zGAIgASgSEhMKC2ZpbmdlcnByaW50GAMgASgMIq4BCgxTdWJzY3JpcHRpb24SCgoCaWQYASABKAQSJQoFcXVlcnkYAiABKAsyFC5hbm5hbHMudjEuTGl2ZVF1ZXJ5SAASIwoEcHVsbBgDIAEoCzITLmFubmFscy52MS5MaXZlUHVsbEgAEiUKBXNjb3BlGAQgASgLMhQuYW5uYWxzLnYxLkxpdmVTY29wZUgAEhQKDHJlc3VtZV90b2tlbhgFIAEoDEIJCgdzdWJqZWN0IkEKCUxpdmVRdWVyeRINCgVxdWVyeRgBIAEoCRIlCgZpbnB1dHMYAiADKAsyFS5hbm5hbHMudjEuUXVlcnlJbnB1dCJDCghMaXZlUHVsbBIPCgdwYXR0ZXJuGAEgASgJEiYKCGVudGl0aWVzGAIgAygLMhQuYW5uYWxzLnYxLkVudGl0eVJlZiJSCglMaXZlU2NvcGUSDQoFcXVlcnkYASABKAkSJQoGaW5wdXRzGAIgAygLMhUuYW5uYWxzLnYxLlF1ZXJ5SW5wdXQSDwoHcGF0dGVybhgDIAEoCSKEAQoPTGl2ZVRyYW5zYWN0aW9uEg0KBXR4X2lkGAEgASgMEigKBGRhdGEYAiABKAsyGi5hbm5hbHMudjEuVHJhbnNhY3Rpb25EYXRhEg4KBnJlc2VudBgDIAEoCBIoCgdtYWRlX29uGAQgAygLMhcuYW5uYWxzLnYxLkhpc3RvcnlQb2ludCLaAQoMTGl2ZVJlc3BvbnNlEiYKB2NoYW5nZXMYASADKAsyFS5hbm5hbHMudjEuTGl2ZUNoYW5nZRIoCghvdXRjb21lcxgCIAMoCzIWLmFubmFscy52MS5MaXZlT3V0Y29tZRInCgdhZHZhbmNlGAMgASgLMhYuYW5uYWxzLnYxLkxpdmVBZHZhbmNlEg0KBWVycm9yGAQgASgMEi4KDWZvcm1lcl9pZGVudHMYBSABKAsyFy5hbm5hbHMudjEuRm9ybWVySWRlbnRzEhAKCGZyYWdtZW50GAYgASgMIjYKDEZvcm1lcklkZW50cxImCgZpZGVudHMYASADKAsyFi5hbm5hbHMudjEuRm9ybWVySWRlbnQiLAoLRm9ybWVySWRlbnQSDQoFaWRlbnQYASABKAkSDgoGZW50aXR5GAIgASgGIocBCgtMaXZlQWR2YW5jZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIPCgdiYXNpc190GAIgASgEEhIKCmluc3RhbnRfbXMYAyABKBISEQoJZXhjaXNlZF90GAQgASgEEhYKDnNjaGVtYV9vbl9yZWFkGAUgASgIEhMKC2ZpbmdlcnByaW50GAYgASgMIq8CCgpMaXZlQ2hhbmdlEgoKAmlkGAEgASgEEg0KBXJlc2V0GAIgASgIEicKBmhlYWRlchgDIAEoCzIXLmFubmFscy52MS5SZXN1bHRIZWFkZXISIgoHc3BsaWNlcxgEIAMoCzIRLmFubmFscy52MS5TcGxpY2USHgoEcm93cxgFIAEoCzIQLmFubmFscy52MS5DaHVuaxIMCgRsZWZ0GAYgAygGEiMKCXJldHJhY3RlZBgHIAEoCzIQLmFubmFscy52MS5DaHVuaxIiCghhc3NlcnRlZBgIIAEoCzIQLmFubmFscy52MS5DaHVuaxINCgVlcnJvchgJIAEoDBINCgVlbmRlZBgKIAEoCBIUCgxyZXN1bWVfdG9rZW4YCyABKAwSDgoGZGlnZXN0GAwgASgMIjcKBlNwbGljZRIKCgJhdBgBIAEoDRIPCgdyZW1vdmVkGAIgASgNEhAKCGluc2VydGVkGAMgASgNIm4KC0xpdmVPdXRjb21lEg0KBXR4X2lkGAEgASgMEjEKCWNvbW1pdHRlZBgCIAEoCzIcLmFubmFscy52MS5UcmFuc2FjdGlvblJlcG9ydEgAEhIKCHJlamVjdGVkGAMgASgMSABCCQoHb3V0Y29tZSJxCg1Gb2xsb3dSZXF1ZXN0EioKCGRhdGFiYXNlGAEgASgLMhguYW5uYWxzLnYxLkRhdGFiYXNlVmFsdWUSFAoHYWZ0ZXJfdBgCIAEoBEgAiAEBEhIKCnJvd19mb3JtYXQYAyABKA1CCgoIX2FmdGVyX3QiWgoORm9sbG93UmVzcG9uc2USIAoGZGF0b21zGAEgASgLMhAuYW5uYWxzLnYxLkNodW5rEhEKCXRocm91Z2hfdBgCIAEoBBITCgtpbmNhcm5hdGlvbhgDIAEoDCJ3ChpFeHBsYWluU3Vic2NyaXB0aW9uUmVxdWVzdBIqCghkYXRhYmFzZRgBIAEoCzIYLmFubmFscy52MS5EYXRhYmFzZVZhbHVlEi0KDHN1YnNjcmlwdGlvbhgCIAEoCzIXLmFubmFscy52MS5TdWJzY3JpcHRpb24iXwobRXhwbGFpblN1YnNjcmlwdGlvblJlc3BvbnNlEhMKC2luY2FybmF0aW9uGAEgASgMEg8KB2Jhc2lzX3QYAiABKAQSDAoEdGV4dBgDIAEoCRIMCgRkYXRhGAQgASgJMvEBCgtMaXZlU2VydmljZRI7CgRMaXZlEhYuYW5uYWxzLnYxLkxpdmVSZXF1ZXN0GhcuYW5uYWxzLnYxLkxpdmVSZXNwb25zZSgBMAESPwoGRm9sbG93EhguYW5uYWxzLnYxLkZvbGxvd1JlcXVlc3QaGS5hbm5hbHMudjEuRm9sbG93UmVzcG9uc2UwARJkChNFeHBsYWluU3Vic2NyaXB0aW9uEiUuYW5uYWxzLnYxLkV4cGxhaW5TdWJzY3JpcHRpb25SZXF1ZXN0GiYuYW5uYWxzLnYxLkV4cGxhaW5TdWJzY3JpcHRpb25SZXNwb25zZUIhCglhbm5hbHMudjFQAVoSYW5uYWxzL3YxO2FubmFsc3YxYgZwcm90bzM", [file_annals_v1_common, file_annals_v1_query, file_annals_v1_value]);
 
 /**
  * Commands for a live stream. They are processed in the order of their fields. All subscriptions of one request get
@@ -107,6 +107,28 @@ export type LiveOpen = Message<"annals.v1.LiveOpen"> & {
    * @generated from field: uint32 row_format = 3;
    */
   rowFormat: number;
+
+  /**
+   * If true, the updates have `LiveAdvance.fingerprint` and `LiveResponse.former_idents`.
+   *
+   * @generated from field: bool for_replica = 4;
+   */
+  forReplica: boolean;
+
+  /**
+   * If set, the stream fails with DIVERGED unless the history of the database has this point, and the first update has
+   * at least its basis. It replaces the read level `at_least_t`, which would wait for a t that may be lost.
+   *
+   * @generated from field: annals.v1.HistoryPoint seen = 5;
+   */
+  seen?: HistoryPoint | undefined;
+
+  /**
+   * If true, a large response is sent as fragments, so that a client on a slow network does not take it for silence.
+   *
+   * @generated from field: bool fragments = 6;
+   */
+  fragments: boolean;
 };
 
 /**
@@ -115,6 +137,42 @@ export type LiveOpen = Message<"annals.v1.LiveOpen"> & {
  */
 export const LiveOpenSchema: GenMessage<LiveOpen> = /*@__PURE__*/
   messageDesc(file_annals_v1_live, 1);
+
+/**
+ * Identifies a committed transaction, and with it the history up to there. A restored database has the points of its
+ * backup, whatever its incarnation. A server whose disk was rolled back assigns the lost ts again, with other points.
+ *
+ * @generated from message annals.v1.HistoryPoint
+ */
+export type HistoryPoint = Message<"annals.v1.HistoryPoint"> & {
+  /**
+   * Every database has the point 0.
+   *
+   * @generated from field: uint64 t = 1;
+   */
+  t: bigint;
+
+  /**
+   * Its `:db/txInstant`, in milliseconds since 1970-01-01T00:00:00Z.
+   *
+   * @generated from field: sint64 instant_ms = 2;
+   */
+  instantMs: bigint;
+
+  /**
+   * See `LiveAdvance.fingerprint`. If empty, only the instant is compared.
+   *
+   * @generated from field: bytes fingerprint = 3;
+   */
+  fingerprint: Uint8Array;
+};
+
+/**
+ * Describes the message annals.v1.HistoryPoint.
+ * Use `create(HistoryPointSchema)` to create a new message.
+ */
+export const HistoryPointSchema: GenMessage<HistoryPoint> = /*@__PURE__*/
+  messageDesc(file_annals_v1_live, 2);
 
 /**
  * Adds a subscription to a live stream.
@@ -166,7 +224,7 @@ export type Subscription = Message<"annals.v1.Subscription"> & {
  * Use `create(SubscriptionSchema)` to create a new message.
  */
 export const SubscriptionSchema: GenMessage<Subscription> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 2);
+  messageDesc(file_annals_v1_live, 3);
 
 /**
  * The rows of a query, in the order in which `Query` returns them.
@@ -194,7 +252,7 @@ export type LiveQuery = Message<"annals.v1.LiveQuery"> & {
  * Use `create(LiveQuerySchema)` to create a new message.
  */
 export const LiveQuerySchema: GenMessage<LiveQuery> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 3);
+  messageDesc(file_annals_v1_live, 4);
 
 /**
  * One row per entity, whose only column is the result of a pull pattern. The shape is RESULT_SHAPE_COLLECTION.
@@ -220,7 +278,7 @@ export type LivePull = Message<"annals.v1.LivePull"> & {
  * Use `create(LivePullSchema)` to create a new message.
  */
 export const LivePullSchema: GenMessage<LivePull> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 4);
+  messageDesc(file_annals_v1_live, 5);
 
 /**
  * A set of whole entities: all datoms of them that the caller can read. An entity without such datoms is not a member.
@@ -256,7 +314,7 @@ export type LiveScope = Message<"annals.v1.LiveScope"> & {
  * Use `create(LiveScopeSchema)` to create a new message.
  */
 export const LiveScopeSchema: GenMessage<LiveScope> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 5);
+  messageDesc(file_annals_v1_live, 6);
 
 /**
  * A transaction on a live stream. It requires the writer role.
@@ -283,6 +341,14 @@ export type LiveTransaction = Message<"annals.v1.LiveTransaction"> & {
    * @generated from field: bool resent = 3;
    */
   resent: boolean;
+
+  /**
+   * It is rejected with DIVERGED unless the history of the database has these points, of which there may be 1,024. In
+   * another history, its entity ids would name other entities.
+   *
+   * @generated from field: repeated annals.v1.HistoryPoint made_on = 4;
+   */
+  madeOn: HistoryPoint[];
 };
 
 /**
@@ -290,7 +356,7 @@ export type LiveTransaction = Message<"annals.v1.LiveTransaction"> & {
  * Use `create(LiveTransactionSchema)` to create a new message.
  */
 export const LiveTransactionSchema: GenMessage<LiveTransaction> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 6);
+  messageDesc(file_annals_v1_live, 7);
 
 /**
  * A part of an update. It has at most 1 MiB, unless it has a single larger row.
@@ -327,6 +393,21 @@ export type LiveResponse = Message<"annals.v1.LiveResponse"> & {
    * @generated from field: bytes error = 4;
    */
   error: Uint8Array;
+
+  /**
+   * With `for_replica`: set in the first update, and whenever the list changes.
+   *
+   * @generated from field: annals.v1.FormerIdents former_idents = 5;
+   */
+  formerIdents?: FormerIdents | undefined;
+
+  /**
+   * With `fragments`: up to 16 KiB of an encoded LiveResponse, and no other field. The concatenated fragments are
+   * merged into the next response that is not a fragment, which has at most `advance`.
+   *
+   * @generated from field: bytes fragment = 6;
+   */
+  fragment: Uint8Array;
 };
 
 /**
@@ -334,7 +415,54 @@ export type LiveResponse = Message<"annals.v1.LiveResponse"> & {
  * Use `create(LiveResponseSchema)` to create a new message.
  */
 export const LiveResponseSchema: GenMessage<LiveResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 7);
+  messageDesc(file_annals_v1_live, 8);
+
+/**
+ * The idents that entities had before a rename, and that still resolve.
+ *
+ * @generated from message annals.v1.FormerIdents
+ */
+export type FormerIdents = Message<"annals.v1.FormerIdents"> & {
+  /**
+   * Ordered by ident.
+   *
+   * @generated from field: repeated annals.v1.FormerIdent idents = 1;
+   */
+  idents: FormerIdent[];
+};
+
+/**
+ * Describes the message annals.v1.FormerIdents.
+ * Use `create(FormerIdentsSchema)` to create a new message.
+ */
+export const FormerIdentsSchema: GenMessage<FormerIdents> = /*@__PURE__*/
+  messageDesc(file_annals_v1_live, 9);
+
+/**
+ * A former ident of an entity.
+ *
+ * @generated from message annals.v1.FormerIdent
+ */
+export type FormerIdent = Message<"annals.v1.FormerIdent"> & {
+  /**
+   * Without the leading colon.
+   *
+   * @generated from field: string ident = 1;
+   */
+  ident: string;
+
+  /**
+   * @generated from field: fixed64 entity = 2;
+   */
+  entity: bigint;
+};
+
+/**
+ * Describes the message annals.v1.FormerIdent.
+ * Use `create(FormerIdentSchema)` to create a new message.
+ */
+export const FormerIdentSchema: GenMessage<FormerIdent> = /*@__PURE__*/
+  messageDesc(file_annals_v1_live, 10);
 
 /**
  * The end of an update.
@@ -376,6 +504,14 @@ export type LiveAdvance = Message<"annals.v1.LiveAdvance"> & {
    * @generated from field: bool schema_on_read = 5;
    */
   schemaOnRead: boolean;
+
+  /**
+   * With `for_replica`: the first 16 bytes of the BLAKE3 hash of the id of the transaction at the basis, or of no bytes
+   * if it has none.
+   *
+   * @generated from field: bytes fingerprint = 6;
+   */
+  fingerprint: Uint8Array;
 };
 
 /**
@@ -383,7 +519,7 @@ export type LiveAdvance = Message<"annals.v1.LiveAdvance"> & {
  * Use `create(LiveAdvanceSchema)` to create a new message.
  */
 export const LiveAdvanceSchema: GenMessage<LiveAdvance> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 8);
+  messageDesc(file_annals_v1_live, 11);
 
 /**
  * A change of one subscription. Every new subscription gets one, even if it is empty.
@@ -484,7 +620,7 @@ export type LiveChange = Message<"annals.v1.LiveChange"> & {
  * Use `create(LiveChangeSchema)` to create a new message.
  */
 export const LiveChangeSchema: GenMessage<LiveChange> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 9);
+  messageDesc(file_annals_v1_live, 12);
 
 /**
  * Replaces consecutive rows of a result.
@@ -519,7 +655,7 @@ export type Splice = Message<"annals.v1.Splice"> & {
  * Use `create(SpliceSchema)` to create a new message.
  */
 export const SpliceSchema: GenMessage<Splice> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 10);
+  messageDesc(file_annals_v1_live, 13);
 
 /**
  * The final outcome of a transaction.
@@ -562,7 +698,7 @@ export type LiveOutcome = Message<"annals.v1.LiveOutcome"> & {
  * Use `create(LiveOutcomeSchema)` to create a new message.
  */
 export const LiveOutcomeSchema: GenMessage<LiveOutcome> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 11);
+  messageDesc(file_annals_v1_live, 14);
 
 /**
  * @generated from message annals.v1.FollowRequest
@@ -595,7 +731,7 @@ export type FollowRequest = Message<"annals.v1.FollowRequest"> & {
  * Use `create(FollowRequestSchema)` to create a new message.
  */
 export const FollowRequestSchema: GenMessage<FollowRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 12);
+  messageDesc(file_annals_v1_live, 15);
 
 /**
  * A part of the log. The first response has no datoms, and an idle stream gets such a response every 10 seconds.
@@ -632,7 +768,7 @@ export type FollowResponse = Message<"annals.v1.FollowResponse"> & {
  * Use `create(FollowResponseSchema)` to create a new message.
  */
 export const FollowResponseSchema: GenMessage<FollowResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 13);
+  messageDesc(file_annals_v1_live, 16);
 
 /**
  * @generated from message annals.v1.ExplainSubscriptionRequest
@@ -656,7 +792,7 @@ export type ExplainSubscriptionRequest = Message<"annals.v1.ExplainSubscriptionR
  * Use `create(ExplainSubscriptionRequestSchema)` to create a new message.
  */
 export const ExplainSubscriptionRequestSchema: GenMessage<ExplainSubscriptionRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 14);
+  messageDesc(file_annals_v1_live, 17);
 
 /**
  * @generated from message annals.v1.ExplainSubscriptionResponse
@@ -696,7 +832,7 @@ export type ExplainSubscriptionResponse = Message<"annals.v1.ExplainSubscription
  * Use `create(ExplainSubscriptionResponseSchema)` to create a new message.
  */
 export const ExplainSubscriptionResponseSchema: GenMessage<ExplainSubscriptionResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_live, 15);
+  messageDesc(file_annals_v1_live, 18);
 
 /**
  * Streams the changes of one database.
