@@ -18,8 +18,8 @@ export interface Carrier {
 export interface Connection {
   /** Aborts when the connection has ended for any reason. The carrier then releases its resources. */
   readonly signal: AbortSignal;
-  /** Reports that `send` now accepts encoded `LiveRequest` messages. */
-  opened(send: (request: Uint8Array) => void): void;
+  /** Reports that `send` now accepts encoded `LiveRequest` messages. `backlog` returns the bytes that have yet to leave. */
+  opened(send: (request: Uint8Array) => void, backlog?: () => number): void;
   /** Delivers an encoded `LiveResponse`. */
   received(response: Uint8Array): void;
   /** Ends the connection. The stream decides whether to open another. */

@@ -6,6 +6,8 @@ import type { Connection } from "./carrier.js";
 
 /** An idle server sends an update every 10 seconds. */
 export const SILENCE_MS = 30_000;
+/** A connection that has been silent for this long has missed a heartbeat. */
+const STALE_MS = 15_000;
 
 /** The fields of a response that a link needs. */
 export interface Parsed {
@@ -28,8 +30,12 @@ export class Link<R extends Parsed = LiveResponse> implements Connection {
   send?: (request: Uint8Array) => void;
   /** When the first update arrived. */
   workingSince?: number;
-  /** When the latest response arrived, or else when the attempt began. */
-  heardAt = 0;
+  /** When the latest response arrived, or else when the connection opened or the attempt began. */
+  #heardAt = 0;
+  /** Whether a part of an update has arrived, and its end has not. */
+  #isReceiving = false;
+  #sentBytes = 0;
+  #backlog = () => 0;
   readonly #controller = new AbortController();
   #responses: R[] = [];
   #silence?: ReturnType<typeof setTimeout>;
@@ -45,9 +51,19 @@ export class Link<R extends Parsed = LiveResponse> implements Connection {
     return this.#controller.signal;
   }
 
-  opened(send: (request: Uint8Array) => void): void {
+  /** Whether it has missed a heartbeat, and no transfer on a slow network explains that. */
+  get isStale(): boolean {
+    return Date.now() - this.#heardAt > STALE_MS && !this.#isReceiving && !this.#backlog();
+  }
+
+  opened(send: (request: Uint8Array) => void, backlog = () => 0): void {
     this.#guarded(() => {
-      this.send = send;
+      this.#backlog = backlog;
+      this.#heard();
+      this.send = (request) => {
+        this.#sentBytes += request.length;
+        send(request);
+      };
       this.events.opened();
     });
   }
@@ -57,10 +73,11 @@ export class Link<R extends Parsed = LiveResponse> implements Connection {
       this.#heard();
       const response = this.parse(bytes);
       if (response.error.length) throw embeddedError(response.error);
+      this.#isReceiving = !response.advance;
       if (!response.advance && this.events.partial) return this.events.partial(response);
       this.#responses.push(response);
       if (!response.advance) return;
-      this.workingSince ??= this.heardAt;
+      this.workingSince ??= this.#heardAt;
       this.events.update(this.#responses.splice(0), response.advance);
     });
   }
@@ -78,9 +95,19 @@ export class Link<R extends Parsed = LiveResponse> implements Connection {
   }
 
   #heard(): void {
-    this.heardAt = Date.now();
+    this.#heardAt = Date.now();
+    this.#watch();
+  }
+
+  /** A backlog that shrinks is a sign of life too, because heartbeats can be late on a saturated network. */
+  #watch(): void {
+    const before = this.#sentBytes - this.#backlog();
     clearTimeout(this.#silence);
-    this.#silence = setTimeout(() => this.failed(broken(`the server was silent for ${SILENCE_MS / 1000} s`)), SILENCE_MS);
+    this.#silence = setTimeout(() => {
+      const backlog = this.#backlog();
+      if (backlog > 0 && this.#sentBytes - backlog > before) this.#watch();
+      else this.failed(broken(`the server was silent for ${SILENCE_MS / 1000} s`));
+    }, SILENCE_MS);
   }
 
   #guarded(step: () => void): void {

@@ -48,8 +48,6 @@ const ROW_FORMAT = 3;
 const MIN_INTERVAL_MAX_MS = 3_600_000;
 /** A connection that has worked for this long resets the backoff. */
 const STABLE_MS = 1000;
-/** A connection that has been silent for this long has missed a heartbeat. */
-const STALE_MS = 15_000;
 
 /** @internal */
 export class LiveStream {
@@ -233,7 +231,7 @@ export class LiveStream {
 
   #wake(changed: boolean): void {
     const link = this.#link;
-    if (link && (changed || Date.now() - link.heardAt > STALE_MS)) link.failed(broken("the network was interrupted"));
+    if (link && (changed || link.isStale)) link.failed(broken("the network was interrupted"));
     this.carrier.failover.failures = 0;
     if (link?.signal.aborted) this.#connect();
   }

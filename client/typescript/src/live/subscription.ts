@@ -1,6 +1,7 @@
 /** The application's handle to one subscription. */
 /// <reference lib="esnext.disposable" preserve="true" />
 import { dispose } from "../dispose.js";
+import { raw } from "../raw.js";
 import type { Version } from "./results/model.js";
 import type { Result } from "./results/result.js";
 
@@ -20,6 +21,7 @@ export class Subscription<S> implements AsyncIterableIterator<S>, Disposable {
   /** @hidden */
   constructor(result: Result<unknown, S>, unsubscribe: () => void) {
     [this.#result, this.#unsubscribe] = [result, unsubscribe];
+    raw(this);
   }
 
   /**

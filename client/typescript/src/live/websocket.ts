@@ -9,8 +9,10 @@ import { request } from "./stream.js";
 /** The part of the standard `WebSocket` class that the client uses. The package `ws` also has it. */
 export type WebSocketClass = new (url: string) => {
   binaryType: string;
+  readonly bufferedAmount?: number;
   send(data: Uint8Array<ArrayBuffer>): void;
   close(): void;
+  terminate?(): void;
   addEventListener(type: "open" | "error", listener: () => void): void;
   addEventListener(type: "message", listener: (event: { data: unknown }) => void): void;
   addEventListener(type: "close", listener: (event: { code: number }) => void): void;
@@ -52,10 +54,11 @@ export class WebSocketCarrier implements Carrier {
     const socket = new Socket(this.url);
     const send = (message: Uint8Array) => socket.send(message as Uint8Array<ArrayBuffer>);
     socket.binaryType = "arraybuffer";
-    signal.addEventListener("abort", () => socket.close());
+    // A socket that is closed still sends its backlog, which would compete with the next one.
+    signal.addEventListener("abort", () => (socket.bufferedAmount && socket.terminate ? socket.terminate() : socket.close()));
     socket.addEventListener("open", () => {
       send(request({ token }));
-      connection.opened(send);
+      connection.opened(send, () => socket.bufferedAmount ?? 0);
       if (this.renewable) this.#renew(token, send, signal);
     });
     socket.addEventListener("message", ({ data }) => connection.received(new Uint8Array(data as ArrayBuffer)));
