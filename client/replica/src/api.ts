@@ -18,6 +18,10 @@ export interface ReplicaOptions {
   user?: string;
   /** The name of the JWT's issuer in the server's `jwt.issuers`, unless it is the default one. It has its own stores. */
   issuer?: string;
+  /** For a user who belongs to several organizations: the one of the tokens. Each has a separate store. */
+  organization?: string;
+  /** The claim that names the organization. A JWT in which it differs from `organization` is not used. */
+  organizationClaim?: string;
   /** What `annals/claim` returns in predictions. Defaults to the claims of `token`, unless that is a function. */
   claims?: Readonly<Record<string, Value>>;
   /** Defaults to `indexedDbStore()` where IndexedDB exists, and otherwise to `memoryStore()`. */
@@ -26,7 +30,7 @@ export interface ReplicaOptions {
   history?: { count?: number; ms?: number };
   /** How long a released or previously stored scope is kept, counted only while connected. Defaults to 30 seconds. */
   lingerMs?: number;
-  /** Called once, in one tab, for each transaction that fails, including those from before a reload. */
+  /** Called once, in one tab, when a transaction fails, also if that was queued before a reload. */
   onRejected?: (rejection: Rejection) => void;
   /** An implementation for runtimes without a global one, such as the package `ws` in Node.js 20. */
   WebSocket?: WebSocketClass;
@@ -88,7 +92,7 @@ export interface View extends Reader {
 export interface Replica extends View, AsyncDisposable {
   /** The current state. It is a new object after each change. */
   readonly status: Status;
-  /** Calls `listener` after each change of `status` or of a scope's state. Returns a function that stops it. */
+  /** Calls `listener` after each change of `status`, of `pending()` or of a scope's state. Returns a function that stops it. */
   listen(listener: () => void): () => void;
   /**
    * Keeps all datoms of the entities that a query finds on the server, and of those that the pull `pattern` reaches from
@@ -110,8 +114,20 @@ export interface Replica extends View, AsyncDisposable {
   bases(): number[];
   /** Describes the confirmed data. */
   inspect(): Inspection;
-  /** Removes a rejection from `status.rejections`. */
+  /** Returns the queue of all tabs, in order. It is the same array until it changes. */
+  pending(): readonly PendingWrite[];
+  /** Removes a rejection from `status.rejections` in all tabs, and from the store. */
   dismiss(rejection: Rejection): void;
+  /**
+   * Replaces a rejection by a transaction with `data`. If it has conflicts, its edits that neither conflict nor are
+   * replaced by `data` are kept, so that no `data` accepts the other values. Throws if it is not in `status.rejections`.
+   */
+  resolve(rejection: Rejection, data?: TxData, options?: ResolveOptions): Transaction;
+  /**
+   * Erases the store, and closes the replica in all tabs. Unless told to discard them, it rejects with `NOT_READY` and
+   * changes nothing while any tab has pending or rejected transactions.
+   */
+  signOut(options?: SignOutOptions): Promise<void>;
   /** Finishes the writes to the store, and ends all subscriptions. Pending transactions are sent by the next replica. */
   close(): Promise<void>;
 }
@@ -126,11 +142,15 @@ export interface Status {
   readonly storageError?: AnnalsError;
   /** The basis of the confirmed data. */
   readonly t: number;
+  /** Changes when the server turns out to have another history. Entity ids from before may then name other entities. */
+  readonly era: number;
   /** Whether the schema and all scopes that this replica holds are loaded. */
   readonly complete: boolean;
   /** The number of transactions without an outcome, in all tabs. */
   readonly pending: number;
-  /** The failed transactions of this tab and of closed tabs, oldest first, until they are dismissed. */
+  /** How many of the pending transactions of this tab are not stored yet, so that a reload could lose them. */
+  readonly unstored: number;
+  /** The failed transactions of all tabs, oldest first, until they are dismissed or resolved. They survive a reload. */
   readonly rejections: readonly Rejection[];
   /** Whether this tab has the connection. */
   readonly owner: boolean;
@@ -138,11 +158,11 @@ export interface Status {
 
 /** A reference to a scope. */
 export interface Scope extends Disposable {
-  /** Resolves when the scope is first loaded. Rejects if it fails or is released before that. */
+  /** Resolves when the scope is first loaded. Rejects if it is released before that, or has an error that needs a person. */
   readonly loaded: Promise<void>;
   /** Whether its data is in the replica now. */
   readonly complete: boolean;
-  /** Set while its query fails on the server. */
+  /** Set while its query fails on the server, or while it is not loaded and the connection has a lasting error. */
   readonly error: AnnalsError | undefined;
   /** Gives up this reference. Further calls do nothing. */
   release(): void;
@@ -155,12 +175,32 @@ export interface TransactOptions {
   /** If true, it fails if a value that it replaces or retracts has changed on the server. Otherwise the last commit wins. */
   checked?: boolean;
   /**
-   * Implies `checked`. If it returns data, that is transacted with the same options, and `committed` follows the new
-   * transaction. After a reload the handler is gone, and the conflicts are in the `Rejection`.
+   * Implies `checked`. If it returns data, that is passed to `resolve` with the same options, and `committed` follows the
+   * new transaction. After a reload the handler is gone, and the conflicts are in the `Rejection`.
    */
   onConflict?: (conflicts: readonly Conflict[]) => TxData | undefined;
   /** The name of a draft that gets its effects instead of the database. It cannot be combined with a check. */
   draft?: string;
+}
+
+/** How a resolution is applied. It is `checked` by default. */
+export type ResolveOptions = Omit<TransactOptions, "draft">;
+
+/** How the user signs out. */
+export interface SignOutOptions {
+  /** If true, pending and rejected transactions are given up. One that was already sent may still be committed. */
+  discard?: boolean;
+}
+
+/** An item of the queue. */
+export interface PendingWrite {
+  readonly id: Uuid;
+  /** Its data, in a form that `transact` accepts. */
+  readonly data: TxData;
+  /** Whether it survives a reload. */
+  readonly stored: boolean;
+  /** Whether local results show its effects. */
+  readonly predicted: boolean;
 }
 
 /** A transaction in the queue. Its promises may be ignored, because a failure also appears in `status.rejections`. */

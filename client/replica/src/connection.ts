@@ -13,20 +13,28 @@ export interface ConnectionEvents {
 
 /** A connection that has worked for this long resets the backoff. */
 const STABLE_MS = 1000;
-/** A connection that has been silent for this long has missed a heartbeat. */
-const STALE_MS = 15_000;
+/** The delays before the connections that the engine asks for. */
+const RESTART_FIRST_MS = 25;
+const RESTART_MAX_MS = 5000;
 /** The delays after errors that usually need a person, such as a missing role. */
 const SLOW_FIRST_MS = 1000;
 const SLOW_MAX_MS = 30_000;
+/** After these errors, the next connection finds out what has become of the database. Only a second one is a failure. */
+const STEPS = ["DB_NOT_FOUND", "DIVERGED"];
 
 export class Connection {
   state: "connecting" | "connected" | "offline" = "connecting";
   /** Why it is offline. */
   error?: AnnalsError;
+  /** Whether another attempt is unlikely to end `error`. */
+  isLasting = false;
   readonly #lifetime = new AbortController();
   #link?: Link<Response>;
   #timer?: ReturnType<typeof setTimeout>;
   #slowMs = SLOW_FIRST_MS;
+  #restartMs = RESTART_FIRST_MS;
+  /** The codes in `STEPS` that have occurred since the latest update. */
+  readonly #steps = new Set<string>();
 
   constructor(
     private readonly carrier: Carrier,
@@ -47,7 +55,9 @@ export class Connection {
     if (this.#link?.signal.aborted) return;
     this.#link?.close();
     if (this.state === "connected") this.state = "connecting";
-    this.#retry(this.#backoff(broken("the replica needs a new connection")));
+    if (this.#wasStable()) this.#restartMs = RESTART_FIRST_MS;
+    this.#retry(jittered(this.#restartMs));
+    this.#restartMs = Math.min(2 * this.#restartMs, RESTART_MAX_MS);
   }
 
   close(): void {
@@ -68,7 +78,8 @@ export class Connection {
       opened: () => this.events.opened(),
       partial: ({ bytes }) => this.events.received(bytes),
       update: ([{ bytes }]) => {
-        [this.state, this.error, this.#slowMs] = ["connected", undefined, SLOW_FIRST_MS];
+        [this.state, this.error, this.isLasting, this.#slowMs] = ["connected", undefined, false, SLOW_FIRST_MS];
+        this.#steps.clear();
         this.events.received(bytes);
       },
       failed: (error) => {
@@ -81,17 +92,22 @@ export class Connection {
   }
 
   #failed(error: AnnalsError): void {
-    [this.state, this.error] = ["offline", error];
+    if (STEPS.includes(error.code) && !this.#steps.has(error.code)) {
+      this.#steps.add(error.code);
+      if (this.state === "connected") this.state = "connecting";
+      return this.#retry(0);
+    }
     // A credential that has worked may have expired, so the next one gets a chance at once.
     const isBrief = error.code === "UNAUTHENTICATED" ? this.#link?.workingSince !== undefined : isTransient(error);
-    if (isBrief || error.code === "DB_NOT_FOUND") return this.#retry(this.#backoff(error));
-    this.#retry(this.#slowMs * (0.5 + Math.random() / 2));
+    [this.state, this.error, this.isLasting] = ["offline", error, !isBrief];
+    if (this.#wasStable()) this.carrier.failover.failures = 0;
+    if (isBrief || STEPS.includes(error.code)) return this.#retry(this.carrier.failover.next(error));
+    this.#retry(jittered(this.#slowMs));
     this.#slowMs = Math.min(2 * this.#slowMs, SLOW_MAX_MS);
   }
 
-  #backoff(error: AnnalsError): number {
-    if (Date.now() - (this.#link?.workingSince ?? Infinity) >= STABLE_MS) this.carrier.failover.failures = 0;
-    return this.carrier.failover.next(error);
+  #wasStable(): boolean {
+    return Date.now() - (this.#link?.workingSince ?? Infinity) >= STABLE_MS;
   }
 
   #retry(delayMs: number): void {
@@ -100,10 +116,14 @@ export class Connection {
 
   #wake(changed: boolean): void {
     const link = this.#link;
-    if (link && (changed || Date.now() - link.heardAt > STALE_MS)) link.failed(broken("the network was interrupted"));
+    if (link && (changed || link.isStale)) link.failed(broken("the network was interrupted"));
     this.carrier.failover.failures = 0;
     if (link?.signal.aborted && !this.#lifetime.signal.aborted) this.#connect();
   }
+}
+
+function jittered(ms: number): number {
+  return ms * (0.5 + Math.random() / 2);
 }
 
 /** A response, of which only the end of an update and of the stream are decoded. */

@@ -7,7 +7,7 @@ import { DRAFT_PATTERN } from "./draft-schema.js";
 import type { Driver } from "./driver.js";
 import type { Command } from "./engine/machine.js";
 import type { DraftCommandSchema } from "./generated/annals/replica/v1/replica_pb.js";
-import { editOf } from "./transactions.js";
+import { editOf } from "./rejections.js";
 import { LocalView } from "./views.js";
 
 const BY_NAME = "[:find ?draft :in $ ?name :where [?draft :draft/name ?name]]";

@@ -13,19 +13,32 @@ import type { Instance } from "./engine/module.js";
 import { Supervisor } from "./engine/supervisor.js";
 import { StatusSchema } from "./generated/annals/replica/v1/replica_pb.js";
 import { Ids } from "./ids.js";
-import { Owner } from "./owner.js";
+import { PendingWrites } from "./pending.js";
 import { Persistence } from "./persistence.js";
+import { Deferred, within } from "./promises.js";
+import { Rejections } from "./rejections.js";
 import { Subscriptions } from "./results.js";
+import { Role } from "./role.js";
 import { WantedScopes, scopeOf } from "./scopes.js";
 import type { Settings } from "./settings.js";
 import type { Contents, OpenStore } from "./stores/store.js";
-import { Tabs, type SharedStatus } from "./tabs.js";
+import { Tabs } from "./tabs.js";
 import { Transactions } from "./transactions.js";
+import { audience, persistenceEvents, tabEvents } from "./wiring.js";
+
+/** How long `close` waits until some tab can store the dismissals. */
+const DISMISSAL_MS = 2000;
 
 export class Driver {
   readonly engine: Supervisor;
+  readonly role: Role;
   readonly persistence: Persistence;
   readonly transactions: Transactions;
+  readonly rejections = new Rejections();
+  readonly pending = new PendingWrites(
+    () => this.feed({ case: "listPending", value: {} })?.pending,
+    (id) => !this.transactions.unstored.has(id),
+  );
   readonly ids = new Ids();
   readonly scopes = new WantedScopes(this.ids, () => this.publish());
   readonly subscriptions = new Subscriptions();
@@ -34,16 +47,15 @@ export class Driver {
   readonly listeners = new Listeners();
   /** The latest status of the engine. */
   state = create(StatusSchema);
-  #tabs?: Tabs;
-  #owner?: Owner;
-  /** Whether this tab is elected, and has the store's epoch. */
-  #role: "reader" | "elected" | "owner" = "reader";
+  isClosed = false;
+  isSignedOut = false;
   #error?: AnnalsError;
   /** Set from an erasure of the store until it is filled again, because the error of the connection hides `#error`. */
   #erasure?: AnnalsError;
-  #closing?: Promise<void>;
+  readonly #closed = new Deferred<void>();
+  #dismissed?: Deferred<void>;
   #hasBadRecords = false;
-  readonly #shown: { status?: Status; notified?: Status; scopesChanged?: boolean; isBusy?: boolean; isStale?: boolean } = {};
+  readonly #shown: { status?: Status; notified?: Status; isBusy?: boolean; isStale?: boolean } = {};
 
   constructor(
     readonly settings: Settings,
@@ -51,48 +63,39 @@ export class Driver {
     module: WebAssembly.Module,
     instance: Instance,
   ) {
-    this.transactions = new Transactions({
-      isOpen: (tab) => this.#tabs?.scopes.has(tab) ?? false,
-      isOwner: () => this.#role === "owner",
-      acknowledge: (id) => this.#tabs?.acknowledge(id),
-      onRejected: settings.onRejected,
-    });
+    this.role = new Role(settings, this);
+    this.transactions = new Transactions(this.rejections, audience(this));
+    this.persistence = new Persistence(store, persistenceEvents(this));
     this.engine = new Supervisor(module, instance, {
       trapped: (error) => this.#trapped(error),
       restartable: () => this.persistence.read(true),
-      failed: (error) => void this.close(error).catch(() => {}),
+      failed: (error) => this.fail(error),
     });
-    this.persistence = this.#persist(store);
   }
 
   /** Loads the store's contents, and starts to synchronize. */
   start(contents: Contents, sharedAs?: string): void {
-    this.#load(contents);
-    if (sharedAs === undefined) return this.#elected();
-    this.#tabs = new Tabs(sharedAs, this.transactions.tab, {
-      elected: () => this.#elected(),
-      deposed: () => this.#deposed(),
-      storeChanged: () => this.persistence.read(),
-      acknowledged: (id) => this.transactions.ofOtherTab(id),
-      changed: () => {
-        this.#holdScopes();
-        this.publish();
-      },
-    });
+    if (contents.signedOut) return this.signedOut();
+    this.persistence.opened(contents);
+    this.load(contents, []);
+    if (sharedAs === undefined) this.elected();
+    else this.role.tabs = new Tabs(sharedAs, this.transactions.tab, tabEvents(this));
   }
 
   get status(): Status {
-    const { basisT, complete, pending } = this.state;
-    const { connection, error, storageError } = this.#sharedStatus();
+    const { basisT, complete, pending, era } = this.state;
+    const { connection, error, storageError } = this.role.status;
     const status: Status = {
-      connection: this.#closing ? "closed" : connection,
-      error: this.#closing ? this.#error : (error ?? this.#error),
+      connection: this.isClosed ? "closed" : connection,
+      error: this.isClosed ? this.#error : (error ?? this.#error),
       storageError: this.persistence.error ?? storageError ?? this.#erasure,
       t: Number(basisT),
+      era,
       complete,
       pending,
-      rejections: this.transactions.rejections,
-      owner: this.#role === "owner",
+      unstored: this.transactions.unstored.size,
+      rejections: this.rejections.list,
+      owner: this.role.state === "owner" && !this.isClosed,
     };
     const old = this.#shown.status;
     const isSame = old && (Object.keys(status) as (keyof Status)[]).every((key) => status[key] === old[key]);
@@ -101,7 +104,7 @@ export class Driver {
 
   /** Throws if the replica is closed. */
   checkOpen(): void {
-    if (this.#closing) throw closedError();
+    if (this.isClosed) throw closedError();
   }
 
   /** Runs an input of the application, and throws its error. `source` is the message that a position refers to. */
@@ -124,87 +127,67 @@ export class Driver {
 
   /** Tells the application what has changed. */
   publish(): void {
-    const shown = this.#shown;
+    const [shown, { role }] = [this.#shown, this];
     this.#wantScopes();
+    this.#storeDismissals();
+    this.scopes.blockedBy(role.status, role.state !== "reader");
     shown.isStale = true;
     if (shown.isBusy) return;
     for (shown.isBusy = true; shown.isStale; ) {
       shown.isStale = false;
       this.transactions.deliver();
-      this.#tabs?.share({ ...this.#sharedStatus(), storageError: this.persistence.error });
+      role.tabs?.share({ ...role.status, storageError: this.persistence.error });
+      role.tabs?.setUnsaved(this.transactions.unstored.size > 0 || this.rejections.hasLocal);
       this.subscriptions.notify();
-      if (!shown.scopesChanged && shown.notified === this.status) continue;
-      [shown.notified, shown.scopesChanged] = [this.status, false];
-      this.listeners.notify();
+      const changes = [this.scopes.takeChange(), this.pending.takeChange(), shown.notified !== this.status];
+      shown.notified = this.status;
+      if (changes.includes(true)) this.listeners.notify();
     }
     shown.isBusy = false;
   }
 
-  close(error?: AnnalsError): Promise<void> {
-    if (this.#closing) return this.#closing;
-    this.#stopConnection();
-    this.engine.stop();
-    // The lock is released last, so that the next owner does not fence the final writes.
-    this.#closing = this.persistence.close().finally(() => {
-      this.#tabs?.close();
-      this.transactions.close(error ?? closedError());
-    });
-    [this.#error, this.#role] = [error, "reader"];
-    this.scopes.close();
-    this.subscriptions.end(error);
+  /** If `forget` is true, the application loses the data that it could still read. */
+  close(error?: AnnalsError, forget = false): Promise<void> {
+    if (forget) this.#forget();
+    if (!this.isClosed) {
+      [this.isClosed, this.#error] = [true, error];
+      this.role.disconnect();
+      this.#closed.resolve(this.#finish(error));
+      this.scopes.close(error);
+      this.subscriptions.end(this.isSignedOut ? undefined : error);
+    }
     this.publish();
-    return this.#closing;
+    return this.#closed.promise;
   }
 
-  #persist(store: OpenStore): Persistence {
-    return new Persistence(store, {
-      appended: (entries, error) => {
-        for (const { id } of entries) this.transactions.stored(id, error);
-        if (error) this.#withdraw(entries.map(({ id }) => id));
-        else this.#tabs?.storeChanged();
-      },
-      read: (contents) => this.#load(contents),
-      acquired: () => {
-        if (this.#closing) return;
-        this.#role = "owner";
-        this.#startConnection();
-      },
-      written: (value) => {
-        this.feed({ case: "written", value });
-        this.#tabs?.storeChanged();
-      },
-      fenced: () => {
-        if (this.#tabs) return this.#tabs.resign();
-        this.close(new AnnalsError("conflict", "DATA_DIR_LOCKED", "another replica has taken the store")).catch(() => {});
-      },
-      needsSnapshot: () => this.feed({ case: "writeSnapshot", value: {} }),
-      progressed: () => this.publish(),
-    });
+  fail(error: AnnalsError, forget = false): void {
+    void this.close(error, forget);
   }
 
-  #run(command: Command): Output | AnnalsError {
-    const output = this.engine.run(command);
-    if (output instanceof AnnalsError) return output;
-    for (const write of output.writes) this.persistence.write(write);
-    if (output.reconnect) this.#owner?.connection.reconnect();
-    for (const request of output.requests) this.#owner?.connection.send(request);
-    if (output.status) this.#setState(output.status);
-    for (const alias of output.aliases) this.ids.add(alias);
-    if (output.aliases.length) this.scopes.resolveIds();
-    this.subscriptions.apply(output.changes, Number(this.state.basisT), this.state.complete);
-    for (const settled of output.settled) this.transactions.settle(settled);
-    return output;
+  signedOut(): void {
+    const error = new AnnalsError("forbidden", "UNAUTHENTICATED", "the user has signed out", { hint: "open a new replica" });
+    this.isSignedOut = true;
+    this.role.tabs?.storeChanged();
+    this.transactions.close(error, "it is not sent again, because the store has been erased");
+    this.fail(error, true);
   }
 
-  #setState(state: Driver["state"]): void {
-    this.state = state;
-    if (state.complete) this.#erasure = undefined;
-    if (this.scopes.update(state.scopes)) this.#shown.scopesChanged = true;
+  elected(): void {
+    if (this.isClosed && !this.engine.isRunning) return;
+    this.role.state = "elected";
+    this.persistence.acquire();
   }
 
-  #load({ whole, records, entries, erased }: Contents): void {
+  /** Starts the connection, if this tab is to have it. */
+  connect(): void {
+    if (this.engine.isRunning && !this.isClosed) this.role.connect();
+  }
+
+  /** Passes the result of a read to the engine. It may lack the entries `late`, although they are stored. */
+  load({ whole, records, entries, erased }: Contents, late: readonly string[]): void {
     const isStarting = whole && this.engine.start();
     if (isStarting) {
+      this.rejections.clear();
       this.feed({ case: "start", value: { ...this.settings.engine, generation: this.engine.generation } });
       this.feed({ case: "want", value: { scopes: this.scopes.keys.map(scopeOf) } });
     }
@@ -213,12 +196,39 @@ export class Driver {
     const usable = this.#hasBadRecords ? [new Uint8Array()] : records;
     const value = { isWhole: whole, records: usable, entries: entries.map(({ bytes }) => bytes) };
     this.#hasBadRecords = !this.feed({ case: "storeRead", value }) && isStarting;
-    if (whole && this.engine.isRunning) this.#withdraw(this.transactions.forgetMissing(entries));
+    this.pending.invalidate();
+    if (whole && this.engine.isRunning) this.withdraw(this.transactions.forgetMissing([...entries.map(({ id }) => id), ...late]));
     if (erased) this.#error = new AnnalsError("fault", "DATA_LOSS", "the store was erased, including its queue");
     if (erased && !this.state.complete) this.#erasure = this.#error;
     if (!isStarting) return;
     for (const [id, command] of this.subscribed) this.#resubscribe(id, command);
-    this.#startConnection();
+    this.connect();
+  }
+
+  withdraw(ids: string[]): void {
+    for (const id of ids) this.feed({ case: "withdraw", value: idBytes(id) });
+  }
+
+  #run(command: Command): Output | AnnalsError {
+    const output = this.engine.run(command);
+    if (output instanceof AnnalsError) return output;
+    for (const write of output.writes) this.persistence.write(write);
+    if (output.reconnect) this.role.owner?.connection.reconnect();
+    for (const request of output.requests) this.role.owner?.connection.send(request);
+    if (output.status) this.#setState(output.status);
+    if (output.status || output.writes.length) this.pending.invalidate();
+    for (const alias of output.aliases) this.ids.add(alias);
+    if (output.aliases.length) this.scopes.resolveIds();
+    this.subscriptions.apply(output.changes, Number(this.state.basisT), this.state.complete);
+    this.rejections.apply(output);
+    for (const settled of output.settled) this.transactions.settle(settled);
+    return output;
+  }
+
+  #setState(state: Driver["state"]): void {
+    this.state = state;
+    if (state.complete) this.#erasure = undefined;
+    this.scopes.update(state.scopes);
   }
 
   #resubscribe(id: bigint, command: Command): void {
@@ -231,58 +241,50 @@ export class Driver {
     }
   }
 
-  #withdraw(ids: string[]): void {
-    for (const id of ids) this.feed({ case: "withdraw", value: encode.uuidBytes(new Uuid(id)) });
-  }
-
   #trapped(error: AnnalsError): void {
     this.#error = error;
-    this.#stopConnection();
+    this.role.disconnect();
     this.#setState({ ...this.state, complete: false, scopes: [] });
     this.subscriptions.apply([], Number(this.state.basisT), false);
     queueMicrotask(() => this.publish());
   }
 
   #wantScopes(): void {
-    if (!this.scopes.refresh() || this.#closing) return;
+    if (!this.scopes.refresh() || this.isClosed) return;
     // The engine omits a status that is equal to the previous one, although it now describes other scopes.
     if (!this.feed({ case: "want", value: { scopes: this.scopes.keys.map(scopeOf) } })?.status) this.#setState(this.state);
-    this.#tabs?.want(this.scopes.keys);
-    this.#holdScopes();
+    this.role.want(this.scopes.keys);
   }
 
-  #holdScopes(): void {
-    this.#owner?.want([this.scopes.keys, ...(this.#tabs?.scopes.values() ?? [])].flat());
+  #storeDismissals(): void {
+    const ids = this.rejections.overdue;
+    if (ids.length && this.role.state === "owner") this.feed({ case: "dismiss", value: { ids: ids.map(idBytes) } });
+    if (!this.rejections.overdue.length) this.#dismissed?.resolve();
   }
 
-  #elected(): void {
-    if (this.#closing) return;
-    this.#role = "elected";
-    this.persistence.acquire();
+  async #finish(error?: AnnalsError): Promise<void> {
+    if (this.engine.isRunning && this.rejections.overdue.length) await within(DISMISSAL_MS, (this.#dismissed = new Deferred()).promise);
+    if (this.role.state === "owner") this.feed({ case: this.persistence.hasGap ? "writeSnapshot" : "closing", value: {} });
+    this.engine.stop();
+    // The lock is released last, so that the next owner does not fence the final writes.
+    await this.persistence.close().finally(() => {
+      this.role.tabs?.close();
+      this.settings.organizations.close();
+      this.transactions.close(error ?? closedError(), "do not repeat it: the next replica on this store sends it");
+    });
   }
 
-  #deposed(): void {
-    this.#role = "reader";
-    this.#stopConnection();
-    this.feed({ case: "disconnected", value: new Uint8Array() });
-    this.persistence.resign();
+  #forget(): void {
+    this.engine.stop();
+    this.state = create(StatusSchema);
+    this.rejections.clear(true);
+    this.pending.clear();
+    this.subscriptions.clear();
   }
+}
 
-  #startConnection(): void {
-    if (this.#role !== "owner" || !this.engine.isRunning) return;
-    this.#owner ??= new Owner(this.settings, this);
-    this.#holdScopes();
-  }
-
-  #stopConnection(): void {
-    this.#owner?.close();
-    this.#owner = undefined;
-  }
-
-  #sharedStatus(): SharedStatus {
-    if (this.#role === "reader" && this.#tabs) return this.#tabs.status;
-    return { connection: this.#owner?.connection.state ?? "connecting", error: this.#owner?.connection.error };
-  }
+function idBytes(id: string): Uint8Array {
+  return encode.uuidBytes(new Uuid(id));
 }
 
 function closedError(): AnnalsError {

@@ -2,7 +2,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { create, fromBinary, toBinary, type MessageInitShape } from "@bufbuild/protobuf";
 import { AnnalsError, type Entity, type EntityMap, type Value } from "annalsdb/browser";
-import { asyncDispose, embeddedError, type Subject } from "annalsdb/internal";
+import { asyncDispose, embeddedError, raw, type Subject } from "annalsdb/internal";
 import type { LocalSubscription, PullResult, QueryResult, WasmSource } from "./api.js";
 import { Instance, compile } from "./engine/module.js";
 import { WebStore, type FetchedFile } from "./follower/web.js";
@@ -77,7 +77,9 @@ class StoreFollower implements Follower {
   /** Why no more operations run. */
   #ended?: AnnalsError;
 
-  constructor(private readonly store: WebStore, private readonly engine: Instance) {}
+  constructor(private readonly store: WebStore, private readonly engine: Instance) {
+    raw(this);
+  }
 
   async query<T>(query: string, ...inputs: Value[]): Promise<QueryResult<T>> {
     return this.#read<T>(querySubject(query, inputs));

@@ -1,24 +1,31 @@
 /**
- * Runs the operations on a store one at a time, in batches, and retries those that fail.
- *
- * Records are written in order and without gaps: after a failure, none is written until a snapshot replaces them all.
+ * Runs the operations on a store in batches, and retries those that fail. They run one at a time, except for the appends to
+ * a store that accepts them at any time.
  */
-import { AnnalsError } from "annalsdb/browser";
-import { decode } from "annalsdb/internal";
+import type { AnnalsError } from "annalsdb/browser";
 import type { StoreWrite } from "./generated/annals/replica/v1/replica_pb.js";
-import type { Change, Contents, Entry, OpenStore } from "./stores/store.js";
+import { Appends } from "./persistence/appends.js";
+import { Records } from "./persistence/records.js";
+import { storageError } from "./stores/errors.js";
+import { erase } from "./stores/fallbacks.js";
+import type { Contents, Entry, OpenStore } from "./stores/store.js";
 
 /** What happens to a store. None of these may throw. */
 export interface PersistenceEvents {
   appended(entries: Entry[], error?: AnnalsError): void;
-  read(contents: Contents): void;
-  /** This tab has a new epoch, and has read the store to its end. */
+  /** `late` has the ids of the entries that were appended during the read, so that it may lack them. */
+  read(contents: Contents, late: readonly string[]): void;
+  /** This tab has read the store to its end, and has a new epoch unless the store is too full for that. */
   acquired(): void;
   written(number: bigint): void;
   /** Another tab has started an epoch. */
   fenced(): void;
+  /** This tab or another has erased the store. Nothing is written afterwards. */
+  signedOut(): void;
   /** A write has failed some time ago. */
   needsSnapshot(): void;
+  /** Whether the records have nothing but what can be loaded again. */
+  isDisposable(): boolean;
   /** An operation has ended, and `error` may have changed. */
   progressed(): void;
 }
@@ -27,30 +34,50 @@ const RETRY_FIRST_MS = 200;
 const RETRY_MAX_MS = 30_000;
 
 export class Persistence {
-  readonly #errors: { append?: AnnalsError; read?: AnnalsError; write?: AnnalsError } = {};
-  readonly #entries: Entry[] = [];
+  readonly #appends: Appends;
+  readonly #records: Records;
+  readonly #tasks: (() => Promise<void>)[] = [];
   #reading?: "new" | "whole";
+  #readError?: AnnalsError;
+  #late?: string[];
   #role: "reader" | "acquiring" | "writer" = "reader";
-  #change?: Change & { number: bigint };
-  /** Whether a record is missing from the store. */
-  #hasGap = false;
+  #hasEpoch = false;
   #running?: Promise<void>;
   #retry?: ReturnType<typeof setTimeout>;
   #retryMs = RETRY_FIRST_MS;
   #isClosed = false;
+  #isSignedOut = false;
 
   constructor(
     private readonly store: OpenStore,
     private readonly events: PersistenceEvents,
-  ) {}
+  ) {
+    this.#records = new Records(store, events.isDisposable, () => (this.#retryMs = RETRY_FIRST_MS));
+    this.#appends = new Appends(store, (entries, error) => {
+      for (const { id } of entries) this.#late?.push(id);
+      this.read(); // After a failure, this finds out whether the user has signed out.
+      events.appended(entries, error);
+      events.progressed();
+    });
+  }
 
   get error(): AnnalsError | undefined {
-    return this.#errors.write ?? this.#errors.read ?? this.#errors.append;
+    return this.#records.error ?? this.#readError ?? this.#appends.error;
+  }
+
+  /** Whether the store lacks a record, so that it needs a snapshot. */
+  get hasGap(): boolean {
+    return this.#role === "writer" && this.#records.error !== undefined;
+  }
+
+  /** Takes note of the read that precedes this object. */
+  opened(contents: Contents): void {
+    this.#records.read(contents);
   }
 
   append(entry: Entry): void {
-    this.#entries.push(entry);
-    this.#wake();
+    this.#appends.add(entry);
+    if (this.#appends.isWaiting) this.#wake();
   }
 
   read(whole = false): void {
@@ -65,25 +92,30 @@ export class Persistence {
 
   /** Stops writing records. The engine may be ahead of the store, so it must read all of it again. */
   resign(): void {
-    [this.#role, this.#change, this.#errors.write] = ["reader", undefined, undefined];
+    this.#role = "reader";
+    this.#records.reset();
     this.read(true);
   }
 
-  /** The engine requests a snapshot before the records outgrow their bounds, which also bounds a batch. */
-  write({ record, isSnapshot, dequeue, number }: StoreWrite): void {
-    if (this.#role !== "writer" || (this.#hasGap && !isSnapshot && !this.#change)) return;
-    const change = (this.#change ??= { replace: false, records: [], dequeue: [], number });
-    if (isSnapshot) [change.replace, change.records] = [true, []];
-    change.records.push(record.slice()); // The field is a view of the whole output.
-    for (const id of dequeue) change.dequeue.push(decode.uuid(id).text);
-    change.number = number;
+  write(write: StoreWrite): void {
+    if (this.#role !== "writer") return;
+    this.#records.add(write);
     this.#wake();
+  }
+
+  /** Erases the store. If there is a `check`, it is called when the store has been read to its end, and can throw. */
+  erase(check?: () => void): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#tasks.push(() => this.#erase(check).then(resolve, (error) => reject(storageError(error))));
+      this.#wake();
+    });
   }
 
   /** Finishes the pending writes, unless they fail. */
   async close(): Promise<void> {
     this.#isClosed = true;
     clearTimeout(this.#retry);
+    await this.#appends.ended();
     await this.#running;
     await this.store.close();
   }
@@ -94,81 +126,107 @@ export class Persistence {
 
   async #run(): Promise<void> {
     // A failed read waits for its timer.
-    const mustRead = () => this.#reading && !this.#isClosed && !(this.#errors.read && this.#retry);
+    const mustRead = () => this.#reading && !this.#isClosed && !(this.#readError && this.#retry);
+    const read = () => (mustRead() ? this.#read() : undefined);
+    const write = () => (this.#records.isWaiting ? this.#write() : undefined);
+    const append = () => (this.#appends.isWaiting ? this.#appends.flush() : undefined);
+    const task = () => this.#tasks.shift()?.();
     try {
-      while (this.#entries.length || this.#change || mustRead()) {
-        if (this.#entries.length) await this.#append().then(this.events.progressed);
-        if (mustRead()) await this.#read().then(this.events.progressed);
-        if (this.#change) await this.#write(this.#change).then(this.events.progressed);
+      for (let isBusy = true; isBusy; ) {
+        isBusy = false;
+        for (const step of [append, task, read, append, write]) {
+          const running = this.#isSignedOut && step !== task ? undefined : step();
+          if (running) isBusy = await running.then(this.events.progressed).then(() => true);
+        }
       }
     } finally {
       this.#running = undefined;
     }
   }
 
-  async #append(): Promise<void> {
-    const entries = this.#entries.splice(0);
-    this.#errors.append = await this.store.append(entries).then(() => undefined, storageError);
-    if (!this.#errors.append) this.#reading ??= "new";
-    this.events.appended(entries, this.#errors.append);
-  }
-
   async #read(): Promise<void> {
     const [whole, isAcquiring] = [this.#reading === "whole", this.#role === "acquiring"];
-    let contents;
+    const late = (this.#late = []);
+    let contents, refusal;
     try {
       this.#reading = undefined;
-      if (isAcquiring) await this.store.acquire();
+      if (isAcquiring) refusal = await this.#acquire();
+      if (refusal && refusal.code !== "DISK_FULL") throw refusal;
       contents = await this.store.read(whole);
     } catch (error) {
-      this.#errors.read = storageError(error);
+      this.#readError = storageError(error);
       this.read(whole);
       return this.#scheduleRetry();
+    } finally {
+      this.#late = undefined;
     }
-    this.#errors.read = undefined;
-    if (contents.whole) [this.#change, this.#hasGap, this.#errors.write] = [undefined, false, undefined];
+    this.#readError = undefined;
+    if (contents.signedOut) return this.#signedOut();
+    // Another tab has written while this one had no epoch. Those records do not continue the engine's.
+    if (this.#role === "writer" && !contents.whole && contents.records.length) return this.read(true);
+    this.#records.read(contents);
     if (contents.fenced && this.#role !== "reader") this.events.fenced();
-    this.events.read(contents);
+    this.events.read(contents, late);
     // A whole read that was requested meanwhile must come first.
     if (!isAcquiring || this.#role !== "acquiring" || this.#reading === "whole") return;
     this.#role = "writer";
+    // Sending needs no epoch, and it may be the only way to make room.
+    if (refusal) this.#records.failed(refusal);
+    if (refusal) this.#scheduleRetry();
     this.events.acquired();
   }
 
-  async #write(change: Change & { number: bigint }): Promise<void> {
-    [this.#change, this.#hasGap] = [undefined, false];
-    const result = await this.store.write(change).catch(storageError);
-    if (this.#role !== "writer") return;
-    if (result === false) return this.events.fenced();
-    if (result === true) {
-      [this.#errors.write, this.#errors.append, this.#retryMs] = [undefined, undefined, RETRY_FIRST_MS];
-      return this.events.written(change.number);
+  async #acquire(): Promise<AnnalsError | undefined> {
+    const error = await this.store.acquire().then(() => undefined, storageError);
+    this.#hasEpoch = !error;
+    return error;
+  }
+
+  /** Starts the epoch that a full store has refused. Throws if the records cannot be written yet. */
+  async #catchUp(): Promise<void> {
+    if (this.#hasEpoch) return;
+    const refusal = await this.#acquire();
+    if (refusal) throw refusal;
+    await this.#read();
+    if (!this.#readError && this.#reading === "whole") await this.#read();
+    if (!this.#readError) return;
+    this.#hasEpoch = false;
+    throw this.#readError;
+  }
+
+  async #write(): Promise<void> {
+    const result = await this.#records.flush(() => this.#catchUp());
+    if (this.#role !== "writer" || result === "obsolete") return;
+    if (result === "fenced") return this.events.fenced();
+    if (result === "failed") return this.#scheduleRetry();
+    this.#appends.error = undefined;
+    this.events.written(result);
+  }
+
+  async #erase(check?: () => void): Promise<void> {
+    while (!this.#isSignedOut) {
+      if (check) await this.#read();
+      if (check && this.#readError) throw this.#readError;
+      if (this.#isSignedOut || (check && this.#reading === "whole")) continue;
+      check?.();
+      if (await erase(this.store, check !== undefined)) this.#signedOut();
     }
-    const later = this.#change as Change | undefined;
-    [this.#errors.write, this.#hasGap] = [result, true];
-    if (!later?.replace) this.#change = undefined;
-    this.#scheduleRetry();
+  }
+
+  #signedOut(): void {
+    [this.#isSignedOut, this.#role] = [true, "reader"];
+    this.#appends.discard();
+    this.#records.reset();
+    this.events.signedOut();
   }
 
   #scheduleRetry(): void {
     if (this.#retry || this.#isClosed) return;
     this.#retry = setTimeout(() => {
       this.#retry = undefined;
-      if (this.#hasGap && this.#role === "writer") this.events.needsSnapshot();
+      if (this.hasGap) this.events.needsSnapshot();
       this.#wake();
     }, this.#retryMs);
     this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MAX_MS);
   }
-}
-
-/** Translates the failure of a store. */
-export function storageError(cause: unknown): AnnalsError {
-  if (cause instanceof AnnalsError) return cause;
-  const { name, code, message } = Object(cause);
-  const isFull = name === "QuotaExceededError" || code === "ENOSPC" || code === "EDQUOT";
-  const hint = "free some space, or hold fewer scopes";
-  const error = isFull
-    ? new AnnalsError("busy", "DISK_FULL", "the store of the replica is full", { hint })
-    : new AnnalsError("unavailable", "STORAGE", `the store of the replica failed: ${message || name || cause}`);
-  return Object.assign(error, { cause });
 }

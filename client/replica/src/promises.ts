@@ -22,3 +22,9 @@ export function guarded<T>(callback: () => T): T | undefined {
     });
   }
 }
+
+/** Waits for a promise, but at most `ms`. */
+export function within(ms: number, promise: Promise<void>): Promise<void> {
+  let timer: ReturnType<typeof setTimeout>;
+  return Promise.race([promise, new Promise<void>((resolve) => (timer = setTimeout(resolve, ms)))]).finally(() => clearTimeout(timer));
+}

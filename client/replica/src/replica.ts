@@ -1,14 +1,16 @@
 /** The application's handle to a replica. */
-import { AnnalsError, Edn, type EntityId, type Value } from "annalsdb/browser";
+import { AnnalsError, Edn, type EntityId, type TxData, type Value } from "annalsdb/browser";
 import { asyncDispose, decode } from "annalsdb/internal";
 import type { LiveScope } from "annalsdb/internal/annals/v1/live_pb.js";
-import type { Draft, Inspection, Reader, Rejection, Replica, ReplicaOptions, Scope, Status } from "./api.js";
+import type { Draft, Inspection, PendingWrite, Reader, Rejection, Replica, ReplicaOptions, Scope, Status } from "./api.js";
+import type { ResolveOptions, SignOutOptions, Transaction } from "./api.js";
 import { LocalDraft } from "./drafts.js";
 import { Driver } from "./driver.js";
 import { Instance, compile } from "./engine/module.js";
 import type { Report } from "./generated/annals/replica/v1/replica_pb.js";
-import { storageError } from "./persistence.js";
 import { settingsOf } from "./settings.js";
+import { signOut } from "./sign-out.js";
+import { storageError } from "./stores/errors.js";
 import { indexedDbStore } from "./stores/indexeddb.js";
 import { memoryStore } from "./stores/memory.js";
 import { LocalReader, LocalView } from "./views.js";
@@ -21,12 +23,14 @@ export async function openReplica(options: ReplicaOptions): Promise<Replica> {
   const opening = store.open(settings.storeName).catch(rethrow);
   try {
     const reading = opening.then((open) => open.read(true).catch(rethrow));
-    const [module, open, contents] = await Promise.all([compile(options.wasm), opening, reading]);
+    const joining = opening.then((open) => settings.organizations.join(open.sharedAs));
+    const [module, open, contents] = await Promise.all([compile(options.wasm), opening, reading, joining]);
     const driver = new Driver(settings, open, module, await Instance.of(module));
     driver.start(contents, open.sharedAs);
     return new LocalReplica(driver);
   } catch (error) {
     await opening.then((open) => open.close()).catch(() => {});
+    settings.organizations.close();
     throw error;
   }
 }
@@ -76,9 +80,25 @@ class LocalReplica extends LocalView implements Replica {
     };
   }
 
-  dismiss(rejection: Rejection): void {
-    this.driver.transactions.dismiss(rejection);
+  pending(): readonly PendingWrite[] {
+    return this.driver.pending.list;
+  }
+
+  dismiss({ id }: Rejection): void {
+    const { rejections, role } = this.driver;
+    if (!rejections.has(id.text)) return;
+    rejections.dismiss(id.text);
+    role.tabs?.dismiss([id.text]);
     this.driver.publish();
+  }
+
+  resolve(rejection: Rejection, data: TxData = [], options: ResolveOptions = {}): Transaction {
+    const { strong, onConflict, checked = true } = options;
+    return this.submit(data, { strong, onConflict, checked }, rejection);
+  }
+
+  signOut({ discard }: SignOutOptions = {}): Promise<void> {
+    return signOut(this.driver, discard === true);
   }
 
   close(): Promise<void> {

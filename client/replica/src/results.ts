@@ -87,6 +87,15 @@ export class Subscriptions {
     this.#changed.add(entry);
   }
 
+  /** Empties all results. They keep no rows, not even as `removed`. */
+  clear(): void {
+    for (const entry of this.#entries.values()) {
+      entry.result.version = undefined;
+      entry.result.apply([], 0);
+      this.#changed.add(entry);
+    }
+  }
+
   /** Ends all subscriptions. */
   end(error?: Error): void {
     for (const id of this.#entries.keys()) this.fail(id, error);

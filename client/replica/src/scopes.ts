@@ -1,19 +1,22 @@
 /** The scopes that the application wants, and those that the connection keeps for a while longer. */
 import { create, toBinary } from "@bufbuild/protobuf";
 import { base64Decode, base64Encode } from "@bufbuild/protobuf/wire";
-import { AnnalsError, type Value } from "annalsdb/browser";
-import { MAX_TIMER_MS, decode, dispose, embeddedError, encode } from "annalsdb/internal";
+import { AnnalsError, type ErrorKind, type Value } from "annalsdb/browser";
+import { MAX_TIMER_MS, decode, dispose, embeddedError, encode, raw } from "annalsdb/internal";
 import { LiveScopeSchema, type LiveScope } from "annalsdb/internal/annals/v1/live_pb.js";
 import type { Scope } from "./api.js";
 import type { ScopeStatus } from "./generated/annals/replica/v1/replica_pb.js";
 import type { Ids } from "./ids.js";
 import { Deferred } from "./promises.js";
+import type { SharedStatus } from "./tabs/messages.js";
 
 /** An encoded `LiveScope` in base64. Equal scopes have equal keys, in all tabs. */
 export type ScopeKey = string;
 
 /** Beyond this number of lingering scopes, the oldest are dropped at once. */
 const LINGERING_MAX = 1000;
+/** The kinds of errors that last until a person acts. */
+const NEEDS_PERSON: readonly ErrorKind[] = ["forbidden", "not-found", "incorrect", "unsupported"];
 
 export function scopeKey(scope: LiveScope): ScopeKey {
   return base64Encode(toBinary(LiveScopeSchema, scope));
@@ -38,6 +41,10 @@ export class WantedScopes {
   keys: ScopeKey[] = [];
   readonly #references = new Set<Reference>();
   #isStale = false;
+  #hasChanged = false;
+  #statuses: readonly ScopeStatus[] = [];
+  /** The lasting error of the connection, and whether it is pointless to wait. */
+  #blocker?: { error: AnnalsError; isFinal: boolean };
 
   constructor(
     private readonly ids: Ids,
@@ -57,13 +64,13 @@ export class WantedScopes {
     this.#references.add(reference);
     this.#isStale = true;
     const release = () => this.#remove(reference) && this.onRelease();
-    return {
+    return raw({
       loaded: reference.loaded.promise,
       get complete() { return reference.complete; },
       get error() { return reference.error; },
       release,
       [dispose]: release,
-    };
+    });
   }
 
   /** Follows the provisional ids in the inputs to their real ids. */
@@ -83,24 +90,45 @@ export class WantedScopes {
     return true;
   }
 
-  /** Applies the engine's status for `keys`, and returns whether a handle has changed. */
-  update(statuses: readonly ScopeStatus[]): boolean {
+  /** Applies the engine's status for `keys`. */
+  update(statuses: readonly ScopeStatus[]): void {
+    this.#statuses = statuses;
     const byKey = new Map(this.keys.map((key, at) => [key, statuses.at(at)]));
-    let changed = false;
     for (const reference of this.#references) {
       const status = byKey.get(reference.key);
-      const error = status?.error.length ? embeddedError(status.error, scopeOf(reference.key)) : undefined;
       const complete = status?.loaded ?? false;
-      if (complete === reference.complete && error?.message === reference.error?.message) continue;
-      [reference.complete, reference.error, changed] = [complete, error, true];
+      const own = status?.error.length ? embeddedError(status.error, scopeOf(reference.key)) : undefined;
+      const failure = own && { error: own, isFinal: !status?.retrying };
+      const { error, isFinal } = (complete || failure?.isFinal ? failure : (this.#blocker ?? failure)) ?? {};
       if (complete) reference.loaded.resolve();
-      else if (error) reference.loaded.reject(error);
+      else if (isFinal) reference.loaded.reject(error);
+      if (complete === reference.complete && error?.message === reference.error?.message) continue;
+      [reference.complete, reference.error, this.#hasChanged] = [complete, error, true];
     }
-    return changed;
   }
 
-  close(): void {
-    for (const reference of this.#references) this.#remove(reference);
+  /** Applies the state of the connection. Another tab's rejected token is not final, because this tab then takes over. */
+  blockedBy({ error, isLasting }: SharedStatus, isOwn: boolean): void {
+    const isFinal = error !== undefined && NEEDS_PERSON.includes(error.kind) && (isOwn || error.code !== "UNAUTHENTICATED");
+    const blocker = error && isLasting ? { error, isFinal } : undefined;
+    if (blocker?.error === this.#blocker?.error && blocker?.isFinal === this.#blocker?.isFinal) return;
+    this.#blocker = blocker;
+    this.update(this.#statuses);
+  }
+
+  /** Returns whether a handle has changed since the previous call. */
+  takeChange(): boolean {
+    const hasChanged = this.#hasChanged;
+    this.#hasChanged = false;
+    return hasChanged;
+  }
+
+  /** Releases all handles. They show the `error` that has closed the replica. */
+  close(error?: AnnalsError): void {
+    for (const reference of this.#references) {
+      if (error) reference.loaded.reject((reference.error = error));
+      this.#remove(reference);
+    }
   }
 
   #remove(reference: Reference): boolean {

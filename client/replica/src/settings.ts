@@ -1,15 +1,17 @@
 /** Checks the options of a replica, and derives its settings from them. */
 import type { MessageInitShape as Init } from "@bufbuild/protobuf";
-import { base64Decode } from "@bufbuild/protobuf/wire";
-import { AnnalsError, type AccessKey, type Value } from "annalsdb/browser";
+import { AnnalsError } from "annalsdb/browser";
 import { WebSocketCarrier, bearer, encode, socketUrl, type Carrier } from "annalsdb/internal";
 import type { ReplicaOptions } from "./api.js";
 import type { SettingsSchema } from "./generated/annals/replica/v1/replica_pb.js";
+import { claimsOf } from "./jwt.js";
+import { Organizations } from "./tabs/organizations.js";
 
 export interface Settings {
-  /** Identifies the database and the user in a store. */
+  /** Identifies the database, the user and the organization in a store. */
   storeName: string;
   carrier: Carrier;
+  organizations: Organizations;
   engine: Init<typeof SettingsSchema>;
   lingerMs: number;
   onRejected: ReplicaOptions["onRejected"];
@@ -18,7 +20,7 @@ export interface Settings {
 const COUNT_MAX = 2 ** 32 - 1;
 
 export function settingsOf(options: ReplicaOptions): Settings {
-  const { database, token, issuer, history = {}, lingerMs = 30_000, onRejected } = options;
+  const { database, token, issuer, organization, history = {}, lingerMs = 30_000, onRejected } = options;
   if (typeof database !== "string" || !database) throw invalid("the database is missing", "pass its name as database");
   const url = socketUrl(options.url);
   if (!options.WebSocket && !globalThis.WebSocket) {
@@ -29,7 +31,16 @@ export function settingsOf(options: ReplicaOptions): Settings {
   if (typeof token === "function" && !user) {
     throw invalid("the user is missing", "if token is a function, pass the subject of its JWTs, or any name, as user");
   }
-  const credential = token === undefined ? token : bearer(ofUser(token, user), "token");
+  if (organization === undefined ? options.organizationClaim !== undefined : typeof organization !== "string" || !organization) {
+    throw invalid("the organization is missing or not a string", "pass its id as organization, or omit organizationClaim too");
+  }
+  const usable = typeof token === "function" ? async () => checked(await token(), user, options) : token && checked(token, user, options);
+  const organizations = new Organizations(organization === undefined ? usable : undefined);
+  const admitted = typeof usable !== "function" ? usable : async () => {
+    const given = await usable();
+    return organizations.admit(given).then(() => given);
+  };
+  const credential = admitted === undefined ? admitted : bearer(admitted, "token");
   const isKey = typeof token === "string" && !own;
   const name = user === undefined && isKey ? fingerprint(token.trim()) : escaped(user ?? "");
   const engine = {
@@ -40,33 +51,27 @@ export function settingsOf(options: ReplicaOptions): Settings {
     claims: encode.value(new Map(Object.entries(options.claims ?? own ?? {}))),
   };
   return {
-    storeName: `${escaped(database)}@${name}${issuer ? `@${escaped(issuer)}` : ""}`,
+    storeName: `${escaped(database)}@${name}${issuer ? `@${escaped(issuer)}` : ""}${organization ? `+${escaped(organization)}` : ""}`,
     carrier: new WebSocketCarrier(url, options.WebSocket, credential, typeof token === "function"),
+    organizations,
     engine,
     lingerMs: lingerMs === Infinity ? lingerMs : count("lingerMs", lingerMs),
     onRejected,
   };
 }
 
-/** A page can outlive its user's session. The next user must neither send the queue nor fill the store. */
-function ofUser(token: AccessKey, user?: string): AccessKey {
-  const checked = (given: string) => {
-    const subject = claimsOf(given)?.sub;
-    if (subject === undefined || subject === user) return given;
-    const message = `the token is for the user ${JSON.stringify(subject)}, and the replica for ${JSON.stringify(user)}`;
-    throw new AnnalsError("forbidden", "UNAUTHENTICATED", message, { hint: "pass the token's subject as user" });
+/** A page can outlive its user's session. The next user or organization must neither send the queue nor fill the store. */
+function checked(token: string, user: string | undefined, { organization, organizationClaim }: ReplicaOptions): string {
+  const claims = claimsOf(token);
+  const refuse = (option: string, given: unknown, own: unknown, hint: string) => {
+    const message = `the token is for the ${option} ${JSON.stringify(given ?? null)}, and the replica for ${JSON.stringify(own)}`;
+    return new AnnalsError("forbidden", "UNAUTHENTICATED", message, { hint });
   };
-  return typeof token === "function" ? async () => checked(await token()) : checked(token);
-}
-
-/** Returns the claims of a JWT, without verifying it. */
-function claimsOf(token: string): Record<string, Value> | undefined {
-  try {
-    const claims = JSON.parse(new TextDecoder().decode(base64Decode(token.split(".")[1])));
-    return typeof claims === "object" && claims ? claims : undefined;
-  } catch {
-    return undefined;
-  }
+  if (claims?.sub !== undefined && claims.sub !== user) throw refuse("user", claims.sub, user, "pass the token's subject as user");
+  if (!claims || organizationClaim === undefined) return token;
+  const claim = claims[organizationClaim];
+  if ((typeof claim === "string" || typeof claim === "number") && `${claim}` === organization) return token;
+  throw refuse("organization", claim, organization, `pass the token's claim ${organizationClaim} as organization`);
 }
 
 /** Keeps different names different, also as file names on a file system that ignores case. */

@@ -5,12 +5,10 @@
  * because the store fences earlier owners. Without Web Locks (on pages that are not served securely), the newest tab
  * takes over.
  */
-import { AnnalsError } from "annalsdb/browser";
-import type { Status } from "./api.js";
+import { Deferred, within } from "./promises.js";
 import type { ScopeKey } from "./scopes.js";
-
-/** The part of the status that the owner determines. */
-export type SharedStatus = Pick<Status, "connection" | "error" | "storageError">;
+import { hold } from "./tabs/locks.js";
+import { plainStatus, revivedStatus, type Message, type SharedStatus } from "./tabs/messages.js";
 
 export interface TabEvents {
   elected(): void;
@@ -18,34 +16,24 @@ export interface TabEvents {
   storeChanged(): void;
   /** Another tab has the rejection of its transaction. */
   acknowledged(id: string): void;
+  dismissed(ids: readonly string[]): void;
+  /** Returns the dismissals that the store may lack. */
+  dismissals(): readonly string[];
   /** `scopes` or `status` has changed. */
   changed(): void;
 }
 
-/** Errors lose their class and their fields in a channel. */
-type PlainError = Pick<AnnalsError, "kind" | "code" | "message" | "hint" | "details">;
-
-/** Tabs may run different releases, so fields can only be added. */
-interface Message {
-  from: string;
-  /** Requests everyone's scopes. */
-  isNew?: boolean;
-  hasClosed?: boolean;
-  scopes?: ScopeKey[];
-  storeChanged?: boolean;
-  /** The id of a transaction of the sender, whose rejection it reports. */
-  acknowledged?: string;
-  /** Requests the owner's status. */
-  ping?: boolean;
-  status?: { connection: Status["connection"]; error?: PlainError; storageError?: PlainError };
-}
-
 /** A visible tab asks the owner this often, and takes over if it has not answered the previous time. */
 const PING_MS = 4000;
+/** A tab that has not answered after this long is taken to be frozen. */
+const ANSWER_MS = 1000;
 
 export class Tabs {
   /** The scopes of each other tab. */
   readonly scopes = new Map<string, ScopeKey[]>();
+  /** The other tabs that last said that they have work that is not in the store. */
+  readonly unsaved = new Set<string>();
+  hasMetEarlierRelease = false;
   /** The latest status of the owner. */
   status: SharedStatus = { connection: "connecting" };
   readonly #locks: LockManager | undefined = globalThis.navigator?.locks;
@@ -58,6 +46,9 @@ export class Tabs {
   #isOwner = false;
   #hasJoined = false;
   #isAnswered = true;
+  #hasUnsaved = false;
+  /** By question: the tabs that have yet to answer. */
+  readonly #questions = new Map<string, { silent: Set<string>; answered: Deferred<void> }>();
 
   constructor(
     private readonly name: string,
@@ -95,12 +86,37 @@ export class Tabs {
     this.#post({ acknowledged: id });
   }
 
+  dismiss(dismissed: readonly string[]): void {
+    if (dismissed.length) this.#post({ dismissed });
+  }
+
+  /** Sets whether this tab has work that is not in the store. The others must know that even after it freezes. */
+  setUnsaved(hasUnsaved: boolean): void {
+    if (hasUnsaved === this.#hasUnsaved) return;
+    this.#hasUnsaved = hasUnsaved;
+    if (this.scopes.size) this.#post({});
+  }
+
+  /** Resolves when `unsaved` is up to date. */
+  async rollCall(): Promise<void> {
+    const { held = [] } = (await this.#locks?.query().catch(() => undefined)) ?? {};
+    // A tab that has just opened has not heard of the others yet.
+    const locked = held.map(({ name = "" }) => (name.startsWith(`${this.name} `) ? name.slice(this.name.length + 1) : ""));
+    const silent = new Set([...this.scopes.keys(), ...locked.filter((tab) => /^\w+$/.test(tab) && tab !== this.id)]);
+    const [asks, answered] = [`${this.id} ${Math.random()}`, new Deferred<void>()];
+    if (!silent.size) return;
+    this.#questions.set(asks, { silent, answered });
+    this.#post({ asks });
+    await within(ANSWER_MS, answered.promise);
+    this.#questions.delete(asks);
+  }
+
   /** Publishes the status, if this tab is the owner. */
-  share({ connection, error, storageError }: SharedStatus): void {
+  share({ connection, error, storageError, isLasting }: SharedStatus): void {
     const old = this.status;
     const isSame = old.connection === connection && old.error === error && old.storageError === storageError;
     if (!this.#isOwner || isSame) return;
-    this.status = { connection, error, storageError };
+    this.status = { connection, error, storageError, isLasting };
     this.#postStatus();
   }
 
@@ -146,57 +162,50 @@ export class Tabs {
     else this.#stand(true);
   }
 
-  #receive({ from, isNew, hasClosed, scopes, storeChanged, acknowledged, ping, status }: Message): void {
+  #receive(message: Message): void {
+    const { from, isNew, hasClosed, scopes, storeChanged, acknowledged, dismissed, ping, status } = message;
+    this.#receiveUnsaved(message);
     if (isNew) this.#post({ scopes: this.#ownScopes });
+    if (isNew) this.dismiss(this.events.dismissals());
     if (ping && this.#isOwner) this.#postStatus();
     if (scopes && !this.scopes.has(from)) this.#watch(from);
     if (scopes) this.scopes.set(from, scopes);
     if (hasClosed) this.scopes.delete(from);
     if (status && !this.#isOwner) {
-      const error = revived(status.error, this.status.error);
-      const storageError = revived(status.storageError, this.status.storageError);
-      this.status = { connection: status.connection, error, storageError };
+      this.status = revivedStatus(status, this.status);
       // The token of this tab may be newer than the owner's.
-      this.#isAnswered ||= error?.code !== "UNAUTHENTICATED";
+      this.#isAnswered ||= status.error?.code !== "UNAUTHENTICATED";
     }
     if (acknowledged) this.events.acknowledged(acknowledged);
+    if (dismissed) this.events.dismissed(dismissed);
     if (storeChanged) this.events.storeChanged();
     if (scopes || hasClosed || status) this.events.changed();
+  }
+
+  #receiveUnsaved({ from, hasUnsaved, hasClosed, asks, answers = "" }: Message): void {
+    this.hasMetEarlierRelease ||= hasUnsaved === undefined;
+    if (hasUnsaved && !hasClosed) this.unsaved.add(from);
+    else this.unsaved.delete(from);
+    if (asks) this.#post({ answers: asks });
+    const question = this.#questions.get(answers);
+    if (question?.silent.delete(from) && !question.silent.size) question.answered.resolve();
   }
 
   #watch(tab: string): void {
     const closed = () => {
       this.events.storeChanged(); // It may have stored a transaction without saying so.
+      this.unsaved.delete(tab);
       if (this.scopes.delete(tab)) this.events.changed();
     };
     this.#locks?.request(`${this.name} ${tab}`, { mode: "shared", signal: this.#lifetime.signal }, closed).catch(() => {});
   }
 
   #postStatus(): void {
-    const { connection, error, storageError } = this.status;
-    this.#post({ status: { connection, error: plain(error), storageError: plain(storageError) } });
+    this.#post({ status: plainStatus(this.status) });
   }
 
   #post(message: Omit<Message, "from">): void {
     if (this.#lifetime.signal.aborted || (message.scopes && !this.#hasJoined)) return;
-    this.#channel.postMessage({ from: this.id, ...message });
+    this.#channel.postMessage({ from: this.id, hasUnsaved: this.#hasUnsaved, ...message });
   }
-}
-
-/** Holds a lock from when it is granted until `signal` aborts. */
-function hold(locks: LockManager, name: string, steal: boolean, signal: AbortSignal, granted: () => void): Promise<unknown> {
-  return locks.request(name, steal ? { steal } : { signal }, () => new Promise<void>((release) => {
-    if (signal.aborted) return release();
-    signal.addEventListener("abort", () => release());
-    granted();
-  }));
-}
-
-function plain(error?: AnnalsError): PlainError | undefined {
-  return error && { kind: error.kind, code: error.code, message: error.message, hint: error.hint, details: error.details };
-}
-
-function revived(error?: PlainError, known?: AnnalsError): AnnalsError | undefined {
-  if (error?.message === known?.message) return known;
-  return error && new AnnalsError(error.kind, error.code, error.message, { hint: error.hint, details: error.details });
 }

@@ -1,7 +1,8 @@
 /** The reads and writes of the application, as inputs of the engine. */
 import { AnnalsError, Edn, type Entity, type EntityMap, type TxData, type Value } from "annalsdb/browser";
-import { encode, type Subject } from "annalsdb/internal";
-import type { LocalSubscription, PullResult, QueryResult, Reader, TransactOptions, Transaction, View } from "./api.js";
+import { encode, raw, type Subject } from "annalsdb/internal";
+import type { LocalSubscription, PullResult, QueryResult, Reader, Rejection, View } from "./api.js";
+import type { TransactOptions, Transaction } from "./api.js";
 import type { Driver } from "./driver.js";
 import type { Command } from "./engine/machine.js";
 import { isMissingData, pullSubject, querySubject, rowsOf } from "./results.js";
@@ -17,7 +18,9 @@ export class LocalReader implements Reader {
   constructor(
     protected readonly driver: Driver,
     protected readonly source: Source = {},
-  ) {}
+  ) {
+    raw(this);
+  }
 
   query<T = Value[]>(query: string, ...inputs: Value[]): QueryResult<T> {
     return this.#read(querySubject(query, inputs));
@@ -64,21 +67,33 @@ export class LocalView extends LocalReader implements View {
   }
 
   transact(data: TxData, options: TransactOptions = {}): Transaction {
+    return this.submit(data, options);
+  }
+
+  /** Queues the data of the application, which may resolve a rejection. */
+  protected submit(data: TxData, options: TransactOptions, rejection?: Rejection): Transaction {
     const { strong, onConflict, checked = onConflict !== undefined, draft = this.source.draft } = options;
     if (draft !== undefined && (checked || !draft)) {
       const message = draft ? "an edit of a draft cannot be checked" : "the name of the draft is empty";
       throw new AnnalsError("incorrect", "INVALID_ARGUMENT", message, { hint: "a draft is checked when it is committed" });
     }
-    const retry: Intent["retry"] = (conflicts) => {
-      const next = onConflict?.(conflicts);
-      return next && this.transact(next, options);
+    const [{ rejections }, id] = [this.driver, rejection?.id.text];
+    this.driver.checkOpen();
+    if (id !== undefined && !rejections.has(id)) {
+      const [message, hint] = ["the rejection has already been dismissed or resolved", "pass one of status.rejections"];
+      throw new AnnalsError("incorrect", "INVALID_ARGUMENT", message, { hint });
+    }
+    const resolves = id === undefined ? id : rejections.settledOf(id);
+    const retry: Intent["retry"] = (failed) => {
+      const next = onConflict?.(failed.conflicts);
+      return next && this.submit(next, options, failed);
     };
     const encoded = encode.transaction(data);
     const command = (txId: Uint8Array): Command => {
-      return { case: "transact", value: { txId, data: encoded, strong, checked, draft } };
+      return { case: "transact", value: { txId, data: encoded, strong, checked, draft, resolves } };
     };
     const source = { data: data instanceof Edn ? data.text : undefined };
-    return this.enqueue(command, draft ? {} : { data, retry }, source);
+    return this.enqueue(command, draft ? {} : { data: resolves?.conflicts.length ? undefined : data, retry, resolves: id }, source);
   }
 
   #subscribe<T>(subject: Subject): LocalSubscription<T> {

@@ -2,24 +2,13 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFile, readdir } from "node:fs/promises";
-import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Edn, add, lookup, memoryStore } from "../dist/index.js";
 import { fileStore } from "../dist/node.js";
 import { Network, TASKS, TITLES, annals, caughtUp, database, directory, intercepted } from "./fixtures.js";
-import { key, loaded, open, server, titles, titlesOn, until, url } from "./fixtures.js";
-
-const task = (title, team = "red") => ({ "task/code": title, "task/title": title, "task/team": team });
-const quota = () => new DOMException("full", "QuotaExceededError");
-const jwt = (sub) => `e30.${Buffer.from(JSON.stringify({ sub })).toString("base64url")}.c2ln`;
-
-async function journal(path) {
-  const [name] = await readdir(path);
-  return readFile(join(path, name, "journal"), "latin1");
-}
+import { journal, jwt, key, loaded, open, quota, server, task, titles, titlesOn, until, url } from "./fixtures.js";
 
 /** Returns a function that makes the engine trap on the next `count` inputs that contain `text`. */
 function traps(t) {
@@ -186,15 +175,15 @@ test("a revoked key is reported, and a new one sends the queue", async (t) => {
 test("users have separate stores, and a token of another user is not sent", async (t) => {
   const [db, store, network] = [await database(), memoryStore(), new Network()];
   const options = { store, WebSocket: network.WebSocket };
-  const ana = await open(t, db, { ...options, user: "ana", token: () => jwt("bob") });
+  const ana = await open(t, db, { ...options, user: "ana", token: () => jwt({ sub: "bob" }) });
   await ana.transact([task("a")]).stored;
   await until(ana, () => ana.status.connection === "offline");
   assert.deepEqual([ana.status.error.code, network.sockets.size], ["UNAUTHENTICATED", 0]);
   await ana.close();
-  const pending = async (user, name = db) => (await open(t, name, { ...options, token: jwt(user) })).status.pending;
+  const pending = async (user, name = db) => (await open(t, name, { ...options, token: jwt({ sub: user }) })).status.pending;
   assert.deepEqual([await pending("bob"), await pending("Ana"), await pending("ana", { name: "other" })], [0, 0, 0]);
   assert.equal(await pending("ana"), 1);
-  assert.equal((await open(t, db, { ...options, token: jwt("ana"), issuer: "partner" })).status.pending, 0);
+  assert.equal((await open(t, db, { ...options, token: jwt({ sub: "ana" }), issuer: "partner" })).status.pending, 0);
 });
 
 test("excised data leaves the results, the history and the store", async (t) => {

@@ -1,5 +1,6 @@
 // A server, a network that can fail, and databases of tasks.
 import { randomUUID } from "node:crypto";
+import { readFile, readdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { after } from "node:test";
 import { startServer } from "annalsdb/testing";
@@ -103,14 +104,43 @@ export class Network {
   }
 }
 
-/** Wraps a store. `before(method, argument)` runs before each operation, and can throw or delay it. */
-export function intercepted(store, before) {
+/**
+ * Wraps a store. `before(method, argument)` runs before each operation, and can throw or delay it. Of the optional methods,
+ * it has only those in `optional`.
+ */
+export function intercepted(store, before, optional = []) {
   return {
     async open(name) {
       const inner = await store.open(name);
       const method = (name) => [name, async (argument) => (await before(name, argument), inner[name](argument))];
-      const methods = ["read", "append", "acquire", "write", "close"].map(method);
+      const methods = ["read", "append", "acquire", "write", "close", ...optional].map(method);
       return { sharedAs: inner.sharedAs, ...Object.fromEntries(methods) };
     },
   };
+}
+
+export const task = (title, team = "red") => ({ "task/code": title, "task/title": title, "task/team": team });
+export const quota = () => new DOMException("full", "QuotaExceededError");
+/** Returns a JWT that no server accepts. */
+export const jwt = (claims) => `e30.${Buffer.from(JSON.stringify(claims)).toString("base64url")}.c2ln`;
+
+/** Returns a loaded replica that has lost its connection. */
+export async function offline(t, db, options) {
+  const network = new Network();
+  const replica = await loaded(t, db, { WebSocket: network.WebSocket, ...options });
+  network.disconnect();
+  await until(replica, () => replica.status.connection === "offline");
+  return [replica, network];
+}
+
+/** Returns the journal of the only replica in a file store. */
+export async function journal(path) {
+  const [name] = await readdir(path);
+  return readFile(join(path, name, "journal"), "latin1");
+}
+
+/** Returns a promise and the function that resolves it. */
+export function gate() {
+  let release;
+  return [new Promise((resolve) => (release = resolve)), release];
 }

@@ -4,6 +4,10 @@ export class Locks {
   /** By name: the holder, followed by those that wait. */
   #queues = new Map();
 
+  async query() {
+    return { held: [...this.#queues].filter(([, queue]) => queue.length).map(([name]) => ({ name })) };
+  }
+
   request(name, { steal, signal }, callback) {
     const queue = this.#queues.get(name) ?? [];
     this.#queues.set(name, queue);

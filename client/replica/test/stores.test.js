@@ -83,6 +83,44 @@ test("IndexedDB: a tab reads what is new, everything after a snapshot, and is fe
   assert.deepEqual(numbers(await second.read(true)), [[4], [3]]);
 });
 
+test("IndexedDB: a write is refused if another tab starts an epoch after its check", async (t) => {
+  const store = indexedDbStore("race");
+  const [first, second] = [await owner(store), await store.open("db@user")];
+  await Promise.all([first.append([entry(1)]), second.read(true)]);
+  // Both check at once, so that the epoch ends between the check and the write.
+  await second.acquire().then(() => first.acquire());
+  const put = t.mock.method(globalThis.IDBObjectStore.prototype, "put");
+  const [, isWritten] = await Promise.all([second.acquire(), first.write(change(true, [2], [1]))]);
+  assert.ok(put.mock.calls.some(({ arguments: [, key] }) => key === "snapshot"), "the write has passed its check");
+  assert.deepEqual([isWritten, numbers(await second.read(true))], [false, [[], [1]]]);
+});
+
+test("IndexedDB: an epoch that an earlier release starts fences the owner", async () => {
+  const part = await owner(indexedDbStore("earlier"));
+  const request = globalThis.indexedDB.open("earlier/db@user");
+  await new Promise((resolve) => (request.onsuccess = resolve));
+  request.result.transaction("meta", "readwrite").objectStore("meta").put("theirs", "epoch");
+  assert.deepEqual([await part.write(change(false, [1])), numbers(await part.read(true))], [false, [[], []]]);
+});
+
+test("IndexedDB: after an erasure, no object that was open can write", async () => {
+  const store = indexedDbStore("erased");
+  const [first, second] = [await owner(store), await store.open("db@user")];
+  await second.read(true);
+  await first.append([entry(1)]);
+  assert.equal(await second.erase(true), false);
+  await first.write(change(false, [2], [1]));
+  assert.equal(await second.erase(true), false);
+  assert.deepEqual([numbers(await second.read(false)), await second.erase(true)], [[[2], []], true]);
+  await assert.rejects(first.append([entry(3)]));
+  assert.equal(await first.write(change(false, [4])), false);
+  await first.acquire();
+  assert.deepEqual([await first.write(change(false, [5])), (await first.read(false)).signedOut], [false, true]);
+  const next = await owner(store);
+  await next.append([entry(6)]);
+  assert.deepEqual([await first.erase(false), numbers(await next.read(true))], [true, [[], [6]]]);
+});
+
 test("a journal is written in its frozen format", async () => {
   const [store, path] = await withJournal();
   const part = await owner(store);

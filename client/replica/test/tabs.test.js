@@ -1,20 +1,12 @@
-// Replicas that share an IndexedDB store, as tabs do. IndexedDB and Web Locks are simulated; tests/replica uses Chromium.
-import "fake-indexeddb/auto";
+// Replicas that share an IndexedDB store, as tabs do.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { add, cas, indexedDbStore } from "../dist/index.js";
-import { Network, TASKS, annals, caughtUp, database, intercepted, loaded, open, titles, titlesOn, until } from "./fixtures.js";
-import { Locks } from "./locks.js";
+import { add, cas } from "../dist/index.js";
+import { browser, navigator } from "./browser.js";
+import { TASKS, annals, caughtUp, database, gate, intercepted, loaded, open } from "./fixtures.js";
+import { task, titles, titlesOn, until } from "./fixtures.js";
 
 const OF_TEAM = "[:find ?e :in $ ?team :where [?e :task/team ?team]]";
-const task = (title, team = "red") => ({ "task/code": title, "task/title": title, "task/team": team });
-const navigator = { locks: new Locks() };
-Object.defineProperty(globalThis, "navigator", { value: navigator });
-
-function browser() {
-  const network = new Network();
-  return [{ store: indexedDbStore(), WebSocket: network.WebSocket }, network];
-}
 
 test("tabs share one connection and their pending transactions", async (t) => {
   const [db, [options, network]] = [await database(), browser()];
@@ -80,13 +72,14 @@ test("a rejection is reported by its own tab, or once by the owner if that has c
   network.connect();
   await until(tabs[1], () => tabs[1].status.rejections.length === 2);
   assert.deepEqual(heard.sort(), [[0, orphan.id], [1, own.id]]);
-  assert.deepEqual(tabs[0].status.rejections.map(({ id }) => id), [orphan.id]);
+  assert.deepEqual(new Set(tabs[0].status.rejections.map(({ id }) => id)), new Set([own.id, orphan.id]));
 });
 
 test("the owner reports a rejection whose tab closes before reading it, and no other of that tab", async (t) => {
   let thaw, frozen;
   const [db, [options], heard] = [await database([task("a")]), browser(), []];
-  const owner = await loaded(t, db, { ...options, onRejected: ({ id }) => heard.push(id) });
+  const [report, reported] = gate();
+  const owner = await loaded(t, db, { ...options, onRejected: ({ id }) => reported(heard.push(id)) });
   const tab = await loaded(t, db, { ...options, store: intercepted(options.store, (method) => method === "read" && frozen) });
   const fail = () => tab.transact([cas(["task/code", "a"], "task/title", "wrong", "b")]);
   await assert.rejects(fail().committed, { code: "CAS_FAILED" });
@@ -95,7 +88,7 @@ test("the owner reports a rejection whose tab closes before reading it, and no o
   frozen = new Promise((resolve) => (thaw = resolve));
   await owner.transact([task("later")]).committed;
   await Promise.all([tab.close(), thaw()]);
-  await until(owner, () => owner.status.rejections.length);
+  await report;
   assert.deepEqual(heard, [unread.id]);
 });
 

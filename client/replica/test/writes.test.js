@@ -4,19 +4,11 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { DRAFT_SCHEMA, Edn, add, cas, memoryStore } from "../dist/index.js";
 import { fileStore } from "../dist/node.js";
-import { Network, TASKS, TITLES, caughtUp, database, directory, loaded, open, titles, titlesOn, until } from "./fixtures.js";
+import { Network, TASKS, TITLES, caughtUp, database, directory, loaded, offline, open } from "./fixtures.js";
+import { titles, titlesOn, until } from "./fixtures.js";
 
 const A = ["task/code", "a"];
 const withTask = () => database([{ "task/code": "a", "task/title": "a", "task/points": 1 }]);
-
-/** Returns a loaded replica that has lost its connection. */
-async function offline(t, db, options) {
-  const network = new Network();
-  const replica = await loaded(t, db, { WebSocket: network.WebSocket, ...options });
-  network.disconnect();
-  await until(replica, () => replica.status.connection === "offline");
-  return [replica, network];
-}
 
 test("an optimistic transaction shows at once, and a strong one when it is committed", async (t) => {
   const replica = await loaded(t, await database());

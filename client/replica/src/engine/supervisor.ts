@@ -17,8 +17,8 @@ const TRAPS_MAX = 5;
 const TRAP_WINDOW_MS = 60_000;
 
 export class Supervisor {
-  /** The number of traps so far. */
-  generation = 0;
+  /** Differs between the instances, also of other runs, so that they have different provisional ids. */
+  generation = crypto.getRandomValues(new Uint32Array(1))[0] >>> 1;
   #running?: Instance;
   #spare?: Instance;
   #trapTimes: number[] = [];

@@ -1,5 +1,5 @@
 /** A store in files, for Node.js. Each replica has a directory with a journal and a lock. */
-import { mkdir, open, readFile, rename, rm, truncate } from "node:fs/promises";
+import { mkdir, open, readFile, rename, rm, rmdir, truncate } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { MAGIC, decodeJournal, encodeFrame, type Journal } from "./journal.js";
 import { lock } from "./lock.js";
@@ -25,6 +25,7 @@ class FilePart implements OpenStore {
   #length = 0;
   /** Whether the file may be longer than `#length`, or its name may not be durable. */
   #needsRepair = true;
+  #isErased = false;
 
   constructor(
     private readonly path: string,
@@ -57,8 +58,16 @@ class FilePart implements OpenStore {
     return true;
   }
 
-  close(): Promise<void> {
-    return this.unlock();
+  async erase(): Promise<boolean> {
+    for (const path of [`${this.path}.new`, this.path]) await rm(path, { force: true });
+    await syncDirectory(dirname(this.path));
+    return (this.#isErased = true);
+  }
+
+  async close(): Promise<void> {
+    await this.unlock();
+    // This fails if another replica has opened it meanwhile.
+    if (this.#isErased) await rmdir(dirname(this.path)).catch(() => {});
   }
 
   async #load(): Promise<Journal> {

@@ -1,25 +1,36 @@
 /**
  * A store in IndexedDB, which all tabs of an origin share. Version 1 of its database has these object stores:
  *
- *     meta      "store" -> a random id; "epoch" -> the random id of the owner's epoch; "snapshot" -> that of the snapshot
+ *     meta      "store", "epoch", "snapshot" -> the random ids of the store, the owner's epoch and the snapshot;
+ *               "dequeued" -> that of the latest write that removed entries; "signedOut" -> the time of the latest sign-out
  *     records   ascending number -> bytes
- *     queue     ascending number -> { id, bytes }, with the unique index "id"
+ *     queue     ascending positive number -> { id, bytes }, with the unique index "id"; other numbers: see guards.ts
  *
  * The ids are random so that they also differ after the user has cleared the site's data.
  */
-import { AnnalsError } from "annalsdb/browser";
+import { Database, randomId, result, type Tables } from "./indexeddb/database.js";
+import { endEpoch, endStore, guard, hasEnded } from "./indexeddb/guards.js";
 import type { Change, Contents, Entry, OpenStore, Store } from "./store.js";
 
-const VERSION = 1;
-const TABLES = ["meta", "records", "queue"] as const;
-const TIMEOUT_MS = 60_000;
+/**
+ * Earlier releases start an epoch without a guard, and do so 4 seconds after the owner froze. A write therefore also
+ * needs a check of the epoch that is at most this old.
+ */
+const CHECK_VALID_MS = 2000;
 
-type Tables = Record<(typeof TABLES)[number], IDBObjectStore>;
+/** The state of the store, apart from its records and entries. */
+interface Meta {
+  store: string;
+  /** Before the first epoch, an id that stands for that time. */
+  epoch: string;
+  snapshot?: string;
+  dequeued?: string;
+  /** Whether the user has signed out since this object was opened. */
+  signedOut: boolean;
+}
 
 /** How far a tab has read. */
-interface Position {
-  store: string;
-  snapshot?: string;
+interface Position extends Pick<Meta, "store" | "snapshot" | "dequeued"> {
   record: number;
   entry: number;
 }
@@ -30,127 +41,129 @@ export function indexedDbStore(prefix = "annals"): Store {
 }
 
 class IndexedDbPart implements OpenStore {
-  #database?: IDBDatabase;
+  readonly appendsAnytime = true;
+  readonly #database: Database;
+  readonly #openedAt = Date.now();
   #position?: Position;
   #epoch?: string;
 
-  constructor(readonly sharedAs: string) {}
+  constructor(readonly sharedAs: string) {
+    this.#database = new Database(sharedAs);
+  }
 
-  async read(wantsWhole: boolean): Promise<Contents> {
+  async read(whole: boolean): Promise<Contents> {
     const known = this.#position;
-    const [contents, position] = await this.#transact("readonly", "relaxed", async ({ meta, records, queue }) => {
-      const [store, epoch, snapshot] = await Promise.all(["store", "epoch", "snapshot"].map((key) => result(meta.get(key))));
-      const [fenced, erased] = [this.#epoch !== undefined && epoch !== this.#epoch, known && known.store !== store];
-      const from = wantsWhole || fenced || erased || known?.snapshot !== snapshot ? undefined : known;
-      const [newRecords, newEntries] = await Promise.all([after(records, from?.record), after(queue, from?.entry)]);
-      const contents = { whole: !from, records: newRecords.values, entries: newEntries.values, fenced, erased };
-      return [contents, { store, snapshot, record: newRecords.last, entry: newEntries.last }] as const;
+    const from = whole ? undefined : known;
+    const [{ store, epoch, snapshot, dequeued, signedOut }, records, entries] = await this.#database.transact({}, (tables) => {
+      return Promise.all([this.#meta(tables), after(tables.records, from?.record), after(tables.queue, from?.entry)]);
     });
-    this.#position = position;
-    if (contents.fenced) this.#epoch = undefined;
-    return contents;
+    if (signedOut) return { whole: true, records: [], entries: [], signedOut };
+    const [fenced, erased] = [this.#epoch !== undefined && epoch !== this.#epoch, known && known.store !== store];
+    if (from && (fenced || erased || from.snapshot !== snapshot)) return this.read(true);
+    this.#position = { store, snapshot, dequeued, record: records.last, entry: entries.last };
+    if (fenced) this.#epoch = undefined;
+    return { whole: !from, records: records.values, entries: entries.values, fenced, erased };
   }
 
   async append(entries: readonly Entry[]): Promise<void> {
-    await this.#transact("readwrite", "strict", async ({ queue }) => {
-      for (const entry of entries) queue.add(entry);
-      queue.transaction.commit(); // An automatic commit waits for the page, and is lost if that unloads.
+    await this.#database.transact({ durability: "strict", tables: ["queue"] }, async ({ queue }) => {
+      const added = entries.map((entry) => result(queue.add(entry)));
+      await Promise.all([...added, this.#position && guard(queue, this.#position.store)]);
     });
   }
 
   async acquire(): Promise<void> {
-    const epoch = randomId();
-    await this.#transact("readwrite", "relaxed", async ({ meta }) => void meta.put(epoch, "epoch"));
-    this.#epoch = epoch;
+    this.#epoch = undefined;
+    const [waits, own] = [!(await this.#database.abortsOnErrors()), randomId()];
+    const { on, epoch, signedOut } = await this.#check([]);
+    if (signedOut) return;
+    try {
+      await this.#database.transact({ durability: "relaxed", waits, on }, async ({ meta, queue }) => {
+        meta.put(own, "epoch");
+        await endEpoch(queue, epoch);
+      });
+      this.#epoch = own;
+    } catch (error) {
+      if ((await this.#check([])).epoch === epoch) throw error;
+      await this.acquire();
+    }
   }
 
   async write({ replace, records: added, dequeue }: Change): Promise<boolean> {
-    const known = this.#position;
-    if (!known) return false;
-    const snapshot = replace ? randomId() : known.snapshot;
+    const [known, own] = [this.#position, this.#epoch];
+    if (!known || !own) return false;
+    const waits = !(await this.#database.abortsOnErrors());
+    const { on, epoch, keys } = await this.#check(dequeue);
+    const [snapshot, dequeued] = [replace ? randomId() : known.snapshot, dequeue.length ? randomId() : known.dequeued];
     // The latest records can be loaded again after a power failure, but outcomes and removals of data must last.
     const durability = replace || dequeue.length ? "strict" : "relaxed";
-    const record = await this.#transact("readwrite", durability, async ({ meta, records, queue }) => {
-      if (!this.#epoch || (await result(meta.get("epoch"))) !== this.#epoch) return undefined;
+    const work = async ({ meta, records, queue }: Tables) => {
       if (replace) records.clear();
       if (replace) meta.put(snapshot, "snapshot");
+      if (dequeue.length) meta.put(dequeued, "dequeued");
       added.forEach((bytes, at) => records.add(bytes, known.record + 1 + at));
-      const keys = await Promise.all(dequeue.map((id) => result(queue.index("id").getKey(id))));
-      for (const key of keys) if (key !== undefined) queue.delete(key);
-      return known.record + added.length;
+      for (const key of keys) queue.delete(key);
+      await guard(queue, own);
+      return true;
+    };
+    const isWritten = epoch === own && await this.#database.transact({ durability, waits, on }, work).catch(async (error) => {
+      if ((await this.#check([])).epoch === own) throw error;
+      return false;
     });
-    if (record === undefined) this.#epoch = undefined;
-    else this.#position = { ...known, snapshot, record };
-    return record !== undefined;
+    if (isWritten) this.#position = { ...known, snapshot, dequeued, record: known.record + added.length };
+    else this.#epoch = undefined;
+    return isWritten;
+  }
+
+  /** A browser that refuses every write on a full quota still allows a transaction that only deletes. */
+  async remove(ids: readonly string[]): Promise<void> {
+    const { on, keys } = await this.#check(ids);
+    await this.#database.transact({ durability: "strict", tables: ["queue"], on }, async ({ queue }) => {
+      for (const key of keys) queue.delete(key);
+    });
+  }
+
+  /** The database stays, with ids that stop the other tabs. Deleting it would wait for those that are frozen. */
+  async erase(ifUnchanged: boolean): Promise<boolean> {
+    const known = this.#position;
+    const clear = async (tables: Tables) => {
+      const { meta, records, queue } = tables;
+      const unread = result(queue.count(IDBKeyRange.lowerBound(known?.entry ?? 0, true)));
+      const [{ store, epoch, dequeued, signedOut }, count] = await Promise.all([this.#meta(tables), unread]);
+      if (signedOut) return true;
+      if (ifUnchanged && (count > 0 || dequeued !== known?.dequeued)) return false;
+      records.clear();
+      meta.clear();
+      meta.put(randomId(), "store");
+      meta.put(Date.now(), "signedOut");
+      endStore(queue, store);
+      await endEpoch(queue, epoch);
+      return true;
+    };
+    return this.#database.transact({ durability: "strict", waits: true }, clear);
   }
 
   async close(): Promise<void> {
-    this.#database?.close();
-    this.#database = undefined;
+    this.#database.close();
   }
 
-  /** Runs `work` in a transaction, and resolves when that is committed. */
-  async #transact<T>(mode: IDBTransactionMode, durability: IDBTransactionDurability, work: (tables: Tables) => Promise<T>) {
-    const transaction = await this.#begin(mode, durability);
-    const abort = () => {
-      try {
-        transaction.abort();
-      } catch {
-        // It is already committing, or has ended.
-      }
-    };
-    const ended = new Promise<void>((resolve, reject) => {
-      transaction.oncomplete = () => resolve();
-      transaction.onabort = () => reject(transaction.error ?? new Error("IndexedDB has aborted a transaction"));
+  async #meta({ meta, queue }: Tables): Promise<Meta> {
+    const known = this.#position?.store;
+    const values = ["store", "epoch", "snapshot", "dequeued", "signedOut"].map((key) => result(meta.get(key)));
+    const [isEnded, store, epoch, snapshot, dequeued, time] = await Promise.all([known && hasEnded(queue, known), ...values]);
+    const signedOut = isEnded === true || (store !== known && this.#openedAt < time && time <= Date.now());
+    return { store, epoch: epoch ?? `start of ${store}`, snapshot, dequeued, signedOut };
+  }
+
+  /** Reads what a write needs to know: the state, and the keys of the entries `ids`. */
+  async #check(ids: readonly string[]): Promise<Meta & { keys: IDBValidKey[]; on: IDBDatabase }> {
+    const start = Date.now();
+    const [meta, on, ...keys] = await this.#database.transact({ tables: ["meta", "queue"] }, (tables) => {
+      const found = ids.map((id) => result(tables.queue.index("id").getKey(id)));
+      return Promise.all([this.#meta(tables), tables.meta.transaction.db, ...found]);
     });
-    const timer = setTimeout(abort, TIMEOUT_MS);
-    const working = work(Object.fromEntries(TABLES.map((name) => [name, transaction.objectStore(name)])) as Tables);
-    working.catch(abort);
-    try {
-      return (await Promise.all([working, ended]))[0];
-    } catch (error) {
-      await this.close(); // Some browsers lose a connection without saying so.
-      throw transaction.error ?? error;
-    } finally {
-      clearTimeout(timer);
-    }
+    return Date.now() - start > CHECK_VALID_MS ? this.#check(ids) : { ...meta, on, keys: keys.filter((key) => key !== undefined) };
   }
-
-  async #begin(mode: IDBTransactionMode, durability: IDBTransactionDurability): Promise<IDBTransaction> {
-    try {
-      if (this.#database) return this.#database.transaction([...TABLES], mode, { durability });
-    } catch {
-      // The browser has closed the connection.
-    }
-    this.#database = await connect(this.sharedAs);
-    return this.#database.transaction([...TABLES], mode, { durability });
-  }
-}
-
-function connect(name: string): Promise<IDBDatabase> {
-  return new Promise((resolve, reject) => {
-    const request = indexedDB.open(name, VERSION);
-    const timer = setTimeout(() => {
-      request.onsuccess = () => request.result.close();
-      reject(new Error(`IndexedDB has not opened ${name} within ${TIMEOUT_MS / 1000} s`));
-    }, TIMEOUT_MS);
-    request.onupgradeneeded = () => {
-      request.result.createObjectStore("meta").put(randomId(), "store");
-      request.result.createObjectStore("records");
-      request.result.createObjectStore("queue", { autoIncrement: true }).createIndex("id", "id", { unique: true });
-    };
-    request.onsuccess = () => {
-      clearTimeout(timer);
-      request.result.onversionchange = () => request.result.close();
-      resolve(request.result);
-    };
-    request.onerror = () => {
-      clearTimeout(timer);
-      if (request.error?.name !== "VersionError") return reject(request.error);
-      const hint = "reload the page, or upgrade the annalsdb-replica package";
-      reject(new AnnalsError("incorrect", "FORMAT_UNSUPPORTED", `a later release has written the store ${name}`, { hint }));
-    };
-  });
 }
 
 /** Returns the values whose keys are greater than `key`, and the greatest key. */
@@ -158,15 +171,4 @@ async function after(table: IDBObjectStore, key = 0) {
   const range = IDBKeyRange.lowerBound(key, true);
   const [values, cursor] = await Promise.all([result(table.getAll(range)), result(table.openKeyCursor(range, "prev"))]);
   return { values, last: (cursor?.key as number | undefined) ?? key };
-}
-
-function result<T>(request: IDBRequest<T>): Promise<T> {
-  return new Promise((resolve, reject) => {
-    request.onsuccess = () => resolve(request.result);
-    request.onerror = () => reject(request.error);
-  });
-}
-
-function randomId(): string {
-  return crypto.getRandomValues(new Uint32Array(3)).join("-");
 }

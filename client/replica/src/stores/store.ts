@@ -2,17 +2,19 @@
 
 /** A place for the data of replicas. */
 export interface Store {
-  /** Opens or creates the part with this name, which identifies a database and a user. */
+  /** Opens or creates the part with this name, which identifies a database, a user and an organization. */
   open(name: string): Promise<OpenStore>;
 }
 
 /**
- * The records and the queue of one replica. Its methods are called one at a time. Each is atomic, and a change is durable
- * when its promise resolves.
+ * The records and the queue of one replica. Its methods are called one at a time, unless it has `appendsAnytime`. Each is
+ * atomic, and a change is durable when its promise resolves.
  */
 export interface OpenStore {
   /** If several tabs can open it at once, the name of their lock and their channel. */
   readonly sharedAs?: string;
+  /** If true, `append` is also called while other calls are running. The entries are stored in the order of the calls. */
+  readonly appendsAnytime?: boolean;
   /** Returns everything if `whole` is true. Otherwise it may omit what this object has read, and records that it wrote. */
   read(whole: boolean): Promise<Contents>;
   /** Adds transactions to the end of the queue. */
@@ -21,6 +23,14 @@ export interface OpenStore {
   acquire(): Promise<void>;
   /** Writes records. Returns false, and changes nothing, if the epoch of this object has ended. */
   write(change: Change): Promise<boolean>;
+  /** Removes entries, also without an epoch and without free space. The default is a `write` without records. */
+  remove?(ids: readonly string[]): Promise<void>;
+  /**
+   * Removes everything for a sign-out. Other objects that have the store open can no longer write, and read `signedOut`.
+   * With `ifUnchanged`, it returns false and changes nothing if another object has changed the queue since the latest
+   * read. Only a shared store needs this method: the default is a `write` that removes all records and entries.
+   */
+  erase?(ifUnchanged: boolean): Promise<boolean>;
   close(): Promise<void>;
 }
 
@@ -50,4 +60,6 @@ export interface Contents {
   fenced?: boolean;
   /** Whether someone else has deleted the store since the previous read. The contents are then whole. */
   erased?: boolean;
+  /** Whether another object has called `erase` since this one was opened. The contents are then empty. */
+  signedOut?: boolean;
 }

@@ -1,0 +1,14 @@
+/** The errors of stores. */
+import { AnnalsError } from "annalsdb/browser";
+
+/** Translates the failure of a store. */
+export function storageError(cause: unknown): AnnalsError {
+  if (cause instanceof AnnalsError) return cause;
+  const { name, code, message } = Object(cause);
+  const isFull = name === "QuotaExceededError" || code === "ENOSPC" || code === "EDQUOT";
+  const hint = "free some space, or hold fewer scopes";
+  const error = isFull
+    ? new AnnalsError("busy", "DISK_FULL", "the store of the replica is full", { hint })
+    : new AnnalsError("unavailable", "STORAGE", `the store of the replica failed: ${message || name || cause}`);
+  return Object.assign(error, { cause });
+}
