@@ -273,6 +273,7 @@ impl TransactStream {
             incarnation: Vec::new().into(),
             omit_datoms: !self.options.datoms,
             answer_bytes: MESSAGE_BYTES as u32,
+            ..Default::default()
         };
         v1::TransactStreamRequest { request: Some(Message::Start(start)) }
     }

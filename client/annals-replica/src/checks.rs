@@ -4,7 +4,7 @@
 //! A replacement is checked by `[:db/cas e a base value]`. That cannot retract, so a retraction is checked by the pair
 //! `[:db/retract e a] [:db/retract e a base]`: the writer rejects the retraction of two different values.
 
-use annals_db::{Cardinality, Datom, Db, Keyword, TxBody, Value};
+use annals_db::{AttrId, Cardinality, Datom, Db, EntityId, Keyword, TxBody, Value};
 use annals_edn::{Code, Error};
 use annals_wire::db::value_to_wire;
 use annals_wire::v1::value::Kind;
@@ -55,14 +55,22 @@ pub(crate) fn of_prediction(db: &Db, body: &TxBody, ids: &Ids) -> Vec<wire::Valu
     body.datoms.chunk_by(|x, y| (x.e, x.a) == (y.e, y.a)).filter_map(check).flatten().collect()
 }
 
+/// The entity and the attribute that the form `check` is about.
+pub(crate) fn field(db: &Db, check: &wire::Value) -> Option<(EntityId, AttrId)> {
+    let [_, e, wire::Value { kind: Some(Kind::KeywordValue(attribute)) }, ..] = forms::items(check) else {
+        return None;
+    };
+    Some((forms::entity_of(e)?, db.schema().attribute_of(&Keyword::new(attribute.as_str()))?.id))
+}
+
 /// The conflict that makes the form `check` fail on `db`, if there is one.
 pub(crate) fn conflict(db: &Db, check: &wire::Value) -> Option<Conflict> {
-    let [_, e, wire::Value { kind: Some(Kind::KeywordValue(attribute)) }, base, value @ ..] =
+    let [_, _, wire::Value { kind: Some(Kind::KeywordValue(attribute)) }, base, value @ ..] =
         forms::items(check)
     else {
         return None;
     };
-    let (e, a) = (forms::entity_of(e)?, db.schema().attribute_of(&Keyword::new(attribute.as_str()))?.id);
+    let (e, a) = field(db, check)?;
     let theirs = db.values(e, a).ok()?.pop().map(|(value, _)| value_to_wire(value.as_ref()));
     let (base, value) = (Some(base).filter(|base| **base != nil()), value.first());
     // A check can have a reference as a number, and a tuple as a vector.

@@ -13,7 +13,7 @@ mod schema;
 
 use std::collections::BTreeMap;
 
-use annals_db::{Column, Datom, Db, ValueRef};
+use annals_db::{Column, Datom, Db, EntityId, ValueRef};
 use annals_edn::{Code, Error};
 use annals_wire::db::column_in_format;
 use annals_wire::{Message, v1 as wire};
@@ -21,7 +21,8 @@ use bytes::Bytes;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Result;
-use crate::v1::{FORMAT, ROW_FORMAT, Record, ScopeChange};
+use crate::lineage::{counter_of, point_of};
+use crate::v1::{FORMAT, Lineage, ROW_FORMAT, Record, ScopeChange};
 use edits::Edits;
 use facts::Facts;
 pub(crate) use facts::SCRATCH_COUNTER;
@@ -36,6 +37,7 @@ pub(crate) struct Confirmed {
     holders: FxHashMap<u64, u32>,
     /// The basis, unless there is no data.
     pub(crate) advance: Option<wire::LiveAdvance>,
+    pub(crate) lineage: Lineage,
 }
 
 /// The state of one scope.
@@ -55,6 +57,26 @@ pub(crate) fn schema_scope() -> Bytes {
 }
 
 impl Confirmed {
+    /// No data.
+    pub(crate) fn new(advance: Option<wire::LiveAdvance>, era: u32) -> Confirmed {
+        Confirmed { advance, lineage: Lineage { era, checkpoints: Vec::new() }, ..Confirmed::default() }
+    }
+
+    /// The point of the basis, unless there is no data.
+    pub(crate) fn point(&self) -> Option<wire::HistoryPoint> {
+        self.advance.as_ref().map(point_of)
+    }
+
+    /// Whether the server compares histories, which earlier releases do not.
+    pub(crate) fn is_compared(&self) -> bool {
+        self.advance.as_ref().is_some_and(|advance| !advance.fingerprint.is_empty())
+    }
+
+    /// The encoded error of the schema's scope. While there is one, the other scopes may lack facts.
+    pub(crate) fn schema_error(&self) -> Option<&Bytes> {
+        self.scopes.get(&schema_scope()).map(|scope| &scope.error).filter(|error| !error.is_empty())
+    }
+
     pub(crate) fn db(&self) -> &Db {
         self.facts.db()
     }
@@ -74,7 +96,7 @@ impl Confirmed {
     /// If the record is corrupt. The state must then be discarded.
     pub(crate) fn apply(&mut self, record: &Record) -> Result<Option<Vec<Datom>>> {
         if record.is_snapshot {
-            *self = Confirmed::default();
+            *self = Confirmed { lineage: record.lineage.clone().unwrap_or_default(), ..Confirmed::default() };
         }
         let mut edits = Edits::for_record(record);
         for key in &record.dropped {
@@ -92,8 +114,13 @@ impl Confirmed {
             state.apply(change, &mut self.holders, &mut edits)?;
         }
         self.advance.clone_from(&record.advance);
+        if let Some(advance) = &record.advance {
+            let counters = edits.facts.iter().filter_map(|edit| counter_of(EntityId(edit.e)));
+            self.lineage.note(advance, counters.max().unwrap_or(0));
+        }
         let schema_on_read = record.advance.as_ref().is_some_and(|advance| advance.schema_on_read);
-        let changed = self.facts.apply(edits, &|e| self.holders.contains_key(&e), schema_on_read)?;
+        let is_held = |e| self.holders.contains_key(&e);
+        let changed = self.facts.apply(edits, &is_held, schema_on_read, record.former_idents.as_ref())?;
         if self.holders.capacity() > 4 * self.holders.len() {
             self.holders.shrink_to_fit();
         }
@@ -128,7 +155,9 @@ impl Confirmed {
         };
         let (changes, advance) =
             (self.scopes.iter().map(change).collect::<Result<_>>()?, self.advance.clone());
-        Ok(Record { format: FORMAT, is_snapshot: true, changes, advance, ..Default::default() })
+        let (lineage, former_idents) = (Some(self.lineage.clone()), Some(self.facts.former_idents.clone()));
+        let snapshot = Record { format: FORMAT, is_snapshot: true, ..Default::default() };
+        Ok(Record { changes, advance, lineage, former_idents, ..snapshot })
     }
 
     fn chunk(&self, members: &FxHashSet<u64>) -> Result<wire::Chunk> {
@@ -151,6 +180,10 @@ impl Confirmed {
 }
 
 impl Scope {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
     #[inline(never)]
     fn apply(
         &mut self,

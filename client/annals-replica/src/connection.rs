@@ -1,27 +1,45 @@
 //! One live stream: which scopes and transactions it has been sent, and the update that it is receiving.
 //!
-//! Whatever an earlier stream may have sent must be in the first request of the next, or an update could show its effect
-//! without its outcome. A transaction is therefore sent only if it could also be sent after a restart: it is among the
-//! first 256 entries and 4 MiB of the store's queue, and the outcomes that it depends on are durable, as are those of the
-//! earlier transactions that were rejected without being sent.
+//! Whatever an earlier stream may have sent must be in the request that subscribes on the next, or an update could show its
+//! effect without its outcome. A transaction is therefore sent only if it could also be sent after a restart: it is among
+//! the first 256 entries and 128 KiB of the store's queue, and the outcomes that it depends on are durable, as are those
+//! of the earlier transactions that were rejected without being sent. If the store keeps failing, only the last rule
+//! applies, so that the queue can drain.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+mod scopes;
 
-use annals_db::Db;
+use std::collections::{BTreeSet, HashSet};
+
 use annals_edn::{Code, Error};
 use annals_wire::v1::live_outcome::Outcome;
 use annals_wire::{Message, encode_error, v1 as wire};
 use bytes::Bytes;
 
+use self::scopes::Scopes;
+pub(crate) use self::scopes::is_retried;
 use crate::confirmed::Confirmed;
 use crate::journal::Journal;
-use crate::queue::{Entry, Queue};
-use crate::v1::{FORMAT, ROW_FORMAT, Record, ScopeChange};
+use crate::queue::{Entry, Queue, deleted};
+use crate::v1::{FORMAT, ROW_FORMAT, Record};
 use crate::{Result, drafts, forms};
 
-/// The maximum number of transactions in flight, and their size. A single one may be larger.
+/// The maximum number of transactions in flight, and their size. A single one may be larger. On a new stream, no scope
+/// is updated until that much has been uploaded.
 const WINDOW: usize = 256;
-const WINDOW_BYTES: usize = 4 << 20;
+const WINDOW_BYTES: usize = 128 << 10;
+/// The interval of requests during a long update, behind which the server's pings wait.
+const KEEPALIVE_MS: u64 = 10_000;
+
+/// What is not known about the database of the name. Later variants include the earlier ones.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Doubt {
+    #[default]
+    None,
+    /// The database was not found, so its name may have another incarnation now.
+    Incarnation,
+    /// The database does not have the history of the confirmed data.
+    History,
+}
 
 /// The state of one stream.
 #[derive(Default)]
@@ -30,14 +48,15 @@ pub(crate) struct Connection {
     incarnation: Bytes,
     /// Whether an update has confirmed the incarnation.
     has_advanced: bool,
-    /// It only finds out which incarnation the name has now.
-    pub(crate) is_probe: bool,
-    subscriptions: BTreeMap<Bytes, u64>,
-    scopes: HashMap<u64, Bytes>,
-    last_id: u64,
+    /// With a doubt, the stream is a *probe*, which only finds out the current state of the database.
+    pub(crate) doubt: Doubt,
+    scopes: Scopes,
     /// The transactions in flight.
     sent: HashSet<u128>,
+    fragments: Vec<u8>,
     update: Record,
+    /// The time of the latest complete update or keepalive request.
+    alive_ms: i64,
 }
 
 impl Connection {
@@ -46,25 +65,33 @@ impl Connection {
         name: &str,
         confirmed: &Confirmed,
         queue: &Queue,
-        is_probe: bool,
+        doubt: Doubt,
+        now_ms: i64,
     ) -> (Connection, wire::LiveOpen) {
         let known = [confirmed.incarnation()]
             .into_iter()
             .chain(queue.entries.iter().map(|entry| entry.stored.incarnation.clone()));
+        let is_probe = doubt != Doubt::None;
         let incarnation = known.filter(|_| !is_probe).find(|known| !known.is_empty()).unwrap_or_default();
         let level = match is_probe {
             true => wire::read_level::Level::Linearizable(wire::LinearizableRead {}),
             false => wire::read_level::Level::AtLeastT(confirmed.basis()),
         };
-        let read_level = Some(wire::ReadLevel { level: Some(level) });
         let database = wire::DatabaseValue {
             name: name.to_owned(),
             incarnation: incarnation.clone(),
-            read_level,
+            read_level: Some(wire::ReadLevel { level: Some(level) }),
             ..Default::default()
         };
-        let open = wire::LiveOpen { database: Some(database), min_interval_ms: 0, row_format: ROW_FORMAT };
-        (Connection { incarnation, is_probe, ..Connection::default() }, open)
+        let open = wire::LiveOpen {
+            database: Some(database),
+            min_interval_ms: 0,
+            row_format: ROW_FORMAT,
+            for_replica: true,
+            seen: confirmed.point().filter(|_| doubt != Doubt::History),
+            fragments: true,
+        };
+        (Connection { incarnation, doubt, alive_ms: now_ms, ..Connection::default() }, open)
     }
 
     /// Subscribes to the scopes in `held` that it does not have, and unsubscribes from all others.
@@ -72,31 +99,13 @@ impl Connection {
         &mut self,
         held: &BTreeSet<Bytes>,
         confirmed: &Confirmed,
+        now_ms: i64,
         request: &mut wire::LiveRequest,
     ) {
-        let dropped: Vec<Bytes> =
-            self.subscriptions.keys().filter(|key| !held.contains(*key)).cloned().collect();
-        dropped.iter().for_each(|key| self.unsubscribe(key, request));
-        for key in held.iter().filter(|_| !self.is_probe) {
-            let (false, Ok(scope)) =
-                (self.subscriptions.contains_key(key), wire::LiveScope::decode(key.clone()))
-            else {
-                continue;
-            };
-            self.last_id += 1;
-            self.subscriptions.insert(key.clone(), self.last_id);
-            self.scopes.insert(self.last_id, key.clone());
-            let resume_token = confirmed.scopes.get(key).map(|scope| scope.token.clone()).unwrap_or_default();
-            let subject = Some(wire::subscription::Subject::Scope(scope));
-            request.subscribe.push(wire::Subscription { id: self.last_id, subject, resume_token });
+        if self.doubt == Doubt::None {
+            self.update.changes.retain(|change| held.contains(&change.scope));
+            self.scopes.hold(held, confirmed, now_ms, request);
         }
-    }
-
-    fn unsubscribe(&mut self, key: &Bytes, request: &mut wire::LiveRequest) {
-        let Some(id) = self.subscriptions.remove(key) else { return };
-        self.scopes.remove(&id);
-        self.update.changes.retain(|change| change.scope != key);
-        request.unsubscribe.push(id);
     }
 
     /// Adds the transactions that can be sent now. Returns the outcome of the first one if it can never be.
@@ -104,13 +113,15 @@ impl Connection {
         &mut self,
         queue: &Queue,
         journal: &Journal,
-        confirmed: &Db,
+        confirmed: &Confirmed,
         request: &mut wire::LiveRequest,
     ) -> Option<wire::LiveOutcome> {
-        let undurable: BTreeSet<u128> = journal.undurable().collect();
-        let room = WINDOW.saturating_sub(undurable.len());
-        let mut bytes = journal.undurable_bytes();
-        for (at, entry) in queue.entries.iter().take(room).enumerate().filter(|_| !self.is_probe) {
+        let (undurable, mut bytes): (BTreeSet<u128>, _) = match journal.is_failing() {
+            true => Default::default(),
+            false => (journal.undurable().collect(), journal.undurable_bytes()),
+        };
+        let room = if self.doubt == Doubt::None { WINDOW.saturating_sub(undurable.len()) } else { 0 };
+        for (at, entry) in queue.entries.iter().take(room).enumerate() {
             bytes += entry.bytes;
             if self.sent.contains(&entry.id) {
                 continue;
@@ -118,12 +129,15 @@ impl Connection {
             let must_wait =
                 |tx: &u128| undurable.contains(tx) || (queue.outcome(*tx).is_none() && queue.contains(*tx));
             let is_undecided = !self.has_advanced
+                && !confirmed.is_compared()
                 && !entry.stored.incarnation.is_empty()
                 && entry.stored.incarnation != self.incarnation;
+            let is_first = at == 0 && undurable.is_empty();
             if !entry.is_stored
                 || !entry.is_readable()
                 || is_undecided
                 || entry.dependencies.iter().any(must_wait)
+                || (at > 0 && bytes > WINDOW_BYTES)
             {
                 break;
             }
@@ -135,9 +149,8 @@ impl Connection {
                         .then(|| wire::LiveOutcome { tx_id: entry.stored.tx_id.clone(), outcome });
                 }
             };
-            let is_first = at == 0 && undurable.is_empty();
-            if (!is_first && bytes > WINDOW_BYTES) || journal.unsent.is_some_and(|tx| undurable.contains(&tx))
-            {
+            let follows_unsent = journal.unsent.is_some_and(|tx| journal.undurable().any(|id| id == tx));
+            if (!is_first && bytes > WINDOW_BYTES) || follows_unsent {
                 break;
             }
             self.sent.insert(entry.id);
@@ -146,39 +159,74 @@ impl Connection {
         None
     }
 
-    fn transaction(&self, entry: &Entry, queue: &Queue, confirmed: &Db) -> Result<wire::LiveTransaction> {
-        let is_elsewhere = |tx: &u128| match queue.outcome(*tx).and_then(|it| it.outcome.as_ref()) {
-            Some(Outcome::Committed(report)) => {
-                !self.incarnation.is_empty() && report.incarnation != self.incarnation
-            }
-            _ => false,
-        };
-        if !entry.belongs_to(&self.incarnation) || entry.dependencies.iter().any(is_elsewhere) {
-            return Err(Error::new(
-                Code::DbNotFound,
-                "the transaction was made for a database that has been deleted",
-            )
-            .hint("the database was recreated; apply the change again if it is still wanted"));
+    fn transaction(
+        &self,
+        entry: &Entry,
+        queue: &Queue,
+        confirmed: &Confirmed,
+    ) -> Result<wire::LiveTransaction> {
+        let is_other = |incarnation: &Bytes| !self.incarnation.is_empty() && *incarnation != self.incarnation;
+        let is_elsewhere = !entry.belongs_to(&self.incarnation)
+            || queue.commits_for(entry).any(|(_, report)| is_other(&report.incarnation));
+        // An earlier release has made it, on data that was at most as new as the stored data.
+        let is_unmarked = entry.stored.made_on.is_empty() && !entry.stored.incarnation.is_empty();
+        if is_elsewhere && (is_unmarked || !confirmed.is_compared()) {
+            return Err(deleted());
         }
-        entry.stored.draft.iter().try_for_each(|expected| drafts::verify(expected, confirmed))?;
+        if is_unmarked && entry.stored.era != confirmed.lineage.era {
+            return Err(Error::new(
+                Code::Diverged,
+                "the transaction was made on data that the server has lost",
+            )
+            .hint(
+                "the database was restored to an earlier state; apply the change again if it is still wanted",
+            ));
+        }
+        entry.stored.draft.iter().try_for_each(|expected| drafts::verify(expected, confirmed.db()))?;
         let data = Some(forms::data(entry.resolved(|tx, name| queue.committed_id(tx, name))?));
+        let made_on = queue.points_for(entry, &self.incarnation);
         // Another tab or an earlier run may have sent it, and a rejection must stand even if it is never stored.
-        Ok(wire::LiveTransaction { tx_id: entry.stored.tx_id.clone(), data, resent: true })
+        Ok(wire::LiveTransaction { tx_id: entry.stored.tx_id.clone(), data, resent: true, made_on })
     }
 
     /// Adds a response, and returns the update that it completes.
-    pub(crate) fn receive(&mut self, response: wire::LiveResponse) -> Option<Record> {
-        let wire::LiveResponse { changes, outcomes, advance, .. } = response;
-        let of_scope = |change: wire::LiveChange| {
-            let scope = self.scopes.get(&change.id)?.clone();
-            Some(ScopeChange { scope, change: Some(wire::LiveChange { id: 0, ..change }) })
-        };
-        self.update.changes.extend(changes.into_iter().filter_map(of_scope));
+    ///
+    /// # Errors
+    /// If its fragments are corrupt.
+    pub(crate) fn receive(
+        &mut self,
+        mut response: wire::LiveResponse,
+        now_ms: i64,
+    ) -> Result<Option<Record>> {
+        if !response.fragment.is_empty() {
+            self.fragments.extend_from_slice(&response.fragment);
+            return Ok(None);
+        }
+        let corrupt = |error| Error::new(Code::DataLoss, format!("a response is corrupt: {error}"));
+        response.merge(Bytes::from(std::mem::take(&mut self.fragments))).map_err(corrupt)?;
+        let wire::LiveResponse { changes, outcomes, advance, former_idents, .. } = response;
+        self.update
+            .changes
+            .extend(changes.into_iter().filter_map(|change| self.scopes.receive(change, now_ms)));
         self.update.outcomes.extend(outcomes);
-        (self.incarnation, self.has_advanced) = (advance.as_ref()?.incarnation.clone(), true);
+        self.update.former_idents = former_idents.or(self.update.former_idents.take());
+        let Some(advance) = advance else { return Ok(None) };
+        self.alive_ms = now_ms;
+        // The server has yet to read the subscriptions, so the stored scopes are not at this basis.
+        if self.scopes.are_awaited() {
+            return Ok(None);
+        }
+        (self.incarnation, self.has_advanced) = (advance.incarnation.clone(), true);
         for id in self.update.outcomes.iter().filter_map(|outcome| forms::tx_id(&outcome.tx_id).ok()) {
             self.sent.remove(&id);
         }
-        Some(Record { format: FORMAT, advance, ..std::mem::take(&mut self.update) })
+        Ok(Some(Record { format: FORMAT, advance: Some(advance), ..std::mem::take(&mut self.update) }))
+    }
+
+    /// Whether a request is due, to show the server that an incomplete update is still being read.
+    pub(crate) fn needs_keepalive(&mut self, now_ms: i64) -> bool {
+        let is_due = now_ms.abs_diff(self.alive_ms) > KEEPALIVE_MS;
+        self.alive_ms = if is_due { now_ms } else { self.alive_ms };
+        is_due
     }
 }

@@ -19,6 +19,11 @@ const TEMPID_TAG: &str = "annals/tempid";
 /// # Errors
 /// If `data` is malformed whatever the database holds.
 pub(crate) fn parse(data: Option<TransactionData>) -> Result<Vec<Value>> {
+    parse_with_prefix(data, "annals/")
+}
+
+/// As [`parse`], where the tempids that it adds start with `prefix`.
+pub(crate) fn parse_with_prefix(data: Option<TransactionData>, prefix: &str) -> Result<Vec<Value>> {
     let not_forms =
         || Error::new(Code::NotTransactionData, "transaction data must be a vector of maps and vectors");
     let mut forms = match data.and_then(|data| data.data).ok_or_else(not_forms)? {
@@ -29,7 +34,7 @@ pub(crate) fn parse(data: Option<TransactionData>) -> Result<Vec<Value>> {
         Data::Forms(list) => list.values,
         Data::Transaction(_) => return Err(not_forms()),
     };
-    let mut unnamed = 0;
+    let mut unnamed = (1..).map(|number: u64| string(format!("{prefix}{number}")));
     for (at, form) in forms.iter_mut().enumerate() {
         requested(form).map_err(|error| error.with("form", at))?;
         match &mut form.kind {
@@ -52,7 +57,7 @@ pub(crate) fn parse(data: Option<TransactionData>) -> Result<Vec<Value>> {
 }
 
 /// Gives a tempid to `map` and the maps within it, so that the outcome reports their ids.
-fn name_entities(map: &mut ValueMap, unnamed: &mut usize) {
+fn name_entities(map: &mut ValueMap, unnamed: &mut dyn Iterator<Item = Value>) {
     let keys: Vec<String> = map.keys.iter().map(name).collect();
     // The values of these are maps of tempids, and not entities.
     if keys.iter().any(|key| key == "db/force-partition" || key == "db/match-partition") {
@@ -73,9 +78,8 @@ fn name_entities(map: &mut ValueMap, unnamed: &mut usize) {
         }
     }
     if !keys.is_empty() && !keys.iter().any(|key| key == "db/id") {
-        *unnamed += 1;
         map.keys.push(keyword("db/id"));
-        map.values.push(string(format!("annals/{unnamed}")));
+        map.values.extend(unnamed.next());
     }
 }
 

@@ -12,8 +12,9 @@ use crate::v1::Alias;
 
 /// The counter of the first provisional id. No real id has such a counter.
 const FIRST_COUNTER: u64 = 1 << 41;
-/// The counters of each generation.
-const GENERATION_COUNTERS: u64 = 1 << 32;
+/// The number of generations, and the distance between their first counters.
+const GENERATIONS: u32 = 1 << 17;
+const GENERATION_COUNTERS: u64 = 1 << 22;
 /// Stands for the transaction of the tempids in drafts.
 pub(crate) const DRAFTS: u128 = 0;
 
@@ -41,7 +42,7 @@ pub(crate) struct Name {
 
 impl Ids {
     pub(crate) fn new(generation: u32) -> Ids {
-        Ids { offset: u64::from(generation % 256) * GENERATION_COUNTERS, ..Ids::default() }
+        Ids { offset: u64::from(generation % GENERATIONS) * GENERATION_COUNTERS, ..Ids::default() }
     }
 
     /// The provisional id of a tempid that creates an entity in `partition`.
@@ -69,6 +70,14 @@ impl Ids {
         name.is_committed = is_committed;
         if std::mem::replace(&mut name.current, current) != current {
             self.aliases.push(Alias { provisional: name.provisional.0, entity: current.0 });
+        }
+    }
+
+    /// Forgets the committed ids, which may name other entities in the server's new history.
+    pub(crate) fn forget_commits(&mut self) {
+        for name in self.names.iter_mut().filter(|name| name.is_committed) {
+            (name.current, name.is_committed) = (name.provisional, false);
+            self.aliases.push(Alias { provisional: name.provisional.0, entity: name.provisional.0 });
         }
     }
 

@@ -5,9 +5,10 @@
 //! of the application, and performs the requests and writes that it returns. It runs natively and in WebAssembly.
 //!
 //! From lowest to highest, the layers are [`v1`] (the interface and the stored format), `forms` (transaction data),
-//! `confirmed` (what the server has sent), `history`, `queue` (pending transactions), `ids` (provisional ids),
-//! `prediction`, `checks` (conflicts), `drafts`, `local` (local subscriptions), `journal` (store writes), `connection` and
-//! `replica`. [`Follower`] shares `local`, and reads a published store instead of a server.
+//! `lineage` (the server's history), `confirmed` (what the server has sent), `history`, `queue` (pending transactions),
+//! `rejections`, `ids` (provisional ids), `prediction`, `checks` (conflicts), `resolution`, `drafts`, `local` (local
+//! subscriptions), `journal` (store writes), `connection` and `replica`.
+//! [`Follower`] shares `local`, and reads a published store instead of a server.
 
 mod checks;
 mod confirmed;
@@ -18,10 +19,13 @@ mod forms;
 mod history;
 mod ids;
 mod journal;
+mod lineage;
 mod local;
 mod prediction;
 mod queue;
+mod rejections;
 mod replica;
+mod resolution;
 pub mod v1;
 
 pub use drafts::DRAFT_SCHEMA;

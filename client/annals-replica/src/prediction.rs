@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use annals_db::{Actor, Context, Datom, Db, EntityId, Limits, Partition, TxBody, Value, transact_as};
-use annals_edn::{Code, Error};
+use annals_edn::{Code, Edn, Error};
 use annals_query::Datalog;
 use annals_wire::db::tx_data;
 use annals_wire::v1 as wire;
@@ -48,21 +48,23 @@ impl Predictor {
         now: i64,
         name: impl Fn(&Arc<str>) -> (u128, Arc<str>),
     ) -> Result<Arc<TxBody>> {
-        let context = Context {
-            now,
-            limits: Limits::default(),
-            functions: &self.functions,
-            client_id: None,
-            request_hash: 0,
-        };
-        let body = transact_as(db, &tx_data(db, &forms::data(forms))?, &context, &self.actor, None)?;
+        let body = self.transact(db, &tx_data(db, &forms::data(forms))?, now)?;
         if body.excises() {
             return Err(Error::new(Code::Unsupported, "a replica does not predict excisions"));
         }
         let (mut body, mut renamed) = (Arc::unwrap_or_clone(body), FxHashMap::default());
+        // The local t is not the one that the server assigns, so its id may be that of another transaction.
+        let own = EntityId::of_tx(body.t);
+        body.datoms.retain(|datom| datom.e != own);
+        if body.datoms.iter().any(|datom| datom.v == Value::Ref(own))
+            || body.tempids.iter().any(|it| it.1 == own)
+        {
+            let (tx, tempid) = name(&"datomic.tx".into());
+            renamed.insert(own, self.ids.provisional(tx, &tempid, Partition::TX));
+        }
         for (tempid, e) in &mut body.tempids {
             let (tx, tempid) = name(tempid);
-            if is_new(db, *e) {
+            if is_new(db, *e) || *e == own {
                 *e = *renamed.entry(*e).or_insert_with(|| self.ids.provisional(tx, &tempid, e.partition()));
             }
             self.ids.resolve(tx, &tempid, *e, false);
@@ -72,6 +74,13 @@ impl Predictor {
             datom.v = renamed_in(&datom.v, &renamed);
         }
         Ok(Arc::new(body))
+    }
+
+    /// Evaluates `forms` on `db`, without provisional ids.
+    pub(crate) fn transact(&self, db: &Db, forms: &Edn, now: i64) -> Result<Arc<TxBody>> {
+        let (limits, functions) = (Limits::default(), &self.functions);
+        let context = Context { now, limits, functions, client_id: None, request_hash: 0 };
+        transact_as(db, forms, &context, &self.actor, None)
     }
 
     /// Replaces the provisional ids in `forms` by what a queue entry can keep.
@@ -101,7 +110,7 @@ impl Predictor {
 }
 
 /// Whether a transaction on `db` has created `e`.
-fn is_new(db: &Db, e: EntityId) -> bool {
+pub(crate) fn is_new(db: &Db, e: EntityId) -> bool {
     e.counter() >= db.next_counter() && !matches!(e.partition(), Partition::DB | Partition::TX)
 }
 
@@ -141,14 +150,23 @@ impl Prediction {
         queue: &Queue,
         predictor: &mut Predictor,
     ) -> Result<Arc<TxBody>> {
+        let forms = self.forms_of(entry, queue)?;
+        // The time in a UUIDv7 makes every replay alike.
+        predictor.evaluate(&self.db, forms, (entry.id >> 80) as i64, |tempid| (entry.id, tempid.clone()))
+    }
+
+    /// The forms of `entry`, with the ids that the entities of earlier transactions have here.
+    pub(crate) fn forms_of(&self, entry: &Entry, queue: &Queue) -> Result<Vec<wire::Value>> {
         let predicted = |tx: u128, name: &str| {
             let tempids = &self.bodies.get(&tx)?.tempids;
             tempids.iter().find(|(tempid, _)| **tempid == *name).map(|(_, e)| *e)
         };
-        let forms =
-            entry.resolved(|tx, name| queue.committed_id(tx, name).or_else(|| predicted(tx, name)))?;
-        // The time in a UUIDv7 makes every replay alike.
-        predictor.evaluate(&self.db, forms, (entry.id >> 80) as i64, |tempid| (entry.id, tempid.clone()))
+        entry.resolved(|tx, name| queue.committed_id(tx, name).or_else(|| predicted(tx, name)))
+    }
+
+    /// Whether the effects of `tx` are in it.
+    pub(crate) fn has(&self, tx: u128) -> bool {
+        self.bodies.contains_key(&tx)
     }
 
     /// Adds the result of [`Prediction::evaluate`].

@@ -10,6 +10,8 @@ use annals_wire::{Message, decode_error, encode_error, v1 as wire};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 
+use crate::confirmed::Confirmed;
+use crate::lineage::point_of_commit;
 use crate::v1::{FORMAT, QueueEntry};
 use crate::{Result, forms};
 
@@ -74,6 +76,14 @@ impl Entry {
         self.stored.incarnation.is_empty() || incarnation.is_empty() || self.stored.incarnation == incarnation
     }
 
+    /// Whether its entity ids are known to mean the same in `confirmed`. If not, only the server can tell.
+    pub(crate) fn fits(&self, confirmed: &Confirmed) -> bool {
+        let (stored, is_here) = (&self.stored, self.belongs_to(&confirmed.incarnation()));
+        stored.incarnation.is_empty()
+            || (is_here && stored.is_independent && self.dependencies.is_empty())
+            || (stored.era == confirmed.lineage.era && (is_here || !stored.made_on.is_empty()))
+    }
+
     pub(crate) fn forms(&self) -> &[Value] {
         self.stored.forms.as_ref().map_or(&[], |forms| &forms.values)
     }
@@ -100,9 +110,28 @@ impl Queue {
         self.entries.iter().rev().any(|entry| entry.id == id)
     }
 
-    /// The size of an entry, or 0 if there is none.
-    pub(crate) fn bytes_of(&self, id: u128) -> usize {
-        self.entries.iter().find(|entry| entry.id == id).map_or(0, |entry| entry.bytes)
+    pub(crate) fn get(&self, id: u128) -> Option<&Entry> {
+        self.entries.iter().find(|entry| entry.id == id)
+    }
+
+    /// The commits that `entry` depends on.
+    pub(crate) fn commits_for(
+        &self,
+        entry: &Entry,
+    ) -> impl Iterator<Item = (u128, &wire::TransactionReport)> {
+        entry.dependencies.iter().filter_map(|tx| match self.outcome(*tx)?.outcome.as_ref()? {
+            Outcome::Committed(report) => Some((*tx, report)),
+            Outcome::Rejected(_) => None,
+        })
+    }
+
+    /// The points that a history must have for the ids in `entry` to keep their meaning.
+    pub(crate) fn points_for(&self, entry: &Entry, incarnation: &[u8]) -> Vec<wire::HistoryPoint> {
+        let is_needed = !(entry.stored.is_independent && entry.belongs_to(incarnation));
+        // A report without tempids may have no instant.
+        let commits = self.commits_for(entry).filter(|(_, report)| !report.tempids.is_empty());
+        let commits = commits.map(|(tx, report)| point_of_commit(tx, report));
+        entry.stored.made_on.iter().filter(|_| is_needed).cloned().chain(commits).collect()
     }
 
     pub(crate) fn outcome(&self, id: u128) -> Option<&LiveOutcome> {
@@ -169,21 +198,27 @@ impl Queue {
 
     /// Keeps only the codes of the rejections, whose messages can quote values that must disappear.
     pub(crate) fn forget_reasons(&mut self) {
-        for outcome in self.outcomes.values_mut() {
-            if let Some(Outcome::Rejected(status)) = &mut outcome.outcome {
-                let code = decode_error(status.clone()).code();
-                *status = encode_error(&Error::new(
-                    code,
-                    "the transaction was rejected; the details have been erased",
-                ));
-            }
-        }
+        self.outcomes.values_mut().for_each(forget_reason);
     }
 
     /// The outcomes that are kept, oldest first.
     pub(crate) fn outcomes(&self) -> Vec<LiveOutcome> {
         self.settled.iter().map(|id| self.outcomes[id].clone()).collect()
     }
+}
+
+/// Keeps only the code of a rejection.
+pub(crate) fn forget_reason(outcome: &mut LiveOutcome) {
+    if let Some(Outcome::Rejected(status)) = &mut outcome.outcome {
+        let code = decode_error(status.clone()).code();
+        *status =
+            encode_error(&Error::new(code, "the transaction was rejected; the details have been erased"));
+    }
+}
+
+pub(crate) fn deleted() -> Error {
+    Error::new(Code::DbNotFound, "the transaction was made for a database that has been deleted")
+        .hint("the database was recreated, or restored to an earlier state; apply the change again if it is still wanted")
 }
 
 /// The tempids of a committed transaction; none for a rejected one.
@@ -196,5 +231,5 @@ pub(crate) fn never_created() -> Error {
         Code::NotAnEntity,
         "the transaction refers to an entity that an earlier transaction did not create",
     )
-    .hint("that transaction was rejected or withdrawn; create the entity again")
+    .hint("that transaction was rejected, withdrawn or lost in a restore; create the entity again")
 }

@@ -18,13 +18,14 @@ use annals_wire::{Message, encode_error, v1 as wire};
 use bytes::Bytes;
 
 use crate::confirmed::{Confirmed, schema_scope};
-use crate::connection::Connection;
+use crate::connection::{Connection, Doubt, is_retried};
 use crate::history::History;
 use crate::ids::Ids;
 use crate::journal::Journal;
 use crate::local::Pending;
 use crate::prediction::{Prediction, Predictor};
 use crate::queue::Queue;
+use crate::rejections::Rejections;
 use crate::v1::input::Input as Command;
 use crate::v1::{Input, Output, Report, ScopeStatus, Scopes, Settings, Status};
 use crate::{Result, forms};
@@ -37,6 +38,7 @@ pub struct Replica {
     history: History,
     journal: Journal,
     queue: Queue,
+    rejections: Rejections,
     predictor: Predictor,
     prediction: Prediction,
     views: Views,
@@ -53,8 +55,7 @@ struct Link {
     connection: Option<Connection>,
     /// The scopes to keep, once the driver has named them.
     held: Option<BTreeSet<Bytes>>,
-    /// Whether the database was not found, so that its name may have another incarnation now.
-    is_in_doubt: bool,
+    doubt: Doubt,
 }
 
 /// The work on one input.
@@ -78,7 +79,7 @@ impl Default for Replica {
     fn default() -> Replica {
         let confirmed = Confirmed::default();
         let prediction = Prediction::of(confirmed.db());
-        let (link, history, journal, queue, predictor, wanted, status, step) = Default::default();
+        let (link, history, journal, queue, rejections, predictor, wanted, status, step) = Default::default();
         let views = Views::new(&prediction.db);
         Replica {
             link,
@@ -86,6 +87,7 @@ impl Default for Replica {
             history,
             journal,
             queue,
+            rejections,
             predictor,
             prediction,
             views,
@@ -101,10 +103,14 @@ impl Replica {
     pub fn handle(&mut self, input: Input) -> Output {
         self.step.now_ms = input.now_ms;
         self.history.trim(input.now_ms);
-        let handled = self.dispatch(input.input);
+        let (era, handled) = (self.confirmed.lineage.era, self.dispatch(input.input));
+        if self.confirmed.lineage.era != era {
+            self.predictor.ids.forget_commits();
+        }
         for error in [handled, self.synchronize(), self.refresh()].into_iter().filter_map(Result::err) {
             self.report(&error);
         }
+        self.rejections.report(&self.queue, &mut self.step.output);
         let status = Some(self.current_status());
         if self.status != status {
             self.status.clone_from(&status);
@@ -123,11 +129,15 @@ impl Replica {
         match command.ok_or_else(|| Error::new(Code::InvalidArgument, "the input of the replica is empty"))? {
             Command::Start(settings) => self.start(settings)?,
             Command::StoreRead(read) => self.load(read)?,
-            Command::WriteSnapshot(_) => self.write_snapshot(&[])?,
+            Command::WriteSnapshot(_) => self.repair_store()?,
+            Command::Closing(_) if self.journal.has_removals => self.write_snapshot(Vec::new())?,
+            Command::Closing(_) => {}
+            Command::Dismiss(dismissed) => self.dismiss(dismissed.ids)?,
+            Command::ListPending(_) => self.step.output.pending = self.list_pending(),
             Command::Written(number) => self.journal.written(number),
             Command::Want(scopes) => self.wanted = keys(&scopes).collect(),
             Command::Hold(scopes) => self.hold(keys(&scopes).chain([schema_scope()]).collect())?,
-            Command::Connected(_) => self.connect()?,
+            Command::Connected(_) => self.connect(),
             Command::Received(response) => self.receive(response)?,
             Command::Disconnected(error) => self.disconnect(error)?,
             Command::Transact(transact) => self.transact(transact)?,
@@ -169,6 +179,7 @@ impl Replica {
 
     /// Notes that the queue must be replayed, after the confirmed data has `changed`.
     fn rebase(&mut self, changed: Option<Vec<Datom>>) {
+        self.rejections.has_changed = true;
         self.step.rebase = Some(match (self.step.rebase.take(), changed) {
             (Some(Rebase::Everything), _) | (_, None) => Rebase::Everything,
             (None, Some(datoms)) => Rebase::Datoms(datoms),
@@ -185,10 +196,9 @@ impl Replica {
         let Some(rebase) = rebase else {
             return if added.is_empty() { Ok(()) } else { self.show(Some(&added), true) };
         };
-        let (mut prediction, incarnation) =
-            (Prediction::of(self.confirmed.db()), self.confirmed.incarnation());
+        let mut prediction = Prediction::of(self.confirmed.db());
         let is_predicted = |entry: &&crate::queue::Entry| {
-            !entry.stored.strong && entry.is_readable() && entry.belongs_to(&incarnation)
+            !entry.stored.strong && entry.is_readable() && entry.fits(&self.confirmed)
         };
         for entry in self.queue.entries.iter().filter(is_predicted) {
             if let Ok(body) = prediction.evaluate(entry, &self.queue, &mut self.predictor) {
@@ -212,13 +222,20 @@ impl Replica {
     }
 
     fn current_status(&self) -> Status {
-        let of = |key: &Bytes| match self.confirmed.scopes.get(key) {
-            Some(scope) => ScopeStatus { loaded: scope.error.is_empty(), error: scope.error.clone() },
-            None => ScopeStatus::default(),
+        let schema_error = self.confirmed.schema_error();
+        let of = |key: &Bytes| {
+            let own = self.confirmed.scopes.get(key).map(|scope| &scope.error);
+            let error = own.filter(|error| !error.is_empty()).or(schema_error).cloned().unwrap_or_default();
+            ScopeStatus { loaded: own.is_some() && error.is_empty(), retrying: is_retried(&error), error }
         };
         let scopes: Vec<ScopeStatus> = self.wanted.iter().map(of).collect();
-        let complete = of(&schema_scope()).loaded && scopes.iter().all(|scope| scope.loaded);
-        Status { basis_t: self.confirmed.basis(), complete, pending: self.queue.entries.len() as u32, scopes }
+        Status {
+            basis_t: self.confirmed.basis(),
+            complete: of(&schema_scope()).loaded && scopes.iter().all(|scope| scope.loaded),
+            pending: self.queue.entries.len() as u32,
+            scopes,
+            era: self.confirmed.lineage.era,
+        }
     }
 
     fn inspect(&self) -> Report {

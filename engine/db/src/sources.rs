@@ -57,6 +57,10 @@ impl IndexedState {
 }
 
 impl Sources {
+    pub(crate) fn is_replica(&self) -> bool {
+        self.indexed.incarnation == Incarnation(0)
+    }
+
     /// The sources of `indexed` at `basis`, without novelty.
     pub(crate) fn new(indexed: IndexedState, schemas: SchemaHistory, basis: T, tuning: Tuning) -> Sources {
         Sources {

@@ -50,7 +50,7 @@ pub use crate::values::number::{self, Arithmetic};
 pub use registered::{has_registered, register};
 
 pub(crate) use callee::{check as check_callee, makes as makes_callee};
-pub(crate) use database::get_else_column;
+pub(crate) use database::{get_else_column, no_transactions};
 pub(crate) use decimals::{MATH_CONTEXT, constant as decimal_constant};
 pub(crate) use text::plain as plain_text;
 

@@ -4,12 +4,15 @@
 //! task, in which `requests` reads the client's messages, `writes` forwards its transactions, and `session` produces
 //! its updates. A session evaluates through `evaluator` and sends through `outbox`. `definition` turns a request into
 //! what the engine evaluates, `token` seals what a client has received, and `accounts` enforces the limits.
+//! `history` compares a client's history with the server's, and `fragments` divides responses for slow networks.
 //!
 //! A stream ends when its responses are dropped, or with an error as its last item.
 
 mod accounts;
 mod definition;
 mod evaluator;
+mod fragments;
+mod history;
 mod hub;
 mod outbox;
 mod requests;
@@ -34,6 +37,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use self::accounts::Accounts;
 use self::definition::Lens;
 use self::evaluator::Evaluator;
+pub(crate) use self::fragments::Fragments;
 use self::hub::Hubs;
 use self::outbox::Outbox;
 use self::session::Session;
@@ -182,8 +186,13 @@ async fn serve(
 ) -> Result<std::convert::Infallible> {
     let (mut inputs, caller) = (pin!(inputs), watch::Sender::new(caller));
     let (open, first) = requests::first(&mut inputs, &caller).await?;
-    let (wanted, opener) = (open.database.clone().unwrap_or_default(), caller.borrow().clone());
+    let (mut wanted, opener) = (open.database.clone().unwrap_or_default(), caller.borrow().clone());
+    let is_at_least = |it: &mut v1::ReadLevel| matches!(it.level, Some(v1::read_level::Level::AtLeastT(_)));
+    wanted.read_level.take_if(|level| open.seen.is_some() && is_at_least(level));
     let (database, lens) = Box::pin(Lens::open(api, &opener, &wanted)).await?;
+    if let Some(seen) = &open.seen {
+        Box::pin(history::check(api, &database, seen)).await?;
+    }
     let writes = Writes::new(database.clone());
     let (commands, received) = mpsc::channel(1);
     // Resent transactions must be known before the first update chooses its basis.

@@ -10,7 +10,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Reply, Service, caller, reply};
-use crate::api::live::LiveInput;
+use crate::api::live::{Fragments, LiveInput};
 use crate::forward::status::status_of;
 
 type Responses<T> = BoxStream<'static, Result<T, Status>>;
@@ -22,13 +22,15 @@ impl LiveService for Service {
 
     async fn live(&self, request: Request<Streaming<v1::LiveRequest>>) -> Reply<Self::LiveStream> {
         let (caller, audit) = (caller(&request)?, LiveAudit::of(&request));
-        let received = audit.clone();
+        let fragments = Fragments::default();
+        let (received, opened) = (audit.clone(), fragments.clone());
         let inputs = BufferedRequests::open(request.into_inner(), &self.backlog)
             .inspect_ok(move |request| received.received(request))
+            .inspect_ok(move |request| opened.received(request))
             .map_ok(LiveInput::Request)
             .map_err(|status| unreadable_request(&status));
         let responses = self.api.live(&caller, inputs).inspect_ok(move |response| audit.responded(response));
-        Ok(Response::new(responses.map_err(status_of).boxed()))
+        Ok(Response::new(fragments.divide(responses).map_err(status_of).boxed()))
     }
 
     async fn follow(&self, request: Request<v1::FollowRequest>) -> Reply<Self::FollowStream> {

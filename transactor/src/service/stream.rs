@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_edn::Error;
+use annals_edn::{Code, Error};
 use annals_transactions::stream::{Outcome, Session, StreamWriter, split_first, start_of};
 use annals_transport::Backlog;
 use annals_transport::context::note_t;
@@ -23,8 +23,10 @@ use super::{caller, incarnation_of};
 use crate::engine::{Author, Engine, Receipt, Request};
 use crate::group::GroupMember;
 use crate::intake::{Phase, RequestChain, Submitted};
+use crate::machine::Lineage;
 use crate::raft::not_leader;
 use crate::replica::committed::DatabaseSlot;
+use crate::replica::ring::Read;
 
 /// The timeout for the first message.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,11 +57,26 @@ pub(super) async fn start<E: Engine>(
             return Err(not_leader(leader));
         }
         let slot = group.find(&start.database, incarnation_of(&start.incarnation)?).await?;
+        check_seen(&slot, &start)?;
         let (name, terms) = (slot.name.clone(), (!start.omit_datoms, limit(start.answer_bytes)));
         let rest = rest.take_until(draining.cancelled_owned());
         Ok(Session::new(IntakeWriter { group, slot, terms }, name, caller, rest).traced(call))
     };
     opened.await.map_err(|error| to_status(&error))
+}
+
+/// Rejects a caller that still has a history which this member has lost, as after a rollback of the group's disks.
+fn check_seen<E: Engine>(slot: &DatabaseSlot<E>, start: &v1::TransactStreamStart) -> Result<(), Error> {
+    let (Ok(lineage), tip) = (start.seen_lineage[..].try_into().map(Lineage), slot.tip()) else {
+        return Ok(());
+    };
+    match slot.ring().read(start.seen_t, lineage, (tip.t, tip.lineage), 0) {
+        Read::Frames(_) | Read::Behind => Ok(()),
+        Read::Ahead | Read::Diverged => {
+            let message = format!("the writer does not have the caller's transaction {}", start.seen_t);
+            Err(Error::new(Code::NotReady, message))
+        }
+    }
 }
 
 impl<E: Engine> StreamWriter for IntakeWriter<E> {

@@ -74,7 +74,12 @@ fn first_request(shared: &Shared) -> v1::LiveRequest {
         database.seen_incarnation.clear();
     }
     let min_interval_ms = millis(options.min_interval);
-    let open = v1::LiveOpen { database: Some(database), min_interval_ms, row_format: ROW_FORMAT };
+    let open = v1::LiveOpen {
+        database: Some(database),
+        min_interval_ms,
+        row_format: ROW_FORMAT,
+        ..Default::default()
+    };
     v1::LiveRequest { open: Some(open), ..state.take_request() }
 }
 

@@ -252,6 +252,11 @@ impl Unanswered {
 
     fn message(&self) -> v1::LiveTransaction {
         let data = v1::TransactionData { data: Some(v1::transaction_data::Data::Edn(self.tx_data.clone())) };
-        v1::LiveTransaction { tx_id: self.id.0.to_vec().into(), data: Some(data), resent: self.is_resent }
+        v1::LiveTransaction {
+            tx_id: self.id.0.to_vec().into(),
+            data: Some(data),
+            resent: self.is_resent,
+            ..Default::default()
+        }
     }
 }

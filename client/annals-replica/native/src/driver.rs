@@ -1,6 +1,6 @@
 //! Passes inputs to the state machine, and acts on its outputs.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::scope::Scopes;
 use crate::store::Store;
-use crate::{Options, Rejection, Result, Snapshot, Status};
+use crate::{Options, Result, Snapshot, Status};
 
 /// The delays between attempts to write a snapshot after a write has failed.
 const WRITE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
@@ -37,7 +37,8 @@ pub(crate) struct Driver {
     pub(crate) last_subscription: u64,
     /// The callers that wait for the outcome of a transaction.
     pub(crate) waiters: HashMap<TxId, oneshot::Sender<Result<Report>>>,
-    pub(crate) rejections: VecDeque<Rejection>,
+    /// The rejections that the store keeps, oldest first.
+    pub(crate) rejections: Vec<protocol::Settled>,
     pub(crate) status: watch::Sender<Status>,
 }
 
@@ -64,7 +65,8 @@ impl Shared {
     }
 
     pub(crate) fn close(&self) {
-        if let Some(driver) = self.lock().take() {
+        if let Some(mut driver) = self.lock().take() {
+            driver.notify(Input::Closing(Empty {}));
             driver.status.send_modify(|status| status.connected = false);
         }
     }
@@ -91,7 +93,7 @@ impl Driver {
             subscriptions: HashMap::new(),
             last_subscription: 0,
             waiters: HashMap::new(),
-            rejections: VecDeque::new(),
+            rejections: Vec::new(),
             status: watch::Sender::new(Status { last_error: contents.damage, ..Status::default() }),
         };
         driver.handle(Input::Start(options.settings(database)))?;
@@ -108,12 +110,13 @@ impl Driver {
         let written =
             output.writes.drain(..).filter(|write| self.write(write)).map(|write| write.number).max();
         self.publish(std::mem::take(&mut output.changes), output.status.as_ref());
+        self.keep(&output.dismissed, std::mem::take(&mut output.rejections));
         output.settled.drain(..).for_each(|settled| self.settle(settled));
         if let Some(status) = output.status.take() {
             self.scopes.set_statuses(status.scopes);
             self.status.send_modify(|old| {
-                (old.t, old.complete, old.pending) =
-                    (status.basis_t, status.complete, status.pending as usize);
+                (old.t, old.complete, old.pending, old.era) =
+                    (status.basis_t, status.complete, status.pending as usize, status.era);
             });
         }
         self.send(std::mem::take(&mut output.requests), output.reconnect);

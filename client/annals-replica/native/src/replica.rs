@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_client::Client;
+use annals_client::{Client, TxId};
 use annals_edn::{Edn, Error};
 use annals_replica::v1::Settings;
 use annals_wire::value::from_edn;
@@ -39,8 +39,11 @@ pub struct Status {
     pub complete: bool,
     /// The number of transactions without an outcome.
     pub pending: usize,
-    /// The number of rejections that [`Replica::take_rejections`] would return.
+    /// The number of [`Replica::rejections`].
     pub rejections: usize,
+    /// Grows when the database turns out to be restored to an earlier state, or recreated. Entity ids from before may
+    /// then name other entities.
+    pub era: u32,
     /// Whether updates are arriving.
     pub connected: bool,
     /// Why there is no connection. The replica keeps trying.
@@ -80,7 +83,7 @@ impl Options {
             history_ms: u64::try_from(self.history_age.as_millis()).unwrap_or(u64::MAX),
             principal: self.principal.clone(),
             claims: Some(from_edn(&Edn::map(claims.collect()))),
-            generation: 0,
+            generation: u32::from_le_bytes(*TxId::random().0.last_chunk().expect("an id has 16 bytes")),
         }
     }
 }

@@ -49,7 +49,7 @@ impl Replica {
 
 impl Scope {
     /// Waits until the replica has the scope's entities, from its directory or from a server. It waits for as long as
-    /// the replica reconnects.
+    /// the replica reconnects, or retries after a temporary error such as `OVERLOADED`.
     ///
     /// # Errors
     /// The error of the scope's query; `CANCELLED` if the replica is closed.
@@ -57,7 +57,7 @@ impl Scope {
         let mut changes = self.replica.status();
         loop {
             let status = self.replica.with(|driver| Ok(driver.scopes.status(&self.scope)))?;
-            if !status.error.is_empty() {
+            if !status.error.is_empty() && !status.retrying {
                 return Err(decode_error(status.error));
             }
             if status.loaded {

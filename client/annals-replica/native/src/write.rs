@@ -1,9 +1,11 @@
 //! Transactions: queueing them, and their outcomes.
 
+use std::collections::HashSet;
+
 use annals_client::{Report, TxId};
-use annals_edn::{Edn, Error};
+use annals_edn::{Code, Edn, Error};
 use annals_replica::v1::input::Input;
-use annals_replica::v1::{self as protocol, Settled, StoreRead};
+use annals_replica::v1::{self as protocol, Settled, StoreRead, TransactionIds};
 use annals_wire::v1::live_outcome::Outcome;
 use annals_wire::v1::transaction_data::Data;
 use annals_wire::value::to_edn;
@@ -14,9 +16,6 @@ use tokio::sync::oneshot;
 use crate::draft::{checked_name, value};
 use crate::driver::{Driver, closed};
 use crate::{Edit, Replica, Result};
-
-/// The maximum number of rejections that wait for [`Replica::take_rejections`]. Older ones are discarded.
-const MAX_REJECTIONS: usize = 100_000;
 
 /// The options of a transaction. By default, it is optimistic: local reads include it at once.
 #[derive(Clone, Debug, Default)]
@@ -66,6 +65,21 @@ pub struct Conflict {
     pub theirs: Option<Edn>,
 }
 
+impl TransactOptions {
+    /// The input for a transaction, without its id.
+    fn input(&self, tx_data: &str) -> Result<protocol::Transact> {
+        let data = Some(v1::TransactionData { data: Some(Data::Edn(tx_data.to_owned())) });
+        let draft = self.draft.as_deref().map(checked_name).transpose()?.unwrap_or_default();
+        Ok(protocol::Transact {
+            data,
+            strong: self.strong,
+            checked: self.checked,
+            draft,
+            ..Default::default()
+        })
+    }
+}
+
 impl Replica {
     /// Queues `tx_data`, an EDN vector of forms, as an optimistic transaction. When this returns, it is on the disk and
     /// in local results. It is then committed exactly once or rejected, in order, also after a restart.
@@ -81,21 +95,50 @@ impl Replica {
     /// # Errors
     /// As [`Replica::transact`].
     pub fn transact_with(&self, tx_data: &str, options: &TransactOptions) -> Result<Pending> {
-        let data = Some(v1::TransactionData { data: Some(Data::Edn(tx_data.to_owned())) });
-        let draft = options.draft.as_deref().map(checked_name).transpose()?.unwrap_or_default();
-        let TransactOptions { strong, checked, .. } = *options;
-        self.enqueue(|tx_id| Input::Transact(protocol::Transact { tx_id, data, strong, checked, draft }))
+        let transact = options.input(tx_data)?;
+        self.enqueue(|tx_id| Input::Transact(protocol::Transact { tx_id, ..transact }))
     }
 
-    /// Removes and returns the rejections since the last call, oldest first. They include those of transactions that
-    /// were queued before a restart, and are not stored.
+    /// The rejected transactions, oldest first. The directory keeps the latest 10,000 until they are dismissed or
+    /// resolved.
+    #[must_use]
+    pub fn rejections(&self) -> Vec<Rejection> {
+        self.with(|driver| Ok(driver.rejections.iter().cloned().map(rejection).collect())).unwrap_or_default()
+    }
+
+    /// Removes a rejection.
+    pub fn dismiss(&self, id: TxId) {
+        let ids = vec![Bytes::copy_from_slice(&id.0)];
+        // A closed replica keeps it.
+        let _ = self.with(|driver| driver.handle(Input::Dismiss(TransactionIds { ids })));
+    }
+
+    /// Returns the [`Replica::rejections`], and dismisses them.
     #[must_use]
     pub fn take_rejections(&self) -> Vec<Rejection> {
         let taken = self.with(|driver| {
-            driver.status.send_if_modified(|status| std::mem::take(&mut status.rejections) > 0);
-            Ok(std::mem::take(&mut driver.rejections).into())
+            let (taken, ids): (_, Vec<Bytes>) =
+                driver.rejections.iter().map(|settled| (rejection(settled.clone()), id_of(settled))).unzip();
+            if !ids.is_empty() {
+                driver.notify(Input::Dismiss(TransactionIds { ids }));
+            }
+            Ok(taken)
         });
         taken.unwrap_or_default()
+    }
+
+    /// Replaces the rejection `id` by a checked transaction with `tx_data`. If it has conflicts, the edits that neither
+    /// conflict nor are replaced by `tx_data` are kept, so `[]` accepts the server's values.
+    ///
+    /// # Errors
+    /// As [`Replica::transact`]; `INVALID_ARGUMENT` if there is no such rejection.
+    pub fn resolve(&self, id: TxId, tx_data: &str) -> Result<Pending> {
+        let found =
+            self.with(|driver| Ok(driver.rejections.iter().find(|it| id_of(it) == id.0[..]).cloned()))?;
+        let unknown = || Error::new(Code::InvalidArgument, "the replica has no rejection with this id");
+        let resolves = Some(found.ok_or_else(unknown)?);
+        let transact = TransactOptions { checked: true, ..TransactOptions::default() }.input(tx_data)?;
+        self.enqueue(|tx_id| Input::Transact(protocol::Transact { tx_id, resolves, ..transact }))
     }
 
     /// Stores the transaction that the input creates, and then lets the state machine send it.
@@ -138,12 +181,7 @@ impl Driver {
         let id = TxId(tx_id[..].try_into().unwrap_or_default());
         let result = match outcome {
             Some(Outcome::Committed(report)) => Report::try_from(report),
-            Some(Outcome::Rejected(status)) => {
-                let conflicts = settled.conflicts.into_iter().map(conflict).collect();
-                let error = decode_error(status);
-                self.reject(Rejection { id, error: error.clone(), tx_data: text(settled.data), conflicts });
-                Err(error)
-            }
+            Some(Outcome::Rejected(status)) => Err(decode_error(status)),
             None => return,
         };
         if let Some(waiter) = self.waiters.remove(&id) {
@@ -152,12 +190,30 @@ impl Driver {
         }
     }
 
-    fn reject(&mut self, rejection: Rejection) {
-        if self.rejections.len() == MAX_REJECTIONS {
-            self.rejections.pop_front();
+    /// Applies a change of the list of rejections.
+    pub(crate) fn keep(&mut self, dismissed: &[Bytes], added: Vec<Settled>) {
+        if dismissed.is_empty() && added.is_empty() {
+            return;
         }
-        self.rejections.push_back(rejection);
+        let dismissed: HashSet<&Bytes> = dismissed.iter().collect();
+        self.rejections.retain(|settled| !dismissed.contains(&id_of(settled)));
+        self.rejections.extend(added);
         self.status.send_modify(|status| status.rejections = self.rejections.len());
+    }
+}
+
+fn id_of(settled: &Settled) -> Bytes {
+    settled.outcome.as_ref().map(|outcome| outcome.tx_id.clone()).unwrap_or_default()
+}
+
+fn rejection(settled: Settled) -> Rejection {
+    let v1::LiveOutcome { tx_id, outcome } = settled.outcome.unwrap_or_default();
+    let status = if let Some(Outcome::Rejected(status)) = outcome { status } else { Bytes::new() };
+    Rejection {
+        id: TxId(tx_id[..].try_into().unwrap_or_default()),
+        error: decode_error(status),
+        tx_data: text(settled.data),
+        conflicts: settled.conflicts.into_iter().map(conflict).collect(),
     }
 }
 

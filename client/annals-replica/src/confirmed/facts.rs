@@ -2,7 +2,7 @@
 //!
 //! Each update is one local transaction. The database is rebuilt when the schema changes, and when most of it is
 //! history. Schema elements are also kept as they were received, because the database does not take all of their facts.
-//! Transactions and excisions are kept only that way: in the database they would mean something else.
+//! Excisions are kept only that way: in the database they would mean something else.
 
 use std::cell::OnceCell;
 use std::cmp::Ordering;
@@ -13,6 +13,7 @@ use annals_db::{
     Value,
 };
 use annals_live::entity_digest;
+use annals_wire::v1::FormerIdents;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::edits::{Edit, Edits};
@@ -37,6 +38,7 @@ pub(super) struct Facts {
     /// The term of each entity in a digest. They are computed on first use, so that starting from a store is faster.
     digests: OnceCell<FxHashMap<u64, u128>>,
     datoms: usize,
+    pub(super) former_idents: FormerIdents,
 }
 
 /// The application of the edits of one record to the entities in the database.
@@ -56,13 +58,15 @@ struct Update<'u> {
 
 impl Default for Facts {
     fn default() -> Facts {
-        let db = schema::build(&BTreeMap::new(), false).expect("an empty schema is valid");
+        let former_idents = FormerIdents::default();
+        let db = schema::build(&BTreeMap::new(), &former_idents, false).expect("an empty schema is valid");
         Facts {
             db,
             aside: BTreeMap::new(),
             entities: FxHashSet::default(),
             digests: OnceCell::new(),
             datoms: 0,
+            former_idents,
         }
     }
 }
@@ -123,17 +127,21 @@ impl Facts {
         mut edits: Edits,
         is_held: &dyn Fn(u64) -> bool,
         schema_on_read: bool,
+        former_idents: Option<&FormerIdents>,
     ) -> Result<Option<Vec<Datom>>> {
         edits.sort();
         let Edits { facts, idents, replaced } = &edits;
         let mut entities = edits.by_entity(is_held);
         let aside: Vec<_> = entities.extract_if(.., |(e, edits)| self.is_aside(*e, edits, idents)).collect();
         let mut is_new_schema = schema_on_read == self.db.options().schema_on_write;
+        if let Some(idents) = former_idents.filter(|idents| **idents != self.former_idents) {
+            (self.former_idents, is_new_schema) = (idents.clone(), true);
+        }
         for (e, edits) in &aside {
             let has_changed = self.edit_aside(*e, edits, idents, replaced.binary_search(e).is_ok());
-            is_new_schema |= has_changed && EntityId(*e).partition() == Partition::DB;
+            is_new_schema |= has_changed && !is_data(EntityId(*e));
         }
-        let fresh = is_new_schema.then(|| schema::build(&self.aside, schema_on_read)).transpose()?;
+        let fresh = is_new_schema.then(|| self.build(schema_on_read)).transpose()?;
         let schema = fresh.as_ref().unwrap_or(&self.db).schema().clone();
         let mut update = Update {
             schema: &schema,
@@ -177,6 +185,10 @@ impl Facts {
         Ok(())
     }
 
+    fn build(&self, schema_on_read: bool) -> Result<Db> {
+        schema::build(&self.aside, &self.former_idents, schema_on_read)
+    }
+
     fn is_aside(&self, e: u64, edits: &[Edit], idents: &[Keyword]) -> bool {
         let is_excision = |edit: &Edit| idents[edit.ident].as_str() == "db/excise";
         !is_data(EntityId(e))
@@ -215,7 +227,7 @@ impl Facts {
         let fresh = match fresh {
             Some(fresh) => fresh,
             None if garbage > MIN_GARBAGE.max(self.datoms as u64) => {
-                schema::build(&self.aside, !self.db.options().schema_on_write)?
+                self.build(!self.db.options().schema_on_write)?
             }
             None if changed.is_empty() => return Ok(Some(changed)),
             None => {
@@ -260,9 +272,9 @@ impl Update<'_> {
     }
 }
 
-/// Whether `e` is neither a schema element nor a transaction.
+/// Whether `e` is not a schema element.
 fn is_data(e: EntityId) -> bool {
-    !matches!(e.partition(), Partition::DB | Partition::TX)
+    e.partition() != Partition::DB
 }
 
 /// Records the digest of an entity with these `facts`.

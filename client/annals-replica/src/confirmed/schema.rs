@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
 use annals_db::{Datom, Db, EntityId, Incarnation, Keyword, Options, Partition, T, TxBody, Value};
+use annals_wire::v1::{FormerIdent, FormerIdents};
 
 use super::facts::SCRATCH_COUNTER;
 use crate::Result;
@@ -14,13 +15,29 @@ pub(super) type Named = Vec<(Keyword, Value)>;
 
 /// A database that has only the schema elements among `entities`.
 #[inline(never)]
-pub(super) fn build(entities: &BTreeMap<u64, Named>, schema_on_read: bool) -> Result<Db> {
+pub(super) fn build(
+    entities: &BTreeMap<u64, Named>,
+    former: &FormerIdents,
+    schema_on_read: bool,
+) -> Result<Db> {
     let elements = || entities.iter().filter(|(e, _)| EntityId(**e).partition() == Partition::DB);
     let is_ident = |(name, _): &&(Keyword, Value)| name.as_str() == "db/ident";
     let idents = elements().flat_map(|(_, facts)| facts.iter().filter(is_ident));
-    let idents: BTreeSet<&str> = idents.filter_map(|(_, value)| keyword(value)).collect();
-    // With incarnation 0, queries do not assume that composite tuples are present wherever their members are.
+    let idents = idents.filter_map(|(_, value)| keyword(value));
+    let idents: BTreeSet<&str> = idents.chain(former.idents.iter().map(|it| it.ident.as_str())).collect();
+    // See `Db::is_replica`.
     let mut db = Db::empty(Incarnation(0), Options { schema_on_write: !schema_on_read, keep_history: true });
+    // An ident continues to resolve after its retraction.
+    for added in [true, false].into_iter().filter(|_| !former.idents.is_empty()) {
+        let datom = |FormerIdent { ident, entity }: &FormerIdent| Datom {
+            e: EntityId(*entity),
+            a: attr::IDENT,
+            v: Value::Keyword(Keyword::new(ident.as_str())),
+            t: T(0),
+            added,
+        };
+        db = commit(&db, former.idents.iter().map(datom).collect())?.0;
+    }
     // The second pass adds the facts whose attributes the first has defined.
     for _ in 0..2 {
         let mut datoms = Vec::new();
@@ -28,7 +45,7 @@ pub(super) fn build(entities: &BTreeMap<u64, Named>, schema_on_read: bool) -> Re
             elements().flat_map(|(e, facts)| facts.iter().map(|fact| (EntityId(*e), fact)))
         {
             let Some(a) = db.schema().attribute_of(ident).map(|attribute| attribute.id) else { continue };
-            // A composite names its parts by the idents that they had then. The server still sends its values.
+            // A composite names its parts by the idents that they had then, which an earlier server does not send.
             let is_known = |slot: &Option<Value>| {
                 slot.as_ref().and_then(keyword).is_some_and(|name| idents.contains(name))
             };

@@ -6,7 +6,7 @@ pub struct Input {
     pub now_ms: i64,
     #[prost(
         oneof = "input::Input",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
     )]
     pub input: ::core::option::Option<input::Input>,
 }
@@ -19,7 +19,8 @@ pub mod input {
         Start(super::Settings),
         #[prost(message, tag = "3")]
         StoreRead(super::StoreRead),
-        /// Requests a snapshot. The driver sends this some time after a write has failed.
+        /// Requests a snapshot. The driver sends this some time after a write has failed. From the third until the next
+        /// `written`, transactions are sent without waiting for the outcomes of earlier ones to be durable.
         #[prost(message, tag = "4")]
         WriteSnapshot(super::Empty),
         /// The scopes that this replica's application wants. Results are complete once all of them are loaded.
@@ -29,7 +30,7 @@ pub mod input {
         /// owner of the connection sends this. Other scopes are dropped. Until the first, the stored scopes are kept.
         #[prost(message, tag = "6")]
         Hold(super::Scopes),
-        /// A new connection is open. The output has its first request.
+        /// A new connection is open. The output has its first requests.
         #[prost(message, tag = "7")]
         Connected(super::Empty),
         #[prost(message, tag = "8")]
@@ -59,7 +60,21 @@ pub mod input {
         /// The `number` of a write that is now durable. A transaction that depends on an outcome waits for this.
         #[prost(uint64, tag = "17")]
         Written(u64),
+        /// Removes rejections from the store. Only the tab that writes the records sends this.
+        #[prost(message, tag = "18")]
+        Dismiss(super::TransactionIds),
+        /// Requests `Output.pending`.
+        #[prost(message, tag = "19")]
+        ListPending(super::Empty),
+        /// The tab that writes the records is about to close. The output has a snapshot if they hold data that was removed.
+        #[prost(message, tag = "20")]
+        Closing(super::Empty),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionIds {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Empty {}
@@ -79,7 +94,7 @@ pub struct Settings {
     pub principal: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
     pub claims: ::core::option::Option<::annals_wire::v1::Value>,
-    /// Counts the state machines that an application has used, so that their provisional ids differ. Modulo 256.
+    /// A random number, so that the provisional ids differ from those of earlier state machines. 17 bits are used.
     #[prost(uint32, tag = "6")]
     pub generation: u32,
 }
@@ -120,6 +135,10 @@ pub struct Transact {
     /// If set, its effects are added to the draft with this name instead of the database.
     #[prost(string, tag = "5")]
     pub draft: ::prost::alloc::string::String,
+    /// If set, `data` resolves this rejection, which leaves the list of rejections. If that has conflicts, the transaction
+    /// also has those of its edits that neither conflict nor are replaced by `data`.
+    #[prost(message, optional, tag = "6")]
+    pub resolves: ::core::option::Option<Settled>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Read {
@@ -199,6 +218,27 @@ pub struct Output {
     /// For `inspect`.
     #[prost(message, optional, tag = "12")]
     pub report: ::core::option::Option<Report>,
+    /// The changes of the list of rejections, which the store keeps until they are dismissed or resolved: first the ids
+    /// that leave it, and then the new ones, oldest first. A rejection whose details are erased is in both.
+    #[prost(bytes = "bytes", repeated, tag = "13")]
+    pub dismissed: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(message, repeated, tag = "14")]
+    pub rejections: ::prost::alloc::vec::Vec<Settled>,
+    /// For `list_pending`: the queue, in order.
+    #[prost(message, repeated, tag = "15")]
+    pub pending: ::prost::alloc::vec::Vec<PendingWrite>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PendingWrite {
+    /// Empty for an entry that cannot be read.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub tx_id: ::prost::bytes::Bytes,
+    /// With provisional ids.
+    #[prost(message, optional, tag = "2")]
+    pub data: ::core::option::Option<::annals_wire::v1::TransactionData>,
+    /// Whether local results have its effects.
+    #[prost(bool, tag = "3")]
+    pub predicted: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoreWrite {
@@ -214,6 +254,10 @@ pub struct StoreWrite {
     /// Identifies the write in `Input.written`.
     #[prost(uint64, tag = "4")]
     pub number: u64,
+    /// For a snapshot while the store keeps failing: those of `dequeue` whose outcomes are not needed. If the write fails,
+    /// a driver may remove their entries without a record, to free space.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub removable: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Queued {
@@ -236,6 +280,7 @@ pub struct LocalChange {
     #[prost(bool, tag = "2")]
     pub pending: bool,
 }
+/// Stored if it is a rejection.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Settled {
     #[prost(message, optional, tag = "1")]
@@ -246,6 +291,12 @@ pub struct Settled {
     /// For a rejected transaction that was checked or commits a draft: the values that had changed.
     #[prost(message, repeated, tag = "3")]
     pub conflicts: ::prost::alloc::vec::Vec<Conflict>,
+    /// If it has conflicts: its checks, which a resolution keeps for the edits that it keeps.
+    #[prost(message, optional, tag = "4")]
+    pub checks: ::core::option::Option<::annals_wire::v1::ValueList>,
+    /// For a rejected transaction: the history to which the entity ids in its data belong.
+    #[prost(message, repeated, tag = "5")]
+    pub made_on: ::prost::alloc::vec::Vec<::annals_wire::v1::HistoryPoint>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Conflict {
@@ -292,6 +343,9 @@ pub struct Status {
     /// One for each wanted scope, in order.
     #[prost(message, repeated, tag = "4")]
     pub scopes: ::prost::alloc::vec::Vec<ScopeStatus>,
+    /// See `Lineage.era`. When it changes, the entity ids that the application has kept may name other entities.
+    #[prost(uint32, tag = "5")]
+    pub era: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScopeStatus {
@@ -300,6 +354,9 @@ pub struct ScopeStatus {
     /// The encoded google.rpc.Status, if the scope fails on the server.
     #[prost(bytes = "bytes", tag = "2")]
     pub error: ::prost::bytes::Bytes,
+    /// Whether `error` is temporary, so that the replica subscribes again.
+    #[prost(bool, tag = "3")]
+    pub retrying: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Report {
@@ -403,6 +460,36 @@ pub struct Record {
     /// Unset if the replica has no data.
     #[prost(message, optional, tag = "6")]
     pub advance: ::core::option::Option<::annals_wire::v1::LiveAdvance>,
+    /// The new rejections. In a snapshot: all of them.
+    #[prost(message, repeated, tag = "7")]
+    pub rejections: ::prost::alloc::vec::Vec<Settled>,
+    /// The ids of the rejections that are removed.
+    #[prost(bytes = "bytes", repeated, tag = "8")]
+    pub dismissed: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Set if they have changed, and in a snapshot.
+    #[prost(message, optional, tag = "9")]
+    pub former_idents: ::core::option::Option<::annals_wire::v1::FormerIdents>,
+    /// In a snapshot.
+    #[prost(message, optional, tag = "10")]
+    pub lineage: ::core::option::Option<Lineage>,
+}
+/// Stored: the history to which the confirmed data belongs.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Lineage {
+    /// The number of times that the replica has found the server to have another history.
+    #[prost(uint32, tag = "1")]
+    pub era: u32,
+    /// Oldest first.
+    #[prost(message, repeated, tag = "2")]
+    pub checkpoints: ::prost::alloc::vec::Vec<Checkpoint>,
+}
+/// Stored: a point at which all entities up to a counter had been created.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Checkpoint {
+    #[prost(message, optional, tag = "1")]
+    pub point: ::core::option::Option<::annals_wire::v1::HistoryPoint>,
+    #[prost(uint64, tag = "2")]
+    pub counter: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScopeChange {
@@ -435,6 +522,19 @@ pub struct QueueEntry {
     /// Set if it commits a draft whose latest edit was pending.
     #[prost(message, optional, tag = "7")]
     pub draft: ::core::option::Option<ExpectedDraft>,
+    /// The points of the history at which all entities that it names by id had been created. Empty if the replica had no
+    /// data, or if an earlier release made the entry.
+    #[prost(message, repeated, tag = "8")]
+    pub made_on: ::prost::alloc::vec::Vec<::annals_wire::v1::HistoryPoint>,
+    /// Whether it names no entity by id, so that `made_on` matters only in another incarnation.
+    #[prost(bool, tag = "9")]
+    pub is_independent: bool,
+    /// The era in which it was made.
+    #[prost(uint32, tag = "10")]
+    pub era: u32,
+    /// The id of the rejection that it resolves.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub resolves: ::prost::bytes::Bytes,
 }
 /// Stored: the edits that a draft must have at a revision that is not yet committed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

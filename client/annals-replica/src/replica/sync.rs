@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 
 use annals_db::EntityId;
 use annals_edn::{Code, Error};
+use annals_wire::v1::live_outcome::Outcome;
 use annals_wire::{Message, decode_error, encode_error, v1 as wire};
 use bytes::Bytes;
 
 use super::Replica;
 use crate::confirmed::{Confirmed, schema_scope};
-use crate::connection::Connection;
+use crate::connection::{Connection, Doubt};
 use crate::journal::Dequeued;
 use crate::queue::{Entry, tempids};
+use crate::rejections::is_rejection;
 use crate::v1::{FORMAT, Record, StoreRead};
 use crate::{Result, forms};
 
@@ -25,14 +27,17 @@ impl Replica {
         if read.is_whole {
             let first = records.first().and_then(|(_, record)| record.as_ref()?.advance.as_ref());
             self.keep_past(first.map_or(0, |advance| advance.basis_t));
-            self.replace_confirmed(None);
+            self.confirmed = Confirmed::default();
+            self.rebase(None);
             self.journal.restart();
+            self.rejections.clear();
         }
         // The stream's changes would no longer apply to the data.
         if read.is_whole || !records.is_empty() {
             self.reconnect();
         }
         for (size, record) in records {
+            record.iter().for_each(|record| self.rejections.apply(record));
             // A record cannot be applied after one that was lost.
             if self.journal.needs_snapshot && record.as_ref().is_none_or(|record| !record.is_snapshot) {
                 continue;
@@ -74,7 +79,7 @@ impl Replica {
                 "another tab received the outcome of the transaction, which is no longer stored",
             )
             .hint("read the data to see whether it was committed");
-            let outcome = Some(wire::live_outcome::Outcome::Rejected(encode_error(&unknown)));
+            let outcome = Some(Outcome::Rejected(encode_error(&unknown)));
             let outcome = wire::LiveOutcome { tx_id: entry.stored.tx_id.clone(), outcome };
             self.step.output.settled.push(self.settled(entry, &outcome));
         }
@@ -92,41 +97,41 @@ impl Replica {
         if dropped.is_empty() {
             return Ok(());
         }
-        self.commit(&Record {
-            format: FORMAT,
-            dropped,
-            advance: self.confirmed.advance.clone(),
-            ..Record::default()
-        })
+        self.commit(&Record { dropped, ..self.local_record() })
     }
 
-    pub(super) fn connect(&mut self) -> Result<()> {
-        let (connection, open) =
-            Connection::open(&self.link.database, &self.confirmed, &self.queue, self.link.is_in_doubt);
-        self.link.connection = Some(connection);
-        self.request(wire::LiveRequest { open: Some(open), ..Default::default() })
+    pub(super) fn dismiss(&mut self, dismissed: Vec<Bytes>) -> Result<()> {
+        self.commit(&Record { dismissed, ..self.local_record() })
+    }
+
+    /// A record that changes nothing.
+    fn local_record(&self) -> Record {
+        Record { format: FORMAT, advance: self.confirmed.advance.clone(), ..Record::default() }
+    }
+
+    /// The settings are a request of their own. The server then sends heartbeats, however long the next one takes.
+    pub(super) fn connect(&mut self) {
+        let Replica { link, confirmed, queue, step, .. } = self;
+        let (connection, open) = Connection::open(&link.database, confirmed, queue, link.doubt, step.now_ms);
+        link.connection = Some(connection);
+        step.output.requests.push(wire::LiveRequest { open: Some(open), ..Default::default() });
     }
 
     /// Sends the subscriptions and transactions that the connection does not have yet.
     pub(super) fn synchronize(&mut self) -> Result<()> {
-        self.request(wire::LiveRequest::default())
-    }
-
-    fn request(&mut self, mut request: wire::LiveRequest) -> Result<()> {
+        let (mut request, now_ms) = (wire::LiveRequest::default(), self.step.now_ms);
         while let Some(connection) = &mut self.link.connection {
             let stored = || self.confirmed.scopes.keys().cloned().chain([schema_scope()]).collect();
             match &self.link.held {
-                Some(held) => connection.hold(held, &self.confirmed, &mut request),
-                None => connection.hold(&stored(), &self.confirmed, &mut request),
+                Some(held) => connection.hold(held, &self.confirmed, now_ms, &mut request),
+                None => connection.hold(&stored(), &self.confirmed, now_ms, &mut request),
             }
-            let Some(rejected) =
-                connection.send(&self.queue, &self.journal, self.confirmed.db(), &mut request)
+            let Some(rejected) = connection.send(&self.queue, &self.journal, &self.confirmed, &mut request)
             else {
                 break;
             };
             self.journal.unsent = Some(forms::tx_id(&rejected.tx_id)?);
-            let advance = self.confirmed.advance.clone();
-            self.commit(&Record { format: FORMAT, outcomes: vec![rejected], advance, ..Record::default() })?;
+            self.commit(&Record { outcomes: vec![rejected], ..self.local_record() })?;
         }
         if self.link.connection.is_some() && request != wire::LiveRequest::default() {
             self.step.output.requests.push(request);
@@ -135,32 +140,73 @@ impl Replica {
     }
 
     pub(super) fn receive(&mut self, response: wire::LiveResponse) -> Result<()> {
-        let Some(connection) = &mut self.link.connection else { return Ok(()) };
-        let (is_probe, Some(update)) = (connection.is_probe, connection.receive(response)) else {
-            return Ok(());
-        };
-        let advance = update.advance.clone().unwrap_or_default();
-        if is_probe {
-            self.link.is_in_doubt = false;
-            self.reconnect();
-            if advance.incarnation == self.confirmed.incarnation() {
+        let (Some(connection), now_ms) = (&mut self.link.connection, self.step.now_ms) else { return Ok(()) };
+        let update = match connection.receive(response, now_ms) {
+            Ok(Some(update)) => update,
+            Ok(None) => {
+                self.step.output.requests.extend(connection.needs_keepalive(now_ms).then(Default::default));
                 return Ok(());
             }
-            self.keep_held();
-            self.replace_confirmed(Some(advance));
-            self.history.follow(self.confirmed.advance.as_ref());
-            return self.write_snapshot(&[]);
+            Err(error) => {
+                self.reconnect();
+                return Err(error);
+            }
+        };
+        let advance = update.advance.clone().unwrap_or_default();
+        if connection.doubt != Doubt::None {
+            return self.end_probe(advance);
         }
         let was = self.confirmed.advance.clone().unwrap_or_default();
         let is_news = advance.incarnation != was.incarnation || advance.excised_t > was.excised_t;
-        if update.changes.is_empty() && update.outcomes.is_empty() && !is_news {
+        if update.changes.is_empty()
+            && update.outcomes.is_empty()
+            && update.former_idents.is_none()
+            && !is_news
+        {
             self.keep_past(advance.basis_t);
             self.confirmed.advance = Some(wire::LiveAdvance { excised_t: was.excised_t, ..advance });
-            return Ok(());
+            return if self.journal.is_erasure_due(now_ms) {
+                self.write_snapshot(Vec::new())
+            } else {
+                Ok(())
+            };
         }
+        let lacked_schema = self.confirmed.schema_error().is_some();
         self.confirmed.track_digests();
         self.commit(&update)?;
-        self.check_digests(&update)
+        match (lacked_schema, self.confirmed.schema_error()) {
+            (false, None) => self.check_digests(&update)?,
+            (true, None) => self.reload(),
+            (_, Some(_)) => {}
+        }
+        Ok(())
+    }
+
+    /// Continues with the database that the name has now, whose state is `advance`.
+    fn end_probe(&mut self, advance: wire::LiveAdvance) -> Result<()> {
+        let may_continue = std::mem::take(&mut self.link.doubt) != Doubt::History;
+        self.reconnect();
+        match self.confirmed.advance.as_mut().filter(|_| may_continue) {
+            Some(own) if own.incarnation == advance.incarnation => return Ok(()),
+            // The server has found the basis in the history of a restored database.
+            Some(own) if !advance.fingerprint.is_empty() && own.basis_t > 0 => {
+                own.incarnation = advance.incarnation
+            }
+            _ => {
+                self.keep_held();
+                self.confirmed = Confirmed::new(Some(advance), self.confirmed.lineage.era.wrapping_add(1));
+                self.rebase(None);
+                self.history.follow(None);
+            }
+        }
+        self.history.follow(self.confirmed.advance.as_ref());
+        self.write_snapshot(Vec::new())
+    }
+
+    /// Loads all scopes from scratch.
+    fn reload(&mut self) {
+        self.confirmed.scopes.values_mut().for_each(|scope| scope.token.clear());
+        self.reconnect();
     }
 
     /// Loads the scopes again whose data differs from the server's.
@@ -173,8 +219,7 @@ impl Replica {
         let Some((key, _)) = checked.find(differs) else { return Ok(()) };
         // If a scope differs as soon as it is loaded, loading it again would not help.
         if !changes().any(|(other, change)| other == key && change.reset) {
-            self.confirmed.scopes.values_mut().for_each(|scope| scope.token.clear());
-            self.reconnect();
+            self.reload();
         }
         Err(Error::new(Code::Diverged, "the data of a scope differs from the server's")
             .hint("the replica loads its scopes again; report this if it recurs"))
@@ -183,14 +228,15 @@ impl Replica {
     pub(super) fn disconnect(&mut self, error: Bytes) -> Result<()> {
         self.link.connection = None;
         match (!error.is_empty()).then(|| decode_error(error).code()) {
-            Some(Code::DbNotFound) => self.link.is_in_doubt = true,
+            Some(Code::DbNotFound) => self.link.doubt = self.link.doubt.max(Doubt::Incarnation),
+            Some(Code::Diverged) => self.link.doubt = Doubt::History,
             // The caller may no longer read the database.
             Some(Code::RoleMissing) if self.confirmed.advance.is_some() => {
                 self.keep_held();
-                self.queue.forget_reasons();
-                self.replace_confirmed(None);
-                self.history.follow(self.confirmed.advance.as_ref());
-                self.write_snapshot(&[])?;
+                self.forget_reasons();
+                self.drop_confirmed();
+                self.history.follow(None);
+                self.write_snapshot(Vec::new())?;
             }
             _ => {}
         }
@@ -207,30 +253,48 @@ impl Replica {
             |advance: &Option<wire::LiveAdvance>| advance.as_ref().map(|advance| advance.excised_t);
         let is_reloaded = |it: &crate::v1::ScopeChange| {
             it.change.as_ref().is_some_and(|change| change.reset || !change.error.is_empty())
-                && self.confirmed.scopes.contains_key(&it.scope)
+                && self.confirmed.scopes.get(&it.scope).is_some_and(|scope| !scope.is_empty())
         };
         let is_excised =
             excised_t(&self.confirmed.advance).is_some_and(|was| Some(was) < excised_t(&record.advance));
         // Data that was excised or is no longer wanted must not stay in earlier records.
         self.journal.needs_snapshot |=
             is_excised || !record.dropped.is_empty() || record.changes.iter().any(is_reloaded);
-        let dequeued = |outcome: &wire::LiveOutcome| {
-            forms::tx_id(&outcome.tx_id).map(|id| Dequeued { id, bytes: self.queue.bytes_of(id) })
-        };
-        let settled: Vec<Dequeued> = record.outcomes.iter().map(dequeued).collect::<Result<_>>()?;
-        let bytes = Bytes::from(record.encode_to_vec());
+        let (mut settled, mut rejections) = (Vec::new(), Record::default());
+        for outcome in &record.outcomes {
+            let id = forms::tx_id(&outcome.tx_id)?;
+            let entry = self.queue.get(id);
+            let resolves = entry.map(|entry| entry.stored.resolves.clone()).filter(|id| !id.is_empty());
+            let is_done = matches!(outcome.outcome, Some(Outcome::Committed(_))) && resolves.is_none();
+            let (bytes, dependencies) =
+                entry.map(|it| (it.bytes, it.dependencies.clone())).unwrap_or_default();
+            settled.push(Dequeued { id, bytes, dependencies, is_done });
+            rejections.dismissed.extend(resolves);
+        }
+        let (mut bytes, first) = (record.encode_to_vec(), self.step.output.settled.len());
         if let Err(cause) = self.apply(record, bytes.len()) {
             self.discard(&cause);
             return Ok(());
         }
+        rejections
+            .rejections
+            .extend(self.step.output.settled[first..].iter().filter(|it| is_rejection(it)).cloned());
+        [record, &rejections].into_iter().for_each(|record| self.rejections.apply(record));
         if is_excised {
-            self.queue.forget_reasons();
+            self.forget_reasons();
         }
-        if self.journal.is_snapshot_due() {
-            return self.write_snapshot(&settled);
+        if self.journal.is_snapshot_due() || self.journal.is_erasure_due(self.step.now_ms) {
+            return self.write_snapshot(settled);
         }
-        self.step.output.writes.push(self.journal.write(bytes, false, &settled));
+        // Concatenated messages are read as one.
+        bytes.extend(rejections.encode_to_vec());
+        self.step.output.writes.push(self.journal.write(bytes.into(), false, settled));
         Ok(())
+    }
+
+    fn forget_reasons(&mut self) {
+        self.queue.forget_reasons();
+        self.rejections.forget_reasons();
     }
 
     /// Applies a record of `size` bytes.
@@ -248,12 +312,13 @@ impl Replica {
         }
         self.history.follow(self.confirmed.advance.as_ref());
         self.rebase(changed);
-        self.journal.count(record, size, is_load);
+        self.journal.count(record, size, is_load, self.step.now_ms);
         let undurable: BTreeSet<u128> = self.journal.undurable().collect();
         self.queue.prune(|id| undurable.contains(&id));
         for outcome in &record.outcomes {
             let (tx, entry) = (forms::tx_id(&outcome.tx_id)?, self.queue.settle(outcome)?);
-            for tempid in tempids(outcome) {
+            // The earlier outcomes in a snapshot may be from another era.
+            for tempid in tempids(outcome).iter().filter(|_| entry.is_some()) {
                 self.predictor.ids.resolve(tx, &tempid.name.as_str().into(), EntityId(tempid.entity), true);
             }
             if let Some(entry) = entry {
@@ -271,18 +336,29 @@ impl Replica {
         }
     }
 
-    pub(super) fn write_snapshot(&mut self, settled: &[Dequeued]) -> Result<()> {
-        let record = Record { outcomes: self.queue.outcomes(), ..self.confirmed.snapshot()? };
+    pub(super) fn write_snapshot(&mut self, settled: Vec<Dequeued>) -> Result<()> {
+        let (outcomes, rejections) = (self.queue.outcomes(), self.rejections.all());
+        let record = Record { outcomes, rejections, ..self.confirmed.snapshot()? };
         let bytes = Bytes::from(record.encode_to_vec());
-        self.journal.count(&record, bytes.len(), true);
-        self.step.output.writes.push(self.journal.write(bytes, true, settled));
+        self.journal.count(&record, bytes.len(), true, self.step.now_ms);
+        let mut write = self.journal.write(bytes, true, settled);
+        if self.journal.is_failing() {
+            write.removable = self.journal.removable(&self.queue);
+        }
+        self.step.output.writes.push(write);
         Ok(())
+    }
+
+    /// Writes a snapshot after a write has failed.
+    pub(super) fn repair_store(&mut self) -> Result<()> {
+        self.journal.failures = self.journal.failures.saturating_add(1);
+        self.write_snapshot(Vec::new())
     }
 
     /// Drops the confirmed data because a record could not be applied. The queue is kept.
     fn discard(&mut self, cause: &Error) {
         self.keep_held();
-        self.replace_confirmed(None);
+        self.drop_confirmed();
         self.journal.needs_snapshot = true;
         self.reconnect();
         let message = format!("the local copy of the data cannot be used: {}", cause.message());
@@ -299,9 +375,8 @@ impl Replica {
             .get_or_insert_with(|| self.confirmed.scopes.keys().cloned().chain([schema_scope()]).collect());
     }
 
-    fn replace_confirmed(&mut self, advance: Option<wire::LiveAdvance>) {
-        self.confirmed = Confirmed::default();
-        self.confirmed.advance = advance;
+    fn drop_confirmed(&mut self) {
+        self.confirmed = Confirmed::new(None, self.confirmed.lineage.era);
         self.rebase(None);
     }
 }

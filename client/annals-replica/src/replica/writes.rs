@@ -1,31 +1,47 @@
 //! The transactions of the application: they are predicted, queued, and reported when they settle.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use annals_db::TxBody;
 use annals_edn::{Code, Error};
 use annals_wire::v1::live_outcome::Outcome;
-use annals_wire::{Message, encode_error, v1 as wire};
+use annals_wire::{Message, decode_error, encode_error, v1 as wire};
 
 use super::Replica;
 use crate::drafts::{self, Draft};
 use crate::ids::DRAFTS;
-use crate::queue::Entry;
+use crate::queue::{Entry, deleted};
+use crate::resolution::{self, Rest};
 use crate::v1::draft_command::Command;
-use crate::v1::{DraftCommand, FORMAT, QueueEntry, Queued, Settled, Transact};
-use crate::{Result, checks, forms};
+use crate::v1::{DraftCommand, FORMAT, PendingWrite, QueueEntry, Queued, Settled, Transact};
+use crate::{Result, checks, forms, lineage, rejections};
 
 /// The maximum size of a transaction. A larger one would not fit into a request, and would block the queue.
 const MAX_ENTRY_BYTES: usize = 8 << 20;
 /// The maximum number of transactions in the queue. Every update replays all of them.
 const MAX_PENDING: usize = 10_000;
 
+/// How an entry is checked.
+#[derive(Default)]
+struct Checks {
+    /// Whether the values that its prediction replaces are checked.
+    of_prediction: bool,
+    /// Those of a rejected transaction, which take precedence.
+    inherited: Vec<wire::Value>,
+}
+
 impl Replica {
     pub(super) fn transact(&mut self, transact: Transact) -> Result<()> {
-        let Transact { tx_id, data, strong, checked, draft } = transact;
-        let (id, mut forms) = (forms::tx_id(&tx_id)?, forms::parse(data)?);
+        let Transact { tx_id, data, strong, checked, draft, resolves } = transact;
+        let id = forms::tx_id(&tx_id)?;
+        if let Some(rejection) = resolves {
+            return self.resolve(id, rejection, data, (strong, checked));
+        }
+        let mut forms = forms::parse(data)?;
         if draft.is_empty() {
-            return self.enqueue(id, entry_of(forms, strong), checked);
+            let checks = Checks { of_prediction: checked, inherited: Vec::new() };
+            return self.enqueue(id, entry_of(forms, strong), checks);
         }
         let draft = Draft::read(&self.prediction.db, &draft)?;
         let (view, _) = draft.view(&self.prediction.db, &mut self.predictor)?;
@@ -34,8 +50,29 @@ impl Replica {
         let name = |tempid: &Arc<str>| (DRAFTS, format!("{id:032x}/{tempid}").into());
         let body = self.predictor.evaluate(&view, forms, self.step.now_ms, name)?;
         let forms = draft.extend(&view, &body, id, &self.predictor.ids)?;
-        self.enqueue(id, entry_of(forms, strong), false)?;
+        // Its ids are within strings.
+        let made_on = self.confirmed.point().into_iter().collect();
+        self.enqueue(id, QueueEntry { made_on, ..entry_of(forms, strong) }, Checks::default())?;
         self.step.output.queued.iter_mut().for_each(|queued| queued.tempids = tempids(&body));
+        Ok(())
+    }
+
+    fn resolve(
+        &mut self,
+        id: u128,
+        rejection: Settled,
+        data: Option<wire::TransactionData>,
+        (strong, checked): (bool, bool),
+    ) -> Result<()> {
+        let mut resolution = forms::parse_with_prefix(data, &format!("annals/{id:x}/"))?;
+        resolution.iter_mut().for_each(|form| self.predictor.make_current(form));
+        let Rest { mut forms, checks } =
+            resolution::rest(&self.prediction.db, &self.predictor, &rejection, &resolution)?;
+        forms.extend(resolution);
+        let (resolves, made_on) = (rejections::id(&rejection), rejection.made_on);
+        let checks = Checks { of_prediction: checked, inherited: checks };
+        self.enqueue(id, QueueEntry { resolves, made_on, ..entry_of(forms, strong) }, checks)?;
+        self.rejections.has_changed = true;
         Ok(())
     }
 
@@ -53,10 +90,10 @@ impl Replica {
             }
             None => return Err(Error::new(Code::InvalidArgument, "a draft needs a name and a command")),
         };
-        self.enqueue(forms::tx_id(&tx_id)?, entry, false)
+        self.enqueue(forms::tx_id(&tx_id)?, entry, Checks::default())
     }
 
-    fn enqueue(&mut self, id: u128, mut stored: QueueEntry, checked: bool) -> Result<()> {
+    fn enqueue(&mut self, id: u128, mut stored: QueueEntry, checks: Checks) -> Result<()> {
         if id == DRAFTS || self.queue.contains(id) || self.queue.outcome(id).is_some() {
             return Err(Error::new(Code::TransactionIdReused, "another transaction has this id"));
         }
@@ -70,12 +107,13 @@ impl Replica {
         let (strong, forms) = (stored.strong, &mut stored.forms.get_or_insert_default().values);
         self.predictor.make_durable(forms, &self.prediction.db, &self.queue)?;
         let (tx_id, incarnation) = (forms::id_bytes(id), self.confirmed.incarnation());
-        let mut entry = Entry::new(QueueEntry { format: FORMAT, tx_id, incarnation, ..stored })?;
+        let (era, checked) = (self.confirmed.lineage.era, checks.of_prediction);
+        let entry = Entry::new(QueueEntry { format: FORMAT, tx_id, incarnation, era, ..stored })?;
         let predicted =
             (checked || !strong).then(|| self.prediction.evaluate(&entry, &self.queue, &mut self.predictor));
-        if let Some(predicted) = predicted.as_ref().filter(|_| checked) {
-            entry = self.with_checks(entry, predicted.as_ref().map_err(Error::clone)?)?;
-        }
+        let body = predicted.clone().filter(|_| checked).transpose()?;
+        let entry =
+            Entry::new(self.anchored(self.with_checks(entry.stored, body.as_deref(), checks.inherited)?))?;
         let mut queued = Queued { entry: entry.stored.encode_to_vec().into(), ..Queued::default() };
         if queued.entry.len() > MAX_ENTRY_BYTES {
             let message =
@@ -98,13 +136,45 @@ impl Replica {
         Ok(())
     }
 
-    /// `entry` with the forms that check the values that `body`, its prediction, replaces or retracts.
-    fn with_checks(&self, Entry { mut stored, .. }: Entry, body: &TxBody) -> Result<Entry> {
-        let mut checks = checks::of_prediction(&self.prediction.db, body, &self.predictor.ids);
-        self.predictor.make_durable(&mut checks, &self.prediction.db, &self.queue)?;
-        stored.checks = checks.len() as u32;
-        stored.forms.get_or_insert_default().values.extend(checks);
-        Entry::new(stored)
+    /// `entry` with the forms `inherited`, and those that check the other values that `body`, its prediction, replaces
+    /// or retracts.
+    fn with_checks(
+        &self,
+        mut entry: QueueEntry,
+        body: Option<&TxBody>,
+        inherited: Vec<wire::Value>,
+    ) -> Result<QueueEntry> {
+        let db = &self.prediction.db;
+        let mut checks =
+            body.map(|body| checks::of_prediction(db, body, &self.predictor.ids)).unwrap_or_default();
+        let fields: BTreeSet<_> = inherited.iter().map(|check| checks::field(db, check)).collect();
+        checks.retain(|check| !fields.contains(&checks::field(db, check)));
+        self.predictor.make_durable(&mut checks, db, &self.queue)?;
+        checks.extend(inherited);
+        entry.checks += checks.len() as u32;
+        entry.forms.get_or_insert_default().values.extend(checks);
+        Ok(entry)
+    }
+
+    /// `entry` with the earliest point of the history at which its entities are known to exist.
+    fn anchored(&self, mut entry: QueueEntry) -> QueueEntry {
+        let newest = lineage::newest_entity(&mut entry.forms.get_or_insert_default().values);
+        entry.is_independent = newest.is_none() && entry.made_on.is_empty();
+        let point = self.confirmed.lineage.point_with(newest.unwrap_or(0)).or_else(|| self.confirmed.point());
+        let point = point.filter(|point| !entry.made_on.contains(point));
+        entry.made_on.extend(point);
+        entry
+    }
+
+    pub(super) fn list_pending(&self) -> Vec<PendingWrite> {
+        let of = |entry: &Entry| {
+            let mut forms =
+                self.prediction.forms_of(entry, &self.queue).unwrap_or_else(|_| entry.forms().to_vec());
+            forms.truncate(forms.len().saturating_sub(entry.stored.checks as usize));
+            let (tx_id, data) = (entry.stored.tx_id.clone(), Some(forms::data(forms)));
+            PendingWrite { tx_id, data, predicted: self.prediction.has(entry.id) }
+        };
+        self.queue.entries.iter().map(of).collect()
     }
 
     pub(super) fn withdraw(&mut self, id: u128) {
@@ -122,9 +192,18 @@ impl Replica {
             let mut forms = resolved.unwrap_or_else(|_| entry.forms().to_vec());
             let added = forms.split_off(forms.len().saturating_sub(entry.stored.checks as usize));
             let db = self.confirmed.db();
-            settled.conflicts = added.iter().filter_map(|form| checks::conflict(db, form)).collect();
+            // In another history, its ids would show the values of unrelated entities.
+            if !matches!(decode_error(status.clone()).code(), Code::Diverged | Code::DbNotFound) {
+                settled.conflicts = added.iter().filter_map(|form| checks::conflict(db, form)).collect();
+            }
             checks::translate(status, &settled.conflicts);
+            let incarnation = self.confirmed.incarnation();
+            if !entry.belongs_to(&incarnation) && decode_error(status.clone()).code() == Code::Diverged {
+                *status = encode_error(&deleted());
+            }
             settled.data = Some(forms::data(forms));
+            settled.checks = (!settled.conflicts.is_empty()).then_some(wire::ValueList { values: added });
+            settled.made_on = self.queue.points_for(entry, &incarnation);
         }
         settled
     }

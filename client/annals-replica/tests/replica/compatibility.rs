@@ -121,9 +121,9 @@ fn check(directory: &Path) {
     assert_eq!(sent(&mut tab), read("sent"));
 }
 
-/// The data of the transactions in the first request. With other bytes, a server would reject the id as reused.
+/// The data of the transactions in the request that subscribes. With other bytes, a server would reject the id as reused.
 fn sent(tab: &mut Tab) -> Vec<Bytes> {
     tab.connect();
-    let transactions = &tab.link.as_ref().unwrap().requests[0].transactions;
+    let transactions = &tab.link.as_ref().unwrap().requests[1].transactions;
     transactions.iter().map(|transaction| transaction.data.as_ref().unwrap().encode_to_vec().into()).collect()
 }

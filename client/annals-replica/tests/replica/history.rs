@@ -1,7 +1,8 @@
 //! The window of past bases.
 
 use annals_edn::Code;
-use annals_replica::v1::{Read, Settings};
+use annals_replica::v1::input::Input;
+use annals_replica::v1::{Read, Settings, TransactionIds};
 
 use crate::model::{Store, TITLES, Tab, device, query, quoted, retitle, scope, server_with_a_task, synced};
 
@@ -70,7 +71,14 @@ fn an_excision_ends_the_history() {
     tab.sync();
     assert_eq!(tab.report().bases, [excision]);
     assert_eq!(title_at(&mut tab, first), Err(Code::BasisCollected));
-    assert!(!tab.store.contains("first") && !tab.store.contains("second"));
+    // The user's own transaction has the first title, and is kept until it is dismissed.
+    assert!(!tab.store.contains("second"));
+    let ids = vec![tab.rejections[0].outcome.clone().unwrap().tx_id];
+    tab.notify(Input::Dismiss(TransactionIds { ids }));
+    tab.now_ms += 60_000;
+    server.commit("[]");
+    tab.sync();
+    assert!(!tab.store.contains("first"));
 }
 
 #[test]

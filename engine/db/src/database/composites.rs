@@ -6,7 +6,7 @@
 
 use std::ops::Bound;
 
-use super::{Db, Incarnation, View};
+use super::{Db, View};
 use crate::Result;
 use crate::datoms::id::{AttrId, T};
 use crate::datoms::range::{Batch, Columns, Range};
@@ -16,8 +16,6 @@ use crate::schema::{Attribute, Cardinality, TupleKind};
 
 /// The most tuples without a first member that a proof counts.
 const MAX_COUNTED_TUPLES: u64 = 1 << 16;
-/// The incarnation of a replica, which may have received members without their tuples.
-const REPLICA: Incarnation = Incarnation(0);
 
 impl Db {
     /// True if every entity that has the first member of the composite `a` is known to have the tuple of its members'
@@ -37,9 +35,8 @@ impl Db {
         let seen = view.as_of.map_or(self.basis(), |t| t.min(self.basis()));
         let has_history =
             |a: &AttrId| self.options().keep_history && schema.attribute(*a).is_some_and(|a| !a.no_history);
-        let is_whole_state =
-            !(view.history || view.since.is_some() || self.hides() || self.incarnation() == REPLICA)
-                && (seen == self.basis() || members.iter().chain([&a]).all(has_history));
+        let is_whole_state = !(view.history || view.since.is_some() || self.hides() || self.is_replica())
+            && (seen == self.basis() || members.iter().chain([&a]).all(has_history));
         if !is_whole_state || seen < proven_at || !self.avet_is_whole(a) {
             return Ok(false);
         }

@@ -34,7 +34,7 @@ impl Db {
     pub(super) fn held_values(&self, e: EntityId, a: AttrId) -> Result<SmallVec<[(Value, T); 1]>> {
         let window = self.sources.netting_window();
         let mut values = SmallVec::new();
-        if let Some((column, t)) = table_place(e, a) {
+        if let Some((column, t)) = self.table_place(e, a) {
             values.extend(self.table_value(column, t, &window)?.map(|v| (v, t)));
             return Ok(values);
         }
@@ -158,7 +158,7 @@ impl Db {
 
     fn is_held(&self, e: EntityId, a: AttrId, v: &ValueRef<'_>) -> Result<Option<T>> {
         let window = self.sources.netting_window();
-        if let Some((column, t)) = table_place(e, a) {
+        if let Some((column, t)) = self.table_place(e, a) {
             let held = self.table_value(column, t, &window)?;
             return Ok(held.filter(|held| held.as_ref().identical(v)).map(|_| t));
         }
@@ -352,11 +352,11 @@ impl Db {
             TableColumn::ClientId => row.client_id.map(|id| Value::Uuid(id.into())),
         }))
     }
-}
 
-/// The column and row of the transaction table that hold `[e a]`.
-pub(super) fn table_place(e: EntityId, a: AttrId) -> Option<(TableColumn, T)> {
-    Some((TableColumn::of_attr(a)?, e.as_t()?))
+    /// The column and row of the transaction table that hold `[e a]`.
+    fn table_place(&self, e: EntityId, a: AttrId) -> Option<(TableColumn, T)> {
+        Some((TableColumn::of_attr(a)?, e.as_t()?)).filter(|_| !self.is_replica())
+    }
 }
 
 /// The t of the assertion that remains after the retractions of one fact are applied.

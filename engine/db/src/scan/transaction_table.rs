@@ -68,7 +68,7 @@ impl TableCursor {
     ) -> Result<Option<Self>> {
         let first = window.lo.max(1);
         let last = window.hi.min(sources.basis.0);
-        if first > last || !may_hold(range, column, first, last) {
+        if first > last || sources.is_replica() || !may_hold(range, column, first, last) {
             return Ok(None);
         }
         let mut cursor = TableCursor {

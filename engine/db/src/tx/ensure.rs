@@ -102,7 +102,9 @@ impl Ensurer<'_> {
     }
 
     fn entity(&mut self, e: EntityId, spec: EntityId, place: Option<Place>) -> Result<()> {
-        if !self.done.insert((e, spec)) {
+        // A replica has all facts only of a new entity, and may lack whatever a predicate reads.
+        let is_partial = self.db.is_replica();
+        if !self.done.insert((e, spec)) || (is_partial && e.counter() < self.db.next_counter()) {
             return Ok(());
         }
         for (required, _) in self.db.values(spec, attr::ENTITY_ATTRS)? {
@@ -119,7 +121,7 @@ impl Ensurer<'_> {
             }
         }
         for (predicate, _) in self.db.values(spec, attr::ENTITY_PREDS)? {
-            let Value::Symbol(name) = &predicate else { continue };
+            let (Value::Symbol(name), false) = (&predicate, is_partial) else { continue };
             if let Err(error) = self.predicate(e, spec, name) {
                 self.note(error.with("predicate", name), e, spec, place)?;
             }

@@ -94,7 +94,11 @@ impl<'a> PredicateChecks<'a> {
 
     fn one(&self, a: AttrId, v: &Value, name: &Symbol) -> Result<()> {
         let function = self.known.get(name).and_then(Option::as_ref);
-        let answer = self.caller.ask(self.db, name, function, &[form(v)])?;
+        let answer = match self.caller.ask(self.db, name, function, &[form(v)]) {
+            // A policy can hide the function from a replica.
+            Err(error) if error.code() == Code::UnknownFunction && self.db.is_replica() => return Ok(()),
+            answer => answer?,
+        };
         if passes(&answer) {
             return Ok(());
         }

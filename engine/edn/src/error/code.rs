@@ -415,7 +415,7 @@ codes! {
             "Stop the other process, or use a different data directory.";
         Diverged => "DIVERGED",
             "The incoming data has a different transaction history from the existing data.",
-            "If you are copying a database that was restored to an earlier state, copy it to a new location. Otherwise no action is needed, because readers restart automatically.";
+            "If you are copying a database that was restored to an earlier state, copy it to a new location. If a replica's transaction was rejected, its entity ids are from the lost history, so let the user make the change again. Otherwise no action is needed, because readers restart automatically.";
     }
     Fault {
         Internal => "INTERNAL",

@@ -118,6 +118,11 @@ fn one(
     nested: &dyn Nested,
 ) -> Result<Datum, Error> {
     match function {
+        Function::TxIds | Function::TxData | Function::BasisT
+            if database(function, operands)?.is_replica() =>
+        {
+            Err(no_transactions())
+        }
         Function::GetElse => get_else(database(function, operands)?, &args[1], &args[2], &args[3]),
         Function::GetSome => get_some(database(function, operands)?, &args[1], &args[2..]),
         Function::Missing => missing(database(function, operands)?, &args[1], &args[2]),
@@ -140,6 +145,12 @@ fn one(
         }
         _ => Err(Error::new(Code::Unsupported, format!("{} is not supported", function.name()))),
     }
+}
+
+/// The error for a query on a replica that asks when something was written.
+pub(crate) fn no_transactions() -> Error {
+    Error::new(Code::Unsupported, "a replica does not know which transaction wrote a fact")
+        .hint("run this query on the server, or store the time in an attribute of the entity")
 }
 
 fn database<'a>(function: Function, operands: &[Operand<'a>]) -> Result<&'a Db, Error> {

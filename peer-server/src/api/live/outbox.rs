@@ -63,6 +63,12 @@ impl<'a> Outbox<'a> {
         Ok(())
     }
 
+    pub(super) async fn former_idents(&mut self, idents: v1::FormerIdents) -> Result<()> {
+        self.make_room(idents.encoded_len()).await?;
+        self.response.former_idents = Some(idents);
+        Ok(())
+    }
+
     /// Adds `difference` as one or more changes. The first is `first`, and the last has `token` and `digest`.
     pub(super) async fn change(
         &mut self,

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_live::{Progress, StreamId, Update};
-use annals_peer::db::Db;
+use annals_peer::db::{Db, Schema};
 use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::error::retry_delay;
@@ -25,6 +25,7 @@ use self::subscriptions::Subscriptions;
 use super::accounts::Payer;
 use super::definition::Lens;
 use super::evaluator::Evaluator;
+use super::history;
 use super::hub::Hub;
 use super::outbox::{self, Outbox};
 use super::requests::{Command, invalid};
@@ -62,6 +63,9 @@ pub(super) struct Session<'a> {
     heartbeat: Instant,
     /// The end of the latest update.
     advance: v1::LiveAdvance,
+    for_replica: bool,
+    /// What a replica was sent last, and the revision of the schema that had them.
+    former_idents: Option<(u64, v1::FormerIdents)>,
 }
 
 impl<'a> Session<'a> {
@@ -87,10 +91,12 @@ impl<'a> Session<'a> {
             stream: hub.with(|registry| registry.open(move || woken.notify_one())),
             subscriptions: Subscriptions::default(),
             min_interval: Duration::from_millis(open.min_interval_ms.into()),
-            required: Some(lens.basis),
+            required: Some(lens.basis.max(open.seen.as_ref().map_or(0, |seen| seen.t))),
             earliest: now,
             heartbeat: now,
             advance: v1::LiveAdvance::default(),
+            for_replica: open.for_replica,
+            former_idents: None,
             api,
             caller,
             payer,
@@ -162,7 +168,10 @@ impl<'a> Session<'a> {
         // The hub may be ahead, and a client must not rewrite its data before it has the effects of an excision.
         let (excised_t, seen_t) = (self.hub.excised_t(), self.advance.excised_t);
         let excised_t = if excised_t <= update.db.basis().0 { excised_t } else { seen_t };
-        self.advance = advance_to(&update.db, excised_t);
+        let previous = std::mem::replace(&mut self.advance, advance_to(&update.db, excised_t));
+        if self.for_replica {
+            Box::pin(self.describe(&update.db, previous)).await?;
+        }
         let has_new = self.deliver(update).await?;
         for outcome in outcomes {
             self.outbox.outcome(outcome).await?;
@@ -178,6 +187,24 @@ impl<'a> Session<'a> {
             self.earliest = Instant::now() + pause.max(self.min_interval);
         }
         Ok(())
+    }
+
+    /// Adds what only a replica needs to the update at `db`.
+    async fn describe(&mut self, db: &Db, previous: v1::LiveAdvance) -> Result<()> {
+        self.advance.fingerprint = match previous.basis_t == db.basis().0 && !previous.fingerprint.is_empty()
+        {
+            true => previous.fingerprint,
+            false => history::point_at(db, db.basis().0).await?.fingerprint,
+        };
+        let revision = db.schema().revision();
+        if self.former_idents.as_ref().is_some_and(|(known, _)| *known == revision) {
+            return Ok(());
+        }
+        let current = former_idents(db.schema());
+        match self.former_idents.replace((revision, current.clone())) {
+            Some((_, sent)) if sent == current => Ok(()),
+            _ => self.outbox.former_idents(current).await,
+        }
     }
 
     async fn end_update(&mut self) -> Result<()> {
@@ -244,5 +271,15 @@ fn advance_to(db: &Db, excised_t: u64) -> v1::LiveAdvance {
         instant_ms: if db.basis().0 == 0 { 0 } else { db.last_instant() },
         excised_t,
         schema_on_read: !db.options().schema_on_write,
+        ..Default::default()
     }
+}
+
+/// No policy hides idents.
+fn former_idents(schema: &Schema) -> v1::FormerIdents {
+    let former = schema.former_idents();
+    let mut idents: Vec<_> =
+        former.map(|(ident, e)| v1::FormerIdent { ident: ident.as_str().to_owned(), entity: e.0 }).collect();
+    idents.sort_unstable_by(|x, y| x.ident.cmp(&y.ident));
+    v1::FormerIdents { idents }
 }

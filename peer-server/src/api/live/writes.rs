@@ -24,6 +24,7 @@ use futures_util::StreamExt;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
+use super::history;
 use super::requests::invalid;
 use crate::Result;
 use crate::api::Api;
@@ -31,6 +32,8 @@ use crate::api::read::request::BASIS_TIMEOUT;
 
 /// The maximum number of transactions whose outcome has not been sent.
 const MAX_PENDING: usize = 256;
+/// The maximum length of `LiveTransaction.made_on`.
+const MAX_POINTS: usize = 1024;
 /// No request is read while the queued transactions are larger than this.
 const QUEUE_BYTES: usize = 4 << 20;
 /// The maximum size of a report, which leaves room within the 4 MiB that gRPC libraries accept.
@@ -58,6 +61,8 @@ struct State {
     outcomes: VecDeque<(u64, v1::LiveOutcome)>,
     /// The number of transactions that have ever had an outcome.
     resolved: u64,
+    /// The latest point that was found in the history. Most transactions have the same as their predecessor.
+    checked: Option<v1::HistoryPoint>,
 }
 
 impl Writes {
@@ -67,6 +72,7 @@ impl Writes {
             incarnation: incarnation_to_wire(database.incarnation),
             omit_datoms: true,
             answer_bytes: REPORT_BYTES,
+            ..Default::default()
         };
         Writes {
             database,
@@ -87,6 +93,11 @@ impl Writes {
             let message =
                 format!("more than {MAX_PENDING} transactions of the stream are without an outcome");
             return Err(invalid(message).with("limit", MAX_PENDING));
+        }
+        if transactions.iter().any(|transaction| transaction.made_on.len() > MAX_POINTS) {
+            return Err(
+                invalid(format!("made_on has more than {MAX_POINTS} points")).with("limit", MAX_POINTS)
+            );
         }
         state.queue_bytes += transactions.iter().map(Message::encoded_len).sum::<usize>();
         state.queue.extend(transactions);
@@ -145,32 +156,38 @@ impl Writes {
         }
     }
 
-    /// Sends transactions on one call, until it is idle or its credential is replaced. An error refers to the first.
+    /// Sends transactions on one call, until it is idle, its credential is replaced or a transaction is from another
+    /// history. An error refers to the first.
     async fn pipeline(&self, api: &Api, caller: &mut watch::Receiver<Caller>) -> Result<()> {
         let writer = caller.borrow_and_update().as_writer()?;
         let message = |request| v1::TransactStreamRequest { request: Some(request) };
         // The queue bounds this channel.
         let (sender, receiver) = mpsc::unbounded_channel();
-        let (first, rest) =
-            (message(Request::Start(self.start.clone())), UnboundedReceiverStream::new(receiver));
+        // Transactions are checked against the history of this server, so the writer must have the same.
+        let v1::FeedPosition { t: seen_t, lineage: seen_lineage, .. } = self.database.position();
+        let start = v1::TransactStreamStart { seen_t, seen_lineage, ..self.start.clone() };
+        let (first, rest) = (message(Request::Start(start)), UnboundedReceiverStream::new(receiver));
         let mut commits =
             api.transact_stream(&writer, first, rest.map(move |request| Ok(message(request)))).await?;
-        let mut in_flight = 0;
+        let (mut in_flight, mut is_blocked) = (0, false);
         loop {
-            if caller.has_changed().unwrap_or(false) {
-                if in_flight == 0 {
-                    return Ok(());
+            is_blocked |= caller.has_changed().unwrap_or(false);
+            while let Some(next) = (!is_blocked).then(|| self.state().queue.get(in_flight).cloned()).flatten()
+            {
+                let v1::LiveTransaction { tx_id, data, made_on, .. } = next;
+                match self.check(api, &made_on).await {
+                    Err(error) if in_flight == 0 => return Err(error),
+                    // The next call reports it.
+                    Err(_) => is_blocked = true,
+                    Ok(()) => {
+                        let transaction = v1::StreamedTransaction { tx_id, data, ..Default::default() };
+                        let _ = sender.send(Request::Transaction(transaction));
+                        in_flight += 1;
+                    }
                 }
-            } else {
-                for v1::LiveTransaction { tx_id, data, .. } in self.state().queue.range(in_flight..).cloned()
-                {
-                    let _ = sender.send(Request::Transaction(v1::StreamedTransaction {
-                        tx_id,
-                        data,
-                        ..Default::default()
-                    }));
-                    in_flight += 1;
-                }
+            }
+            if is_blocked && in_flight == 0 {
+                return Ok(());
             }
             let commit = tokio::select! {
                 biased;
@@ -186,6 +203,16 @@ impl Writes {
             self.resolve(report.t, Outcome::Committed(report));
             in_flight -= 1;
         }
+    }
+
+    async fn check(&self, api: &Api, made_on: &[v1::HistoryPoint]) -> Result<()> {
+        for point in made_on {
+            if self.state().checked.as_ref() != Some(point) {
+                Box::pin(history::check(api, &self.database, point)).await?;
+                self.state().checked = Some(point.clone());
+            }
+        }
+        Ok(())
     }
 
     /// Makes `error` the final outcome of the first transaction, unless another copy of it has been committed.
@@ -214,7 +241,7 @@ impl Writes {
                 self.resolve(t, rejected(&if is_reused(&error) { abandoned() } else { error }));
             }
             // A delayed copy was committed first, and sending it again returns its report.
-            Err(taken) if is_reused(&taken) && !is_reused(&error) => {}
+            Err(taken) if is_reused(&taken) && !is_reused(&error) => self.skip_history_of_first(),
             Err(other) if !is_rejection(&other) => return Err(retryable(other)),
             // No copy can be committed from now on, for example because the caller has lost the right to write.
             Err(other) if is_resent && !is_reused(&other) && other.code() != Code::TransactionIdInvalid => {
@@ -244,6 +271,15 @@ impl Writes {
         };
         let has_effect = !db.log(T(t), T(t + 1), 1)?.iter().flat_map(|body| &body.datoms).all(is_metadata);
         Ok(has_effect.then(|| v1::TransactionReport { incarnation, t, tx: tx.0, ..Default::default() }))
+    }
+
+    fn skip_history_of_first(&self) {
+        let state = &mut *self.state();
+        if let Some(first) = state.queue.front_mut() {
+            state.queue_bytes -= first.encoded_len();
+            first.made_on.clear();
+            state.queue_bytes += first.encoded_len();
+        }
     }
 
     fn resolve(&self, t: u64, outcome: Outcome) {

@@ -18,7 +18,7 @@ use http::Method;
 use super::response::problem;
 use crate::Result;
 use crate::api::Api;
-use crate::api::live::LiveInput;
+use crate::api::live::{Fragments, LiveInput};
 use crate::grpc::TRANSACT_BYTES;
 use crate::scheduler::REQUESTS;
 
@@ -74,14 +74,16 @@ impl WebSocketService for Live {
     }
 
     fn serve(&self, WebSocket { caller, messages, renew, audit }: WebSocket) -> Messages {
-        let received = audit.clone();
+        let fragments = Fragments::default();
+        let (received, opened) = (audit.clone(), fragments.clone());
         let inputs = inputs(messages, renew).inspect_ok(move |input| {
             if let LiveInput::Request(request) = input {
                 received.received(request);
+                opened.received(request);
             }
         });
         let responses = self.api.live(&caller, inputs).inspect_ok(move |response| audit.responded(response));
-        responses.map_ok(|response| response.encode_to_vec().into()).boxed()
+        fragments.divide(responses).map_ok(|response| response.encode_to_vec().into()).boxed()
     }
 
     fn error_message(&self, error: &Error) -> Bytes {

@@ -7390,6 +7390,30 @@ pub struct LiveOpen {
     /// See `StreamOptions.row_format`.
     #[prost(uint32, tag = "3")]
     pub row_format: u32,
+    /// If true, the updates have `LiveAdvance.fingerprint` and `LiveResponse.former_idents`.
+    #[prost(bool, tag = "4")]
+    pub for_replica: bool,
+    /// If set, the stream fails with DIVERGED unless the history of the database has this point, and the first update has
+    /// at least its basis. It replaces the read level `at_least_t`, which would wait for a t that may be lost.
+    #[prost(message, optional, tag = "5")]
+    pub seen: ::core::option::Option<HistoryPoint>,
+    /// If true, a large response is sent as fragments, so that a client on a slow network does not take it for silence.
+    #[prost(bool, tag = "6")]
+    pub fragments: bool,
+}
+/// Identifies a committed transaction, and with it the history up to there. A restored database has the points of its
+/// backup, whatever its incarnation. A server whose disk was rolled back assigns the lost ts again, with other points.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryPoint {
+    /// Every database has the point 0.
+    #[prost(uint64, tag = "1")]
+    pub t: u64,
+    /// Its `:db/txInstant`, in milliseconds since 1970-01-01T00:00:00Z.
+    #[prost(sint64, tag = "2")]
+    pub instant_ms: i64,
+    /// See `LiveAdvance.fingerprint`. If empty, only the instant is compared.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub fingerprint: ::prost::bytes::Bytes,
 }
 /// Adds a subscription to a live stream.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7461,6 +7485,10 @@ pub struct LiveTransaction {
     /// new stream, in their original order and with the same bytes.
     #[prost(bool, tag = "3")]
     pub resent: bool,
+    /// It is rejected with DIVERGED unless the history of the database has these points, of which there may be 1,024. In
+    /// another history, its entity ids would name other entities.
+    #[prost(message, repeated, tag = "4")]
+    pub made_on: ::prost::alloc::vec::Vec<HistoryPoint>,
 }
 /// A part of an update. It has at most 1 MiB, unless it has a single larger row.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7479,6 +7507,29 @@ pub struct LiveResponse {
     /// WebSocket only: the encoded google.rpc.Status that ends the stream. The server then closes the socket.
     #[prost(bytes = "bytes", tag = "4")]
     pub error: ::prost::bytes::Bytes,
+    /// With `for_replica`: set in the first update, and whenever the list changes.
+    #[prost(message, optional, tag = "5")]
+    pub former_idents: ::core::option::Option<FormerIdents>,
+    /// With `fragments`: up to 16 KiB of an encoded LiveResponse, and no other field. The concatenated fragments are
+    /// merged into the next response that is not a fragment, which has at most `advance`.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub fragment: ::prost::bytes::Bytes,
+}
+/// The idents that entities had before a rename, and that still resolve.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FormerIdents {
+    /// Ordered by ident.
+    #[prost(message, repeated, tag = "1")]
+    pub idents: ::prost::alloc::vec::Vec<FormerIdent>,
+}
+/// A former ident of an entity.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FormerIdent {
+    /// Without the leading colon.
+    #[prost(string, tag = "1")]
+    pub ident: ::prost::alloc::string::String,
+    #[prost(fixed64, tag = "2")]
+    pub entity: u64,
 }
 /// The end of an update.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7498,6 +7549,10 @@ pub struct LiveAdvance {
     /// Whether the database creates attributes on first use.
     #[prost(bool, tag = "5")]
     pub schema_on_read: bool,
+    /// With `for_replica`: the first 16 bytes of the BLAKE3 hash of the id of the transaction at the basis, or of no bytes
+    /// if it has none.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub fingerprint: ::prost::bytes::Bytes,
 }
 /// A change of one subscription. Every new subscription gets one, even if it is empty.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10405,6 +10460,12 @@ pub struct TransactStreamStart {
     /// See `TransactRequest.answer_bytes`.
     #[prost(uint32, tag = "4")]
     pub answer_bytes: u32,
+    /// If `seen_lineage` is set (16 bytes), the stream fails with NOT_READY if the writer has not reached this t, or if
+    /// its recent history has another lineage there. A peer server sets both for the transactions of a live stream.
+    #[prost(uint64, tag = "5")]
+    pub seen_t: u64,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub seen_lineage: ::prost::bytes::Bytes,
 }
 /// One transaction in a stream.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -70,7 +70,7 @@ impl Writer {
             Writer::Live(call) => {
                 let data = Some(v1::TransactionData { data: Some(transaction_data::Data::Edn(data)) });
                 let tx_id = TxId::random().0.to_vec().into();
-                let transactions = vec![v1::LiveTransaction { tx_id, data, resent: false }];
+                let transactions = vec![v1::LiveTransaction { tx_id, data, ..Default::default() }];
                 call.requests.send(v1::LiveRequest { transactions, ..Default::default() }).await?;
             }
         }

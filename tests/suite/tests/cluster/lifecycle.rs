@@ -2,7 +2,7 @@
 //!
 //! [`model`] and [`schema`] say what a database must contain. [`operations`] change the database and the model, through
 //! a [`life`] on a [`site`]: a server, or for every fourth seed a standalone store. [`observer`] and [`feed`] compare
-//! what an admin and two tenants can read. To cover a new feature, add a function to the table in [`operations`].
+//! what an admin and two tenants can read, and [`replica`] what a device has. To cover a new feature, add a function to the table in [`operations`].
 //!
 //! `ANNALS_LIFECYCLE_SEEDS` is a number of seeds, or a range such as `40..41`.
 
@@ -11,6 +11,7 @@ mod life;
 mod model;
 mod observer;
 mod operations;
+mod replica;
 mod schema;
 mod site;
 

@@ -4,6 +4,7 @@ mod access;
 mod commands;
 mod failures;
 mod frozen;
+mod history;
 mod library;
 mod limits;
 mod policies;

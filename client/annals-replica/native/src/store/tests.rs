@@ -6,7 +6,7 @@ use super::*;
 
 fn write(record: &'static str, is_snapshot: bool, dequeue: &[u8]) -> StoreWrite {
     let dequeue = dequeue.iter().map(|id| Bytes::from(vec![*id; ID_BYTES])).collect();
-    StoreWrite { record: record.into(), is_snapshot, dequeue, number: 0 }
+    StoreWrite { record: record.into(), is_snapshot, dequeue, ..StoreWrite::default() }
 }
 
 /// The entries "a", "b" and "c", and two records, of which the second removes "a".

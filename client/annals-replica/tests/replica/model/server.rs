@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use annals_db::database::Restriction;
-use annals_db::{Batch, Columns, Db, EntityId, Incarnation, Options, transact};
+use annals_db::{Batch, Columns, Db, EntityId, Incarnation, Options, T, transact};
 use annals_edn::{Code, Edn, Error, read_one};
-use annals_live::{Answer, Cell, Definition, Subject, evaluate};
+use annals_live::{Answer, Cell, Definition, Subject, evaluate, transaction_fingerprint};
 use annals_query::{Argument, Datalog, Prepared, QueryCtx};
 use annals_results::Statement;
 use annals_wire::db::{incarnation_to_wire, tx_data};
@@ -66,6 +66,10 @@ pub struct State {
     answers: HashMap<(u128, u64, String, Vec<u8>), Arc<Answer>>,
     hidden: HashMap<(u128, u64, String), Arc<Hidden>>,
     functions: Datalog,
+    /// The number of times that the history was replaced. Each takes a second.
+    resets: i64,
+    /// Whether subscriptions to scopes whose query has this text are rejected as overloaded.
+    pub overloaded: Option<&'static str>,
 }
 
 struct Hidden(BTreeSet<u64>);
@@ -85,6 +89,7 @@ impl Server {
         let old = std::mem::take(&mut state.values);
         state.deleted.push(old);
         state.values = vec![Db::empty(Incarnation(state.deleted.len() as u128), Options::default())];
+        state.resets += 1;
         state.commits.clear();
         state.tokens.clear();
         state.delayed.clear();
@@ -97,6 +102,30 @@ impl Server {
         self.commit(&format!("[{}]", ATTRIBUTES.iter().map(attribute).collect::<String>()));
         self.commit(annals_replica::DRAFT_SCHEMA);
         self.commit(FIRST_DATA);
+    }
+
+    /// Returns to the state at `t`, as from a snapshot of the disk. No stream may be open.
+    pub fn roll_back(&self, t: u64) {
+        let mut state = self.0.borrow_mut();
+        let bodies = state.db().log(T(1), T(t + 1), usize::MAX).unwrap();
+        state.values = vec![Db::empty(Incarnation(state.deleted.len() as u128), Options::default())];
+        for body in bodies {
+            let next = state.db().apply(&body).unwrap();
+            state.values.push(next);
+        }
+        let incarnation = incarnation_to_wire(state.db().incarnation());
+        state.commits.retain(|_, (_, report)| report.t <= t);
+        state.commits.values_mut().for_each(|(_, report)| report.incarnation = incarnation.clone());
+        state.resets += 1;
+        (state.answers, state.hidden, state.delayed) = Default::default();
+    }
+
+    /// Replaces the database by a new incarnation from a backup at `t`.
+    pub fn restore(&self, t: u64) {
+        let old = self.0.borrow().values.clone();
+        self.0.borrow_mut().deleted.push(old);
+        self.0.borrow_mut().tokens.clear();
+        self.roll_back(t);
     }
 
     /// Commits a transaction of another client, and returns its t.
@@ -131,6 +160,22 @@ impl Server {
 impl State {
     pub fn db(&self) -> &Db {
         self.values.last().unwrap()
+    }
+
+    pub fn point(&self, t: u64) -> Option<v1::HistoryPoint> {
+        let row = self.db().transaction(T(t)).unwrap()?;
+        let fingerprint = transaction_fingerprint(row.client_id).to_vec().into();
+        Some(v1::HistoryPoint { t, instant_ms: row.instant, fingerprint })
+    }
+
+    pub fn check_history(&self, point: &v1::HistoryPoint) -> Result<(), Error> {
+        let is_same = |own: v1::HistoryPoint| {
+            own.instant_ms == point.instant_ms && [Bytes::new(), own.fingerprint].contains(&point.fingerprint)
+        };
+        match point.t == 0 || self.point(point.t).is_some_and(is_same) {
+            true => Ok(()),
+            false => Err(Error::new(Code::Diverged, "the history does not have the point")),
+        }
     }
 
     pub fn answer(
@@ -172,7 +217,9 @@ impl State {
                 ))
             }
             None => {
-                let result = tx_data(self.db(), &data).and_then(|forms| self.apply(&forms, Some(&tx_id)));
+                let checked = transaction.made_on.iter().try_for_each(|point| self.check_history(point));
+                let forms = checked.and_then(|()| tx_data(self.db(), &data));
+                let result = forms.and_then(|forms| self.apply(&forms, Some(&tx_id)));
                 if let Ok(report) = &result {
                     self.commits.insert(tx_id.clone(), (request, report.clone()));
                     self.log.push((tx_id.clone(), self.db().incarnation().0));
@@ -190,7 +237,7 @@ impl State {
     fn apply(&mut self, forms: &Edn, id: Option<&Bytes>) -> Result<v1::TransactionReport, Error> {
         let db = self.db();
         let context = annals_db::Context {
-            now: 1_700_000_000_000 + 1000 * db.basis().0 as i64,
+            now: 1_700_000_000_000 + 1000 * (db.basis().0 as i64 + self.resets - 1),
             limits: Default::default(),
             functions: &self.functions,
             client_id: id.map(|id| u128::from_be_bytes(id[..].try_into().unwrap())),

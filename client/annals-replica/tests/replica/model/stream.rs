@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use annals_db::Db;
 use annals_edn::{Code, Error};
 use annals_live::{Answer, Row};
 use annals_wire::db::{incarnation_to_wire, not_found};
@@ -27,6 +28,9 @@ pub struct Stream {
     /// The lowest basis that the next update can have.
     floor: u64,
     sent_basis: Option<u64>,
+    sent_idents: Option<v1::FormerIdents>,
+    /// The ids of the subscriptions that were rejected since the last update.
+    overloaded: Vec<u64>,
     subscriptions: BTreeMap<u64, Subscription>,
     used_ids: BTreeSet<u64>,
     /// The transactions that have not reached the writer.
@@ -56,6 +60,10 @@ impl Stream {
         for v1::Subscription { id, subject, resume_token } in request.subscribe {
             let Some(Subject::Scope(scope)) = subject else { panic!("a replica subscribes only to scopes") };
             assert!(self.used_ids.insert(id), "the subscription id {id} was reused");
+            if server.overloaded.is_some_and(|text| scope.query.contains(text)) {
+                self.overloaded.push(id);
+                continue;
+            }
             let known =
                 server.tokens.get(&resume_token).filter(|known| known.0 == self.user && known.1 == scope);
             if !resume_token.is_empty() {
@@ -80,6 +88,7 @@ impl Stream {
         if is_another(&database.incarnation) {
             return Err(not_found(&database.name));
         }
+        open.seen.iter().try_for_each(|seen| server.check_history(seen))?;
         self.floor = match database.read_level.and_then(|level| level.level) {
             Some(Level::AtLeastT(_)) if is_another(&database.seen_incarnation) => server.db().basis().0,
             Some(Level::AtLeastT(t)) => t,
@@ -122,12 +131,18 @@ impl Stream {
             self.write(server);
         }
         let included = self.outcomes.iter().take_while(|outcome| is_included(outcome)).count();
-        if self.sent_basis == Some(basis) && included == 0 && self.subscriptions.values().all(|it| !it.is_new)
-        {
+        let has_new = !self.overloaded.is_empty() || self.subscriptions.values().any(|it| it.is_new);
+        if self.sent_basis == Some(basis) && included == 0 && !has_new {
             return Ok(Vec::new());
         }
         (self.floor, self.sent_basis) = (basis, Some(basis));
-        let mut responses = Vec::new();
+        let error = encode_error(&Error::new(Code::Overloaded, "too many subscriptions"));
+        let ended = |id| v1::LiveChange { id, error: error.clone(), ended: true, ..Default::default() };
+        let mut responses = vec![v1::LiveResponse {
+            changes: self.overloaded.drain(..).map(ended).collect(),
+            former_idents: self.new_idents(&server.values[basis as usize]),
+            ..Default::default()
+        }];
         for (id, subscription) in &mut self.subscriptions {
             let answer = server.answer((incarnation, basis), &self.user, &subscription.scope);
             for mut change in subscription.changes(&answer, self.row_format) {
@@ -148,11 +163,21 @@ impl Stream {
             instant_ms: db.last_instant(),
             excised_t: db.last_excision()?.0,
             schema_on_read: false,
+            fingerprint: server.point(basis).map_or(Bytes::from_static(&[0; 16]), |point| point.fingerprint),
         };
         let outcomes = self.outcomes.drain(..included).map(|(_, outcome)| outcome).collect();
         responses.push(v1::LiveResponse { outcomes, ..Default::default() });
         responses.push(v1::LiveResponse { advance: Some(advance), ..Default::default() });
         Ok(responses)
+    }
+
+    fn new_idents(&mut self, db: &Db) -> Option<v1::FormerIdents> {
+        let former: BTreeMap<&str, u64> =
+            db.schema().former_idents().map(|(it, e)| (it.as_str(), e.0)).collect();
+        let idents =
+            former.into_iter().map(|(ident, entity)| v1::FormerIdent { ident: ident.to_owned(), entity });
+        let current = Some(v1::FormerIdents { idents: idents.collect() });
+        current.clone().filter(|_| std::mem::replace(&mut self.sent_idents, current.clone()) != current)
     }
 }
 

@@ -32,6 +32,7 @@ pub struct Tab {
     /// The incarnation of its latest update or record, or 0.
     pub incarnation: u128,
     pub reported: Reported,
+    pub rejections: Vec<Settled>,
 }
 
 /// What the state machine has reported since a test last looked.
@@ -51,6 +52,8 @@ pub struct Ownership {
     epoch: u64,
     /// Whether a record could not be written since the last snapshot.
     pub has_failed: bool,
+    /// The number of snapshots that it has requested since then.
+    pub repairs: u32,
 }
 
 pub enum Write {
@@ -102,6 +105,7 @@ impl Tab {
             status: protocol::Status::default(),
             incarnation: 0,
             reported: Reported::default(),
+            rejections: Vec::new(),
         };
         tab.notify(Input::Start(protocol::Settings { database: "tasks".to_owned(), ..settings }));
         tab.read_store();
@@ -201,6 +205,8 @@ impl Tab {
         if self.ownership.is_some() {
             self.writes.extend(output.writes.drain(..).map(Write::Record));
         }
+        self.rejections.retain(|it| !output.dismissed.contains(&it.outcome.as_ref().unwrap().tx_id));
+        self.rejections.append(&mut output.rejections);
         self.reported.settled.append(&mut output.settled);
         self.reported.aliases.append(&mut output.aliases);
         self.status = output.status.take().unwrap_or_else(|| self.status.clone());
@@ -248,8 +254,10 @@ impl Tab {
             (Some(Write::Entry(tx_id, entry)), _) => self.store.append(tx_id, entry),
             (Some(Write::Record(write)), Some(ownership)) if ownership.epoch == epoch => {
                 ownership.has_failed = fails || (ownership.has_failed && !write.is_snapshot);
+                ownership.repairs *= u32::from(ownership.has_failed);
                 if ownership.has_failed {
                     count("failed write of a record");
+                    self.store.0.borrow_mut().entries.retain(|(_, id, _)| !write.removable.contains(id));
                 } else {
                     let number = write.number;
                     self.cursor.as_mut().unwrap().record = self.store.write(write);
@@ -269,6 +277,7 @@ impl Tab {
     pub fn repair_store(&mut self) -> bool {
         let is_due = self.writes.is_empty() && self.ownership.as_ref().is_some_and(|it| it.has_failed);
         if is_due {
+            self.ownership.iter_mut().for_each(|it| it.repairs += 1);
             self.notify(Input::WriteSnapshot(Empty {}));
         }
         is_due
@@ -279,7 +288,8 @@ impl Tab {
         self.resign();
         self.store.0.borrow_mut().epoch += 1;
         self.read_store();
-        self.ownership = Some(Ownership { epoch: self.store.0.borrow().epoch, has_failed: false });
+        self.ownership =
+            Some(Ownership { epoch: self.store.0.borrow().epoch, has_failed: false, repairs: 0 });
     }
 
     fn resign(&mut self) {

@@ -15,7 +15,8 @@ pub(super) fn in_device(world: &mut World, device: usize, at: usize, step: usize
             tab.disconnect(None);
             if is_in_update { "dropped connection during an update" } else { "dropped connection" }
         }
-        0..8 if !tab.writes.is_empty() => {
+        // With a store that keeps failing, a transaction may be shown twice after a crash.
+        0..8 if !tab.writes.is_empty() && tab.ownership.as_ref().is_none_or(|it| it.repairs < 2) => {
             tab.write_store(true);
             "failed write"
         }

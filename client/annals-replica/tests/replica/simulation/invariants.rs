@@ -36,7 +36,7 @@ pub(super) fn after_healing(world: &mut World) {
     stored_transactions_are_committed_once_or_rejected_in_order(world);
     references_reach_the_entities_that_were_meant(&world.server);
     for device in &mut world.devices {
-        all_tabs_equal_the_server(&world.server, device);
+        all_tabs_equal_the_server(&world.server, device, &world.outcomes);
         dropped_scopes_leave_memory_and_the_store(device);
     }
 }
@@ -206,7 +206,12 @@ fn references_reach_the_entities_that_were_meant(server: &Server) {
 }
 
 /// Also a tab that starts from the store.
-fn all_tabs_equal_the_server(server: &Server, device: &mut Device) {
+fn all_tabs_equal_the_server(server: &Server, device: &mut Device, outcomes: &HashMap<Bytes, Option<Code>>) {
+    let mut rejected: BTreeSet<Bytes> = device.store.0.borrow().appended.iter().cloned().collect();
+    // A commit in a deleted database may have been reported, but not stored.
+    let is_kept =
+        |id: &Bytes| device.tabs[0].tab.rejections.iter().any(|it| it.outcome.as_ref().unwrap().tx_id == id);
+    rejected.retain(|id| is_kept(id) || outcomes[id].is_some_and(|code| code != Code::DbNotFound));
     let owner = device.tabs.iter().find(|observed| observed.tab.ownership.is_some()).unwrap();
     assert_eq!(owner.basis, (server.db().incarnation().0, server.basis()));
     let expected = union(server, owner, device.wanted().iter());
@@ -218,6 +223,8 @@ fn all_tabs_equal_the_server(server: &Server, device: &mut Device) {
         assert_eq!(tab.status.complete, tab.status.scopes.iter().all(|scope| scope.loaded));
         assert_eq!(datoms(tab, None).as_ref(), Some(&expected));
         assert_eq!(tab.report().digest, digest);
+        let ids = tab.rejections.iter().map(|it| it.outcome.as_ref().unwrap().tx_id.clone());
+        assert_eq!(ids.collect::<BTreeSet<_>>(), rejected, "rejections are kept");
     }
 }
 

@@ -17,7 +17,7 @@ use super::{
     LogicalPlan, Node, NotNode, OrNode, RecursiveRule, RuleBranch, RuleComponent, RuleNode, RuleParam,
     TableDelta, TableNode, TuplePattern, WrittenClause, rewrite,
 };
-use crate::functions::Function;
+use crate::functions::{Function, no_transactions};
 use crate::syntax::ast::{self, Arg, Binding, Clause, ConstId, Query, RuleCall, SourceId, Term};
 use crate::syntax::check::{CheckedQuery, Given, Identifier};
 use crate::values::variable::{VarId, VarSet};
@@ -362,6 +362,9 @@ impl Lowering<'_> {
             out.push(Node::Tuple(TuplePattern { source, terms, at, origin }));
             return Ok(());
         };
+        if db.is_replica() && !matches!(pattern.term(3), Term::Blank) {
+            return Err(no_transactions().at(at));
+        }
         let known = match pattern.a() {
             Term::Const(id) => {
                 let form = self.query.constant(id);

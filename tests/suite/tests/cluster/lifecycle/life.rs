@@ -8,12 +8,15 @@ use fastrand::Rng;
 
 use super::model::{Datoms, Model, Reader};
 use super::observer::Observer;
+use super::replica::Device;
 use super::schema::{Attr, Policy, Schema};
 use super::site::{Site, TENANTS, call, wait};
 
 pub struct Life<'a> {
     /// The admin, and on a server the tenants.
     pub observers: Vec<Observer>,
+    /// On a server, the replica of one of the observers.
+    pub device: Option<Device>,
     pub site: Site<'a>,
     pub random: Rng,
     /// The database in use. The life moves on to each fork, restore and import.
@@ -38,6 +41,7 @@ impl<'a> Life<'a> {
         steps.push(format!("begin {place}, keep-history {}", model.keeps_history));
         let mut life = Life {
             observers: Vec::new(),
+            device: None,
             site: Site::open(server),
             policies: [Policy::AllButHidden, Policy::ALL[random.usize(..3)]],
             random,
@@ -63,6 +67,7 @@ impl<'a> Life<'a> {
     }
 
     pub fn end(mut self) {
+        self.device = None;
         self.observers.clear();
         call("a deletion", self.site.admin.delete_database(&self.database));
     }
@@ -76,6 +81,7 @@ impl<'a> Life<'a> {
         for observer in &mut self.observers {
             observer.compare(&self.model, &mut self.random);
         }
+        self.device.iter().for_each(|device| device.compare(&self.model, &mut self.random));
     }
 
     /// A number that this life has not used yet.
@@ -142,6 +148,7 @@ impl<'a> Life<'a> {
     /// Continues in `database`, which `model` already describes, and deletes the one in use.
     pub fn move_to(&mut self, database: String) {
         self.observers.clear();
+        self.device = None;
         let old = std::mem::replace(&mut self.database, database);
         call("a deletion", self.site.admin.delete_database(&old));
         self.backup = None;
@@ -159,6 +166,14 @@ impl<'a> Life<'a> {
             let client = tenant.client.clone();
             self.observers.push(Observer::new(reader, client, Some(tenant), &self.database, feeds.next()));
         }
+        self.open_device(None);
+    }
+
+    /// Reopens the replica, with the client `offline` if there is one.
+    pub fn open_device(&mut self, offline: Option<&Client>) {
+        self.device = None;
+        let (observer, directory) = (&self.observers[self.seed as usize % 3], self.site.path(&self.database));
+        self.device = Some(Device::open(observer, offline, &self.database, directory));
     }
 
     /// Tells the consumers of the feeds to reload, as they must after an excision or a change of policy.

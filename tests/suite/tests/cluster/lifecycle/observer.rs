@@ -15,7 +15,7 @@ use super::site::{TENANTS, Tenant, call, wait};
 use crate::load::rows;
 
 /// All facts of the application, whatever its attributes are called.
-const EVERYTHING: &str =
+pub const EVERYTHING: &str =
     r#"[:find ?e ?name ?v :where [?a :db/ident ?name] [(namespace ?name) ?in] [(= ?in "app")] [?e ?a ?v]]"#;
 /// The bits of a transaction's entity id that are its t.
 const T_MASK: u64 = (1 << 42) - 1;

@@ -1,6 +1,7 @@
 //! The operations of a life, and how often each is chosen.
 
 mod changes;
+mod replicas;
 mod storage;
 mod writes;
 
@@ -31,6 +32,9 @@ const OPERATIONS: &[(u32, Operation)] = &[
     (2, changes::toggle_index),
     (4, changes::redefine),
     (3, changes::replace_grant),
+    (5, replicas::edit_offline),
+    (3, replicas::restore_in_place),
+    (2, replicas::roll_back),
     (3, storage::disconnect_feed),
     (8, storage::index),
     (3, storage::collect_garbage),

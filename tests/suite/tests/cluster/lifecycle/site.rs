@@ -1,5 +1,6 @@
 //! Where a life takes place: on a server with the keys of two tenants, or in a standalone store.
 
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use annals_client::{Bearer, Client};
@@ -102,6 +103,25 @@ impl<'a> Site<'a> {
     pub fn grant(&self, tenant: &str, policy: Policy) {
         let grant = Change::ReplaceGrant(grant(tenant, &[], policy.predicate()));
         call("a grant", self.admin.update_access(vec![grant]));
+    }
+
+    /// A place among the files of this life.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.files.path().join(name)
+    }
+
+    /// A client that reaches no server; `None` for a standalone store.
+    pub fn offline(&self) -> Option<Client> {
+        Some(self.server.as_ref()?.folder.client_at(&[]))
+    }
+
+    /// Stops the server, passes its directory to `change`, and starts it again.
+    pub fn while_stopped(&mut self, change: impl FnOnce(&Path)) {
+        let server = self.server.as_mut().expect("a server");
+        assert_eq!(server.process.take().expect("it runs").terminate(), Some(0));
+        change(server.folder.path());
+        server.process = Some(server.folder.dev(OPTIONS));
+        self.admin = server.folder.client();
     }
 
     /// Restarts the server, or reopens the store.

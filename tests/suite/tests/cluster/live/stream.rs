@@ -25,7 +25,7 @@ const DATOMS: &str = "[:find ?e ?ident ?v :in $ [?e ...] :where [?e ?a ?v] [?a :
 /// A principal with a connection of its own to one peer server.
 #[derive(Clone)]
 pub struct Caller {
-    channel: Channel,
+    pub channel: Channel,
     bearer: Option<Bearer>,
     pub client: Client,
 }
@@ -147,7 +147,7 @@ impl Caller {
 
 pub fn first_request(database: v1::DatabaseValue, subjects: &[Subject]) -> v1::LiveRequest {
     v1::LiveRequest {
-        open: Some(v1::LiveOpen { database: Some(database), min_interval_ms: 0, row_format: 3 }),
+        open: Some(v1::LiveOpen { database: Some(database), row_format: 3, ..Default::default() }),
         subscribe: subjects.iter().zip(0..).map(|(subject, id)| subject.message(id)).collect(),
         ..Default::default()
     }

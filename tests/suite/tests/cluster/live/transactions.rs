@@ -23,7 +23,7 @@ fn id(n: u64) -> TxId {
 
 pub fn message(n: u64, tx_data: &str) -> v1::LiveTransaction {
     let data = v1::TransactionData { data: Some(v1::transaction_data::Data::Edn(tx_data.to_owned())) };
-    v1::LiveTransaction { tx_id: id(n).0.to_vec().into(), data: Some(data), resent: false }
+    v1::LiveTransaction { tx_id: id(n).0.to_vec().into(), data: Some(data), ..Default::default() }
 }
 
 /// The t of a committed transaction, or the code of its rejection.

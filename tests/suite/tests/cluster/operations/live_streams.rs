@@ -143,7 +143,7 @@ fn transaction(data: &str) -> v1::LiveTransaction {
     v1::LiveTransaction {
         tx_id: fastrand::u128(..).to_be_bytes().to_vec().into(),
         data: Some(data),
-        resent: false,
+        ..Default::default()
     }
 }
 

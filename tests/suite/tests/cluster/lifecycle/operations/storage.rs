@@ -109,7 +109,7 @@ fn checkpoint(life: &mut Life<'_>) -> v1::DatabaseInfo {
 }
 
 /// Backs up the database, and returns the location.
-fn add_restore_point(life: &mut Life<'_>) -> String {
+pub fn add_restore_point(life: &mut Life<'_>) -> String {
     let location = life.backup.take().unwrap_or_else(|| {
         // The newest index of a store may be older than an excision.
         if life.site.server.is_none() {
