@@ -7,12 +7,12 @@
 import { create } from "@bufbuild/protobuf";
 import { AnnalsError, Uuid } from "annalsdb/browser";
 import { Listeners, embeddedError, encode } from "annalsdb/internal";
-import type { Status } from "./api.js";
 import type { Command, Output } from "./engine/machine.js";
 import type { Instance } from "./engine/module.js";
 import { Supervisor } from "./engine/supervisor.js";
 import { StatusSchema } from "./generated/annals/replica/v1/replica_pb.js";
 import { Ids } from "./ids.js";
+import { Loader } from "./loader.js";
 import { PendingWrites } from "./pending.js";
 import { Persistence } from "./persistence.js";
 import { Deferred, within } from "./promises.js";
@@ -21,6 +21,7 @@ import { Subscriptions } from "./results.js";
 import { Role } from "./role.js";
 import { WantedScopes, scopeOf } from "./scopes.js";
 import type { Settings } from "./settings.js";
+import { StatusReport } from "./status.js";
 import type { Contents, OpenStore } from "./stores/store.js";
 import { Tabs } from "./tabs.js";
 import { Transactions } from "./transactions.js";
@@ -39,6 +40,8 @@ export class Driver {
     () => this.feed({ case: "listPending", value: {} })?.pending,
     (id) => !this.transactions.unstored.has(id),
   );
+  readonly loader = new Loader(this);
+  readonly report = new StatusReport(this);
   readonly ids = new Ids();
   readonly scopes = new WantedScopes(this.ids, () => this.publish());
   readonly subscriptions = new Subscriptions();
@@ -49,13 +52,9 @@ export class Driver {
   state = create(StatusSchema);
   isClosed = false;
   isSignedOut = false;
-  #error?: AnnalsError;
-  /** Set from an erasure of the store until it is filled again, because the error of the connection hides `#error`. */
-  #erasure?: AnnalsError;
   readonly #closed = new Deferred<void>();
   #dismissed?: Deferred<void>;
-  #hasBadRecords = false;
-  readonly #shown: { status?: Status; notified?: Status; isBusy?: boolean; isStale?: boolean } = {};
+  readonly #shown = { isBusy: false, isStale: false };
 
   constructor(
     readonly settings: Settings,
@@ -77,29 +76,9 @@ export class Driver {
   start(contents: Contents, sharedAs?: string): void {
     if (contents.signedOut) return this.signedOut();
     this.persistence.opened(contents);
-    this.load(contents, []);
+    this.loader.load(contents, []);
     if (sharedAs === undefined) this.elected();
     else this.role.tabs = new Tabs(sharedAs, this.transactions.tab, tabEvents(this));
-  }
-
-  get status(): Status {
-    const { basisT, complete, pending, era } = this.state;
-    const { connection, error, storageError } = this.role.status;
-    const status: Status = {
-      connection: this.isClosed ? "closed" : connection,
-      error: this.isClosed ? this.#error : (error ?? this.#error),
-      storageError: this.persistence.error ?? storageError ?? this.#erasure,
-      t: Number(basisT),
-      era,
-      complete,
-      pending,
-      unstored: this.transactions.unstored.size,
-      rejections: this.rejections.list,
-      owner: this.role.state === "owner" && !this.isClosed,
-    };
-    const old = this.#shown.status;
-    const isSame = old && (Object.keys(status) as (keyof Status)[]).every((key) => status[key] === old[key]);
-    return (this.#shown.status = isSame ? old : status);
   }
 
   /** Throws if the replica is closed. */
@@ -113,7 +92,7 @@ export class Driver {
     const output = this.#run(command);
     if (output instanceof AnnalsError) throw output;
     if (output.error.length && !output.queued) throw embeddedError(output.error, source);
-    if (output.error.length) this.#error = embeddedError(output.error);
+    if (output.error.length) this.report.error = embeddedError(output.error);
     return output;
   }
 
@@ -121,7 +100,7 @@ export class Driver {
   feed(command: Command): Output | undefined {
     const output = this.#run(command);
     if (output instanceof AnnalsError) return undefined;
-    if (output.error.length) this.#error = embeddedError(output.error);
+    if (output.error.length) this.report.error = embeddedError(output.error);
     return output;
   }
 
@@ -139,8 +118,7 @@ export class Driver {
       role.tabs?.share({ ...role.status, storageError: this.persistence.error });
       role.tabs?.setUnsaved(this.transactions.unstored.size > 0 || this.rejections.hasLocal);
       this.subscriptions.notify();
-      const changes = [this.scopes.takeChange(), this.pending.takeChange(), shown.notified !== this.status];
-      shown.notified = this.status;
+      const changes = [this.scopes.takeChange(), this.pending.takeChange(), this.report.takeChange()];
       if (changes.includes(true)) this.listeners.notify();
     }
     shown.isBusy = false;
@@ -150,7 +128,7 @@ export class Driver {
   close(error?: AnnalsError, forget = false): Promise<void> {
     if (forget) this.#forget();
     if (!this.isClosed) {
-      [this.isClosed, this.#error] = [true, error];
+      [this.isClosed, this.report.error] = [true, error];
       this.role.disconnect();
       this.#closed.resolve(this.#finish(error));
       this.scopes.close(error);
@@ -183,28 +161,6 @@ export class Driver {
     if (this.engine.isRunning && !this.isClosed) this.role.connect();
   }
 
-  /** Passes the result of a read to the engine. It may lack the entries `late`, although they are stored. */
-  load({ whole, records, entries, erased }: Contents, late: readonly string[]): void {
-    const isStarting = whole && this.engine.start();
-    if (isStarting) {
-      this.rejections.clear();
-      this.feed({ case: "start", value: { ...this.settings.engine, generation: this.engine.generation } });
-      this.feed({ case: "want", value: { scopes: this.scopes.keys.map(scopeOf) } });
-    }
-    if (!this.engine.isRunning || !(whole || records.length || entries.length)) return;
-    // An invalid record makes the engine load its scopes from the server again.
-    const usable = this.#hasBadRecords ? [new Uint8Array()] : records;
-    const value = { isWhole: whole, records: usable, entries: entries.map(({ bytes }) => bytes) };
-    this.#hasBadRecords = !this.feed({ case: "storeRead", value }) && isStarting;
-    this.pending.invalidate();
-    if (whole && this.engine.isRunning) this.withdraw(this.transactions.forgetMissing([...entries.map(({ id }) => id), ...late]));
-    if (erased) this.#error = new AnnalsError("fault", "DATA_LOSS", "the store was erased, including its queue");
-    if (erased && !this.state.complete) this.#erasure = this.#error;
-    if (!isStarting) return;
-    for (const [id, command] of this.subscribed) this.#resubscribe(id, command);
-    this.connect();
-  }
-
   withdraw(ids: string[]): void {
     for (const id of ids) this.feed({ case: "withdraw", value: idBytes(id) });
   }
@@ -227,22 +183,12 @@ export class Driver {
 
   #setState(state: Driver["state"]): void {
     this.state = state;
-    if (state.complete) this.#erasure = undefined;
+    if (state.complete) this.report.erasure = undefined;
     this.scopes.update(state.scopes);
   }
 
-  #resubscribe(id: bigint, command: Command): void {
-    if (!this.engine.isRunning) return;
-    try {
-      this.call(command);
-    } catch (error) {
-      this.subscribed.delete(id);
-      this.subscriptions.fail(id, error as Error);
-    }
-  }
-
   #trapped(error: AnnalsError): void {
-    this.#error = error;
+    this.report.error = error;
     this.role.disconnect();
     this.#setState({ ...this.state, complete: false, scopes: [] });
     this.subscriptions.apply([], Number(this.state.basisT), false);
@@ -263,7 +209,8 @@ export class Driver {
   }
 
   async #finish(error?: AnnalsError): Promise<void> {
-    if (this.engine.isRunning && this.rejections.overdue.length) await within(DISMISSAL_MS, (this.#dismissed = new Deferred()).promise);
+    if (this.engine.isRunning && this.rejections.overdue.length) this.#dismissed = new Deferred();
+    if (this.#dismissed) await within(DISMISSAL_MS, this.#dismissed.promise);
     if (this.role.state === "owner") this.feed({ case: this.persistence.hasGap ? "writeSnapshot" : "closing", value: {} });
     this.engine.stop();
     // The lock is released last, so that the next owner does not fence the final writes.

@@ -49,7 +49,8 @@ export class PendingWrites {
     this.#set(queue.map(({ txId, data: forms, predicted }) => {
       const [id, data] = [decode.uuid(txId.length ? txId : new Uint8Array(16)), dataOf(forms)];
       const [old, stored] = [known.get(id.text), this.isStored(id.text)];
-      return old?.stored === stored && old.predicted === predicted && equal(old.data, data) ? old : { id, data, stored, predicted };
+      const isSame = old?.stored === stored && old.predicted === predicted && equal(old.data, data);
+      return isSame ? old : { id, data, stored, predicted };
     }));
   }
 

@@ -37,7 +37,7 @@ export async function openReplica(options: ReplicaOptions): Promise<Replica> {
 
 class LocalReplica extends LocalView implements Replica {
   get status(): Status {
-    return this.driver.status;
+    return this.driver.report.current;
   }
 
   listen(listener: () => void): () => void {

@@ -31,10 +31,12 @@ export function settingsOf(options: ReplicaOptions): Settings {
   if (typeof token === "function" && !user) {
     throw invalid("the user is missing", "if token is a function, pass the subject of its JWTs, or any name, as user");
   }
-  if (organization === undefined ? options.organizationClaim !== undefined : typeof organization !== "string" || !organization) {
+  const hasOrganization = organization !== undefined || options.organizationClaim !== undefined;
+  if (hasOrganization && (typeof organization !== "string" || !organization)) {
     throw invalid("the organization is missing or not a string", "pass its id as organization, or omit organizationClaim too");
   }
-  const usable = typeof token === "function" ? async () => checked(await token(), user, options) : token && checked(token, user, options);
+  const check = (given: string) => checked(given, user, options);
+  const usable = typeof token === "function" ? async () => check(await token()) : token && check(token);
   const organizations = new Organizations(organization === undefined ? usable : undefined);
   const admitted = typeof usable !== "function" ? usable : async () => {
     const given = await usable();
@@ -50,8 +52,9 @@ export function settingsOf(options: ReplicaOptions): Settings {
     principal: user ? `${isKey ? "key" : issuer ? `jwt/${issuer}` : "jwt"}:${user}` : "",
     claims: encode.value(new Map(Object.entries(options.claims ?? own ?? {}))),
   };
+  const suffix = (issuer ? `@${escaped(issuer)}` : "") + (organization ? `+${escaped(organization)}` : "");
   return {
-    storeName: `${escaped(database)}@${name}${issuer ? `@${escaped(issuer)}` : ""}${organization ? `+${escaped(organization)}` : ""}`,
+    storeName: `${escaped(database)}@${name}${suffix}`,
     carrier: new WebSocketCarrier(url, options.WebSocket, credential, typeof token === "function"),
     organizations,
     engine,
@@ -64,10 +67,12 @@ export function settingsOf(options: ReplicaOptions): Settings {
 function checked(token: string, user: string | undefined, { organization, organizationClaim }: ReplicaOptions): string {
   const claims = claimsOf(token);
   const refuse = (option: string, given: unknown, own: unknown, hint: string) => {
-    const message = `the token is for the ${option} ${JSON.stringify(given ?? null)}, and the replica for ${JSON.stringify(own)}`;
+    const [theirs, ours] = [given ?? null, own].map((value) => JSON.stringify(value));
+    const message = `the token is for the ${option} ${theirs}, and the replica for ${ours}`;
     return new AnnalsError("forbidden", "UNAUTHENTICATED", message, { hint });
   };
-  if (claims?.sub !== undefined && claims.sub !== user) throw refuse("user", claims.sub, user, "pass the token's subject as user");
+  const subject = claims?.sub;
+  if (subject !== undefined && subject !== user) throw refuse("user", subject, user, "pass the token's subject as user");
   if (!claims || organizationClaim === undefined) return token;
   const claim = claims[organizationClaim];
   if ((typeof claim === "string" || typeof claim === "number") && `${claim}` === organization) return token;

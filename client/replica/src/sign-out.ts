@@ -12,8 +12,8 @@ export async function signOut(driver: Driver, discard: boolean): Promise<void> {
 }
 
 /** Throws unless all work is committed or dismissed. */
-function checkNoWork({ engine, role, status }: Driver): void {
-  const [pending, rejected] = [status.pending, status.rejections.length];
+function checkNoWork({ engine, role, report }: Driver): void {
+  const [pending, rejected] = [report.current.pending, report.current.rejections.length];
   const reason = !engine.isRunning ? "the engine of the replica is not running"
     : pending || rejected ? `there are ${pending} pending and ${rejected} rejected transactions`
     : role.tabs?.unsaved.size ? "another tab has transactions that are not stored"

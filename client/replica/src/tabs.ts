@@ -7,7 +7,7 @@
  */
 import { Deferred, within } from "./promises.js";
 import type { ScopeKey } from "./scopes.js";
-import { hold } from "./tabs/locks.js";
+import { heldWith, hold } from "./tabs/locks.js";
 import { plainStatus, revivedStatus, type Message, type SharedStatus } from "./tabs/messages.js";
 
 export interface TabEvents {
@@ -99,9 +99,8 @@ export class Tabs {
 
   /** Resolves when `unsaved` is up to date. */
   async rollCall(): Promise<void> {
-    const { held = [] } = (await this.#locks?.query().catch(() => undefined)) ?? {};
     // A tab that has just opened has not heard of the others yet.
-    const locked = held.map(({ name = "" }) => (name.startsWith(`${this.name} `) ? name.slice(this.name.length + 1) : ""));
+    const locked = await heldWith(this.#locks, `${this.name} `);
     const silent = new Set([...this.scopes.keys(), ...locked.filter((tab) => /^\w+$/.test(tab) && tab !== this.id)]);
     const [asks, answered] = [`${this.id} ${Math.random()}`, new Deferred<void>()];
     if (!silent.size) return;

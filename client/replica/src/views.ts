@@ -93,7 +93,8 @@ export class LocalView extends LocalReader implements View {
       return { case: "transact", value: { txId, data: encoded, strong, checked, draft, resolves } };
     };
     const source = { data: data instanceof Edn ? data.text : undefined };
-    return this.enqueue(command, draft ? {} : { data: resolves?.conflicts.length ? undefined : data, retry, resolves: id }, source);
+    const intent = { data: resolves?.conflicts.length ? undefined : data, retry, resolves: id };
+    return this.enqueue(command, draft ? {} : intent, source);
   }
 
   #subscribe<T>(subject: Subject): LocalSubscription<T> {

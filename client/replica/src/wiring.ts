@@ -14,7 +14,7 @@ export function persistenceEvents(driver: Driver): PersistenceEvents {
       if (error) driver.withdraw(entries.map(({ id }) => id));
       else role.tabs?.storeChanged();
     },
-    read: (contents, late) => driver.load(contents, late),
+    read: (contents, late) => driver.loader.load(contents, late),
     acquired: () => {
       role.state = "owner";
       driver.connect();

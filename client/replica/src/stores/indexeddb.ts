@@ -162,7 +162,8 @@ class IndexedDbPart implements OpenStore {
       const found = ids.map((id) => result(tables.queue.index("id").getKey(id)));
       return Promise.all([this.#meta(tables), tables.meta.transaction.db, ...found]);
     });
-    return Date.now() - start > CHECK_VALID_MS ? this.#check(ids) : { ...meta, on, keys: keys.filter((key) => key !== undefined) };
+    if (Date.now() - start > CHECK_VALID_MS) return this.#check(ids);
+    return { ...meta, on, keys: keys.filter((key) => key !== undefined) };
   }
 }
 

@@ -42,7 +42,8 @@ export function plainStatus(status: SharedStatus): PlainStatus {
 
 /** An error that is equal to that of `known` keeps its identity. */
 export function revivedStatus(status: PlainStatus, known: SharedStatus): SharedStatus {
-  return { ...status, error: revived(status.error, known.error), storageError: revived(status.storageError, known.storageError) };
+  const [error, storageError] = [revived(status.error, known.error), revived(status.storageError, known.storageError)];
+  return { ...status, error, storageError };
 }
 
 function plain(error?: AnnalsError): PlainError | undefined {

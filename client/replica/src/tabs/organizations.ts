@@ -5,7 +5,7 @@
 import { AnnalsError, type AccessKey } from "annalsdb/browser";
 import { claimsOf } from "../jwt.js";
 import { within } from "../promises.js";
-import { hold } from "./locks.js";
+import { heldWith, hold } from "./locks.js";
 
 const CLAIMS = ["org_id", "org", "org_code", "organization", "organization_id", "tenant", "tenant_id", "tid"];
 /** How long opening waits for a token, which may need the network. */
@@ -44,15 +44,16 @@ export class Organizations {
   async admit(token: string): Promise<void> {
     if (this.#prefix === undefined) return;
     const claims = claimsOf(token) ?? {};
-    const own = Object.fromEntries(CLAIMS.filter((name) => claims[name] != null).map((name) => [name, JSON.stringify(claims[name])]));
+    const present = CLAIMS.filter((name) => claims[name] != null);
+    const own = Object.fromEntries(present.map((name) => [name, JSON.stringify(claims[name])]));
     if (JSON.stringify(own) === this.#own) return;
     this.#own = JSON.stringify(own);
     this.#held.abort();
-    if (!Object.keys(own).length) return;
+    if (!present.length) return;
     // The lock comes first, so that of two tabs that open at once, at least one sees the other.
     await this.#announce(`${this.#prefix}${this.#id} ${this.#own}`);
     for (const other of await this.#others()) {
-      const name = Object.keys(own).find((claim) => claim in other && other[claim] !== own[claim]);
+      const name = present.find((claim) => claim in other && other[claim] !== own[claim]);
       if (name === undefined) continue;
       this.#held.abort();
       this.#own = undefined;
@@ -69,14 +70,14 @@ export class Organizations {
 
   #announce(name: string): Promise<void> {
     const { signal } = (this.#held = new AbortController());
-    return new Promise((resolve) => void hold(this.#locks as LockManager, name, false, signal, resolve).catch(() => {}).then(() => resolve()));
+    return new Promise((resolve) => {
+      hold(this.#locks as LockManager, name, false, signal, resolve).then(() => resolve(), () => resolve());
+    });
   }
 
+  /** Returns the claims of the other tabs. */
   async #others(): Promise<Record<string, string>[]> {
-    const { held = [] } = (await this.#locks?.query().catch(() => undefined)) ?? {};
-    const prefix = this.#prefix;
-    if (prefix === undefined) return [];
-    const names = held.map(({ name = "" }) => name).filter((name) => name.startsWith(prefix) && !name.startsWith(`${prefix}${this.#id} `));
-    return names.map((name) => JSON.parse(name.slice(name.indexOf("{", prefix.length))));
+    const names = this.#prefix === undefined ? [] : await heldWith(this.#locks, this.#prefix);
+    return names.filter((name) => !name.startsWith(`${this.#id} `)).map((name) => JSON.parse(name.slice(name.indexOf(" "))));
   }
 }

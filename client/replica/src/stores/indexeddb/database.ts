@@ -31,7 +31,8 @@ export class Database {
   /** Runs `work` in a transaction, and resolves when that is committed. Transactions start in the order of the calls. */
   async transact<T>(plan: Plan, work: (tables: Tables) => Promise<T>): Promise<T> {
     const { durability, tables = [...TABLES], waits, on } = plan;
-    const begin = (database: IDBDatabase) => database.transaction(tables, durability ? "readwrite" : "readonly", { durability });
+    const mode = durability ? "readwrite" : "readonly";
+    const begin = (database: IDBDatabase) => database.transaction(tables, mode, { durability });
     const connection = this.#open();
     let transaction: IDBTransaction;
     const database = on ?? (await connection);
@@ -56,12 +57,12 @@ export class Database {
   /** Whether a transaction that does not wait is atomic. Firefox commits it unless its last request fails. */
   async abortsOnErrors(): Promise<boolean> {
     const probe = async ({ meta }: Tables) => {
-      meta.add("", "store");
+      meta.add("", "store"); // The key exists.
       meta.get("store");
     };
     const isRefusal = (error: Error) => error.name === "ConstraintError";
-    this.#abortsOnErrors ??= await this.transact({ durability: "relaxed", tables: ["meta"] }, probe).then(() => false, isRefusal);
-    return this.#abortsOnErrors;
+    const plan: Plan = { durability: "relaxed", tables: ["meta"] };
+    return (this.#abortsOnErrors ??= await this.transact(plan, probe).then(() => false, isRefusal));
   }
 
   close(): void {
