@@ -1,4 +1,5 @@
-// Makes this process a browser, whose replicas are its tabs. IndexedDB and Web Locks are simulated; tests/replica uses Chromium.
+// Makes this process a browser, whose replicas are its tabs. IndexedDB and Web Locks are simulated, unlike in
+// tests/replica.
 import "fake-indexeddb/auto";
 import { indexedDbStore } from "../dist/index.js";
 import { Network } from "./fixtures.js";

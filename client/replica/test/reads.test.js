@@ -165,7 +165,7 @@ test("the first part of a large update has no effect if its connection breaks or
     emit(event, data, ...rest) {
       if (event === "message" && this.readyState !== WebSocket.OPEN) return false;
       const result = super.emit(event, data, ...rest);
-      if (event === "message" && data.byteLength > 20_000) afterPart(this);
+      if (event === "message" && data.byteLength > 16_000) afterPart(this);
       return result;
     }
   }
@@ -182,4 +182,25 @@ test("the first part of a large update has no effect if its connection breaks or
   assert.deepEqual(titles(replica), []);
   await loaded;
   assert.deepEqual([titles(replica), replica.status.error], [await titlesOn(db), undefined]);
+});
+
+test("handles work in a framework that wraps state in proxies", async (t) => {
+  // Vue's rule, in `reactive` and `ref`.
+  const reactive = (x) => {
+    const isWrapped = Object.prototype.toString.call(x) === "[object Object]" && !x.__v_skip && Object.isExtensible(x);
+    return isWrapped ? new Proxy(x, { get: (...access) => reactive(Reflect.get(...access)) }) : x;
+  };
+  const plain = await loaded(t, await database());
+  const replica = reactive(plain);
+  const [rows, transaction] = [reactive(replica.subscribe(TITLES)), replica.transact([{ "task/title": "a" }])];
+  const { t: basis } = await transaction.committed;
+  assert.deepEqual([titles(replica), rows.current.rows, titles(reactive(replica.asOf(basis)))], [["a"], ["a"], ["a"]]);
+  for (const handle of [plain.draft("plan"), plain.scope(TASKS), transaction]) assert.equal(reactive(handle), handle);
+});
+
+test("each run has other provisional ids", async (t) => {
+  const [db, ids] = [await database(), new Set()];
+  const data = [{ "db/id": "new", "task/title": "a" }];
+  for (let run = 0; run < 4; run++) ids.add((await loaded(t, db)).transact(data).tempids.new);
+  assert.ok(ids.size >= 3); // Two may be equal by chance.
 });

@@ -123,7 +123,8 @@ test("a tab that was frozen does not resolve a conflict that another has resolve
   let isFrozen = false;
   const [db, [options, network], [thawed, thaw]] = [await database([task("a")]), browser(), gate()];
   const owner = await loaded(t, db, options);
-  const tab = await loaded(t, db, { ...options, store: intercepted(options.store, (name) => isFrozen && name === "read" && thawed) });
+  const store = intercepted(options.store, (name) => isFrozen && name === "read" && thawed);
+  const tab = await loaded(t, db, { ...options, store });
   network.disconnect();
   isFrozen = true;
   const onConflict = t.mock.fn(() => []);
