@@ -55,6 +55,19 @@ pub(crate) fn of_prediction(db: &Db, body: &TxBody, ids: &Ids) -> Vec<wire::Valu
     body.datoms.chunk_by(|x, y| (x.e, x.a) == (y.e, y.a)).filter_map(check).flatten().collect()
 }
 
+/// Whether the form `check` compares a value. The others guard and remove a draft.
+pub(crate) fn is_of_value(check: &wire::Value) -> bool {
+    forms::items(check).get(1).and_then(forms::entity_of).is_some()
+}
+
+/// Removes the base of `conflict`, and replaces the other user's value by that in `db`.
+pub(crate) fn forget_values(db: &Db, conflict: &mut Conflict) {
+    let Some(mine) = &mut conflict.mine else { return };
+    let a = db.schema().attribute_of(&Keyword::new(mine.attribute.as_str()));
+    let current = a.and_then(|a| db.values(EntityId(mine.entity), a.id).ok()?.pop());
+    (mine.base, conflict.theirs) = (None, current.map(|(value, _)| value_to_wire(value.as_ref())));
+}
+
 /// The entity and the attribute that the form `check` is about.
 pub(crate) fn field(db: &Db, check: &wire::Value) -> Option<(EntityId, AttrId)> {
     let [_, e, wire::Value { kind: Some(Kind::KeywordValue(attribute)) }, ..] = forms::items(check) else {

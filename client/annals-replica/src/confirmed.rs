@@ -58,13 +58,13 @@ pub(crate) fn schema_scope() -> Bytes {
 
 impl Confirmed {
     /// No data.
-    pub(crate) fn new(advance: Option<wire::LiveAdvance>, era: u32) -> Confirmed {
-        Confirmed { advance, lineage: Lineage { era, checkpoints: Vec::new() }, ..Confirmed::default() }
+    pub(crate) fn new(advance: Option<wire::LiveAdvance>, lineage: Lineage) -> Confirmed {
+        Confirmed { advance, lineage, ..Confirmed::default() }
     }
 
-    /// The point of the basis, unless there is no data.
+    /// The latest point that the replica has seen in this era.
     pub(crate) fn point(&self) -> Option<wire::HistoryPoint> {
-        self.advance.as_ref().map(point_of)
+        self.advance.as_ref().map(point_of).or_else(|| self.lineage.dropped_at.clone())
     }
 
     /// Whether the server compares histories, which earlier releases do not.

@@ -27,6 +27,8 @@ use crate::{Result, drafts, forms};
 /// is updated until that much has been uploaded.
 const WINDOW: usize = 256;
 const WINDOW_BYTES: usize = 128 << 10;
+/// The server's limit on `LiveTransaction.made_on`, which is more than the queue can hold.
+const MAX_POINTS: usize = 16_384;
 /// The interval of requests during a long update, behind which the server's pings wait.
 const KEEPALIVE_MS: u64 = 10_000;
 
@@ -168,12 +170,10 @@ impl Connection {
         let is_other = |incarnation: &Bytes| !self.incarnation.is_empty() && *incarnation != self.incarnation;
         let is_elsewhere = !entry.belongs_to(&self.incarnation)
             || queue.commits_for(entry).any(|(_, report)| is_other(&report.incarnation));
-        // An earlier release has made it, on data that was at most as new as the stored data.
-        let is_unmarked = entry.stored.made_on.is_empty() && !entry.stored.incarnation.is_empty();
-        if is_elsewhere && (is_unmarked || !confirmed.is_compared()) {
+        if is_elsewhere && (entry.is_unmarked() || !confirmed.is_compared()) {
             return Err(deleted());
         }
-        if is_unmarked && entry.stored.era != confirmed.lineage.era {
+        if entry.is_unmarked() && entry.stored.era != confirmed.lineage.era {
             return Err(Error::new(
                 Code::Diverged,
                 "the transaction was made on data that the server has lost",
@@ -185,6 +185,13 @@ impl Connection {
         entry.stored.draft.iter().try_for_each(|expected| drafts::verify(expected, confirmed.db()))?;
         let data = Some(forms::data(entry.resolved(|tx, name| queue.committed_id(tx, name))?));
         let made_on = queue.points_for(entry, &self.incarnation);
+        if made_on.len() > MAX_POINTS {
+            return Err(Error::new(
+                Code::TransactionTooLarge,
+                "the transaction depends on too many earlier ones",
+            )
+            .hint("split it into several transactions"));
+        }
         // Another tab or an earlier run may have sent it, and a rejection must stand even if it is never stored.
         Ok(wire::LiveTransaction { tx_id: entry.stored.tx_id.clone(), data, resent: true, made_on })
     }

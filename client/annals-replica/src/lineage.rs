@@ -4,6 +4,8 @@
 //! all entities that it names existed, and the server rejects it unless it has that point. The earlier the point, the
 //! more likely it survives, so a replica remembers when it first saw each range of ids.
 
+use std::collections::BTreeSet;
+
 use annals_db::{EntityId, Partition};
 use annals_live::transaction_fingerprint;
 use annals_wire::v1::value::Kind;
@@ -57,20 +59,22 @@ pub(crate) fn counter_of(e: EntityId) -> Option<u64> {
     (e.partition().0 >= Partition::USER.0).then(|| e.counter())
 }
 
-/// The greatest counter of anything in `forms` that may be an entity id, or `u64::MAX` for the id of an attribute or a
-/// transaction. Only the writer can tell ids from other numbers, so a large number counts too.
-pub(crate) fn newest_entity(forms: &mut [Value]) -> Option<u64> {
-    let mut newest = None;
+/// Everything in `forms` that may be an entity id. Only the writer can tell ids from other numbers, so a large number
+/// counts too, also within a string, which is where a draft keeps its ids.
+pub(crate) fn entities_in(forms: &mut [Value]) -> BTreeSet<EntityId> {
+    let mut found = BTreeSet::new();
     let mut note = |value: &Value| {
-        let e = match &value.kind {
-            Some(Kind::TextValue(text)) => text.parse().ok().and_then(EntityId::from_long),
-            _ => forms::entity_of(value),
+        let text = match &value.kind {
+            Some(Kind::TextValue(text) | Kind::StringValue(text)) => text,
+            _ => "",
         };
-        newest = newest.max(e.filter(|e| e.partition().0 > 0).map(|e| counter_of(e).unwrap_or(u64::MAX)));
+        let numbers = text.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok());
+        let ids = numbers.filter_map(EntityId::from_long).chain(forms::entity_of(value));
+        found.extend(ids.filter(|e| e.partition().0 > 0));
         Ok(None)
     };
     forms.iter_mut().for_each(|form| _ = forms::rewrite(form, &mut note));
-    newest
+    found
 }
 
 #[cfg(test)]

@@ -76,6 +76,11 @@ impl Entry {
         self.stored.incarnation.is_empty() || incarnation.is_empty() || self.stored.incarnation == incarnation
     }
 
+    /// Whether an earlier release has made it, on data that was at most as new as the stored data.
+    pub(crate) fn is_unmarked(&self) -> bool {
+        self.stored.made_on.is_empty() && !self.stored.incarnation.is_empty()
+    }
+
     /// Whether its entity ids are known to mean the same in `confirmed`. If not, only the server can tell.
     pub(crate) fn fits(&self, confirmed: &Confirmed) -> bool {
         let (stored, is_here) = (&self.stored, self.belongs_to(&confirmed.incarnation()));

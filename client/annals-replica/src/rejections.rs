@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use annals_db::Db;
 use annals_wire::v1::live_outcome::Outcome;
 use bytes::Bytes;
 
+use crate::checks;
 use crate::queue::{Queue, forget_reason};
 use crate::v1::{Output, Record, Settled};
 
@@ -49,11 +51,12 @@ impl Rejections {
         self.all.iter().cloned().collect()
     }
 
-    /// Keeps only the user's own data and the code of each. The rest can quote values that must disappear.
-    pub(crate) fn forget_reasons(&mut self) {
+    /// Erases the values that came from the server, because some must disappear. Conflicts get their values from `db`.
+    pub(crate) fn forget_reasons(&mut self, db: &Db) {
         for rejection in &mut self.all {
             rejection.outcome.iter_mut().for_each(forget_reason);
-            (rejection.conflicts, rejection.checks) = Default::default();
+            rejection.conflicts.iter_mut().for_each(|conflict| checks::forget_values(db, conflict));
+            rejection.checks.iter_mut().for_each(|it| it.values.retain(|check| !checks::is_of_value(check)));
         }
         (self.is_outdated, self.has_changed) = (true, true);
     }

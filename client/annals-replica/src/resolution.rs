@@ -24,7 +24,7 @@ type Field = (EntityId, AttrId);
 #[derive(Default)]
 pub(crate) struct Rest {
     pub(crate) forms: Vec<Value>,
-    /// The checks of their fields, which still compare with the values that the user saw.
+    /// The checks of their fields, which still compare with the values that the user saw, and those of a draft.
     pub(crate) checks: Vec<Value>,
 }
 
@@ -39,6 +39,8 @@ struct Filter<'a> {
     removes_others: bool,
     /// The fields of cardinality one that remain.
     kept: BTreeSet<Field>,
+    /// The entities that the forms delete, and whose fields are removed from the rest.
+    deleted: BTreeSet<EntityId>,
     /// Whether there was a form that creates an entity or calls a function.
     has_others: bool,
 }
@@ -64,9 +66,9 @@ pub(crate) fn rest(
     });
     let (mut filter, forms) = Filter::new(db, predictor, data)?;
     filter.removed = resolving.kept.into_iter().chain(conflicts).collect();
-    filter.removes_others = resolving.has_others;
+    (filter.removes_others, filter.deleted) = (resolving.has_others, resolving.deleted);
     let forms = filter.apply(forms).iter().map(from_edn).collect();
-    let is_kept = |check: &&Value| checks::field(db, check).is_some_and(|field| filter.kept.contains(&field));
+    let is_kept = |check: &&Value| checks::field(db, check).is_none_or(|field| filter.kept.contains(&field));
     let checks = rejection.checks.iter().flat_map(|checks| &checks.values).filter(is_kept).cloned().collect();
     Ok(Rest { forms, checks })
 }
@@ -78,9 +80,17 @@ impl<'a> Filter<'a> {
         let body = predictor.transact(db, &forms, db.last_instant());
         let tempids = body.iter().flat_map(|body| &body.tempids);
         let tempids = tempids.map(|(name, e)| (name.clone(), Some(*e).filter(|e| !is_new(db, *e)))).collect();
-        let (removed, kept) = Default::default();
-        let filter =
-            Filter { db, predictor, tempids, removed, removes_others: false, kept, has_others: false };
+        let (removed, kept, deleted) = Default::default();
+        let filter = Filter {
+            db,
+            predictor,
+            tempids,
+            removed,
+            removes_others: false,
+            kept,
+            deleted,
+            has_others: false,
+        };
         Ok((filter, forms.as_seq().unwrap_or_default().to_vec()))
     }
 
@@ -102,7 +112,12 @@ impl<'a> Filter<'a> {
                 (e.is_some() || self.keeps_other()) && self.keeps_field(e, a, values)
             }
             ("db/patch", [_, e, Edn { node: Node::Map(entries), .. }]) => self.keeps_map(Some(e), entries),
-            ("db/retractEntity" | "db.fn/retractEntity", _) => !self.sets_removed_field(form),
+            ("db/retractEntity" | "db.fn/retractEntity", [_, e]) => {
+                let e = self.entity(e);
+                let is_kept = !self.sets_removed_field(form);
+                self.deleted.extend(e.filter(|_| is_kept));
+                is_kept
+            }
             _ => self.keeps_other() && !self.sets_removed_field(form),
         }
     }
@@ -121,6 +136,9 @@ impl<'a> Filter<'a> {
     }
 
     fn keeps_field(&mut self, e: Option<EntityId>, a: &Edn, values: &mut [Edn]) -> bool {
+        if e.is_some_and(|e| self.deleted.contains(&e)) {
+            return false;
+        }
         let a = entid(self.db, a).ok().flatten().and_then(|a| self.db.schema().attribute(a.as_attr()?));
         let field = e.zip(a.filter(|a| a.cardinality == Cardinality::One).map(|a| a.id));
         // An upsert finds its entity by the value of a unique attribute, which is the same in the resolution.

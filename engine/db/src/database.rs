@@ -110,7 +110,7 @@ impl Db {
         self.sources.schema()
     }
 
-    /// Whether this is the partial copy in a replica, which has the incarnation 0. Its transactions are local ones, so
+    /// Whether this is the partial copy in a replica, with [`Incarnation::REPLICA`]. Its transactions are local ones, so
     /// it has no transaction table, and keeps the instants of the server's transactions as ordinary facts.
     #[must_use]
     pub fn is_replica(&self) -> bool {

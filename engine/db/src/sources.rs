@@ -58,7 +58,7 @@ impl IndexedState {
 
 impl Sources {
     pub(crate) fn is_replica(&self) -> bool {
-        self.indexed.incarnation == Incarnation(0)
+        self.indexed.incarnation == Incarnation::REPLICA
     }
 
     /// The sources of `indexed` at `basis`, without novelty.

@@ -25,8 +25,8 @@ pub(super) fn build(
     let idents = elements().flat_map(|(_, facts)| facts.iter().filter(is_ident));
     let idents = idents.filter_map(|(_, value)| keyword(value));
     let idents: BTreeSet<&str> = idents.chain(former.idents.iter().map(|it| it.ident.as_str())).collect();
-    // See `Db::is_replica`.
-    let mut db = Db::empty(Incarnation(0), Options { schema_on_write: !schema_on_read, keep_history: true });
+    let mut db =
+        Db::empty(Incarnation::REPLICA, Options { schema_on_write: !schema_on_read, keep_history: true });
     // An ident continues to resolve after its retraction.
     for added in [true, false].into_iter().filter(|_| !former.idents.is_empty()) {
         let datom = |FormerIdent { ident, entity }: &FormerIdent| Datom {

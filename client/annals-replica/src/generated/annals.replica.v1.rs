@@ -297,6 +297,8 @@ pub struct Settled {
     /// For a rejected transaction: the history to which the entity ids in its data belong.
     #[prost(message, repeated, tag = "5")]
     pub made_on: ::prost::alloc::vec::Vec<::annals_wire::v1::HistoryPoint>,
+    #[prost(uint32, tag = "6")]
+    pub era: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Conflict {
@@ -482,6 +484,9 @@ pub struct Lineage {
     /// Oldest first.
     #[prost(message, repeated, tag = "2")]
     pub checkpoints: ::prost::alloc::vec::Vec<Checkpoint>,
+    /// If the data was dropped: the point of its basis.
+    #[prost(message, optional, tag = "3")]
+    pub dropped_at: ::core::option::Option<::annals_wire::v1::HistoryPoint>,
 }
 /// Stored: a point at which all entities up to a counter had been created.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -14,7 +14,7 @@ use crate::connection::{Connection, Doubt};
 use crate::journal::Dequeued;
 use crate::queue::{Entry, tempids};
 use crate::rejections::is_rejection;
-use crate::v1::{FORMAT, Record, StoreRead};
+use crate::v1::{FORMAT, Lineage, Record, StoreRead};
 use crate::{Result, forms};
 
 impl Replica {
@@ -194,7 +194,8 @@ impl Replica {
             }
             _ => {
                 self.keep_held();
-                self.confirmed = Confirmed::new(Some(advance), self.confirmed.lineage.era.wrapping_add(1));
+                let era = self.confirmed.lineage.era.wrapping_add(1);
+                self.confirmed = Confirmed::new(Some(advance), Lineage { era, ..Lineage::default() });
                 self.rebase(None);
                 self.history.follow(None);
             }
@@ -233,8 +234,8 @@ impl Replica {
             // The caller may no longer read the database.
             Some(Code::RoleMissing) if self.confirmed.advance.is_some() => {
                 self.keep_held();
-                self.forget_reasons();
                 self.drop_confirmed();
+                self.forget_reasons();
                 self.history.follow(None);
                 self.write_snapshot(Vec::new())?;
             }
@@ -294,7 +295,7 @@ impl Replica {
 
     fn forget_reasons(&mut self) {
         self.queue.forget_reasons();
-        self.rejections.forget_reasons();
+        self.rejections.forget_reasons(self.confirmed.db());
     }
 
     /// Applies a record of `size` bytes.
@@ -376,7 +377,8 @@ impl Replica {
     }
 
     fn drop_confirmed(&mut self) {
-        self.confirmed = Confirmed::new(None, self.confirmed.lineage.era);
+        let lineage = Lineage { dropped_at: self.confirmed.point(), ..self.confirmed.lineage.clone() };
+        self.confirmed = Confirmed::new(None, lineage);
         self.rebase(None);
     }
 }

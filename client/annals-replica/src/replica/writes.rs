@@ -3,19 +3,21 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use annals_db::TxBody;
+use annals_db::{EntityId, TxBody};
 use annals_edn::{Code, Error};
 use annals_wire::v1::live_outcome::Outcome;
+use annals_wire::v1::transaction_data::Data;
 use annals_wire::{Message, decode_error, encode_error, v1 as wire};
 
 use super::Replica;
 use crate::drafts::{self, Draft};
 use crate::ids::DRAFTS;
+use crate::lineage::{counter_of, entities_in};
 use crate::queue::{Entry, deleted};
 use crate::resolution::{self, Rest};
 use crate::v1::draft_command::Command;
 use crate::v1::{DraftCommand, FORMAT, PendingWrite, QueueEntry, Queued, Settled, Transact};
-use crate::{Result, checks, forms, lineage, rejections};
+use crate::{Result, checks, forms, rejections};
 
 /// The maximum size of a transaction. A larger one would not fit into a request, and would block the queue.
 const MAX_ENTRY_BYTES: usize = 8 << 20;
@@ -50,9 +52,7 @@ impl Replica {
         let name = |tempid: &Arc<str>| (DRAFTS, format!("{id:032x}/{tempid}").into());
         let body = self.predictor.evaluate(&view, forms, self.step.now_ms, name)?;
         let forms = draft.extend(&view, &body, id, &self.predictor.ids)?;
-        // Its ids are within strings.
-        let made_on = self.confirmed.point().into_iter().collect();
-        self.enqueue(id, QueueEntry { made_on, ..entry_of(forms, strong) }, Checks::default())?;
+        self.enqueue(id, entry_of(forms, strong), Checks::default())?;
         self.step.output.queued.iter_mut().for_each(|queued| queued.tempids = tempids(&body));
         Ok(())
     }
@@ -69,9 +69,13 @@ impl Replica {
         let Rest { mut forms, checks } =
             resolution::rest(&self.prediction.db, &self.predictor, &rejection, &resolution)?;
         forms.extend(resolution);
-        let (resolves, made_on) = (rejections::id(&rejection), rejection.made_on);
+        let (resolves, old) = (rejections::id(&rejection), entities_of(&rejection));
+        let mut entry = QueueEntry { resolves, ..entry_of(forms, strong) };
+        if !entities_in(&mut entry.forms.get_or_insert_default().values).is_disjoint(&old) {
+            (entry.made_on, entry.era) = (rejection.made_on, rejection.era);
+        }
         let checks = Checks { of_prediction: checked, inherited: checks };
-        self.enqueue(id, QueueEntry { resolves, made_on, ..entry_of(forms, strong) }, checks)?;
+        self.enqueue(id, entry, checks)?;
         self.rejections.has_changed = true;
         Ok(())
     }
@@ -107,10 +111,13 @@ impl Replica {
         let (strong, forms) = (stored.strong, &mut stored.forms.get_or_insert_default().values);
         self.predictor.make_durable(forms, &self.prediction.db, &self.queue)?;
         let (tx_id, incarnation) = (forms::id_bytes(id), self.confirmed.incarnation());
-        let (era, checked) = (self.confirmed.lineage.era, checks.of_prediction);
+        // A resolution may have the ids, and so the points and the era, of its rejection.
+        let era = if stored.made_on.is_empty() { self.confirmed.lineage.era } else { stored.era };
+        let checked = checks.of_prediction;
         let entry = Entry::new(QueueEntry { format: FORMAT, tx_id, incarnation, era, ..stored })?;
-        let predicted =
-            (checked || !strong).then(|| self.prediction.evaluate(&entry, &self.queue, &mut self.predictor));
+        let is_current = era == self.confirmed.lineage.era;
+        let predicted = (is_current && (checked || !strong))
+            .then(|| self.prediction.evaluate(&entry, &self.queue, &mut self.predictor));
         let body = predicted.clone().filter(|_| checked).transpose()?;
         let entry =
             Entry::new(self.anchored(self.with_checks(entry.stored, body.as_deref(), checks.inherited)?))?;
@@ -158,7 +165,9 @@ impl Replica {
 
     /// `entry` with the earliest point of the history at which its entities are known to exist.
     fn anchored(&self, mut entry: QueueEntry) -> QueueEntry {
-        let newest = lineage::newest_entity(&mut entry.forms.get_or_insert_default().values);
+        // Attributes and transactions have counters of their own.
+        let entities = entities_in(&mut entry.forms.get_or_insert_default().values);
+        let newest = entities.into_iter().map(|e| counter_of(e).unwrap_or(u64::MAX)).max();
         entry.is_independent = newest.is_none() && entry.made_on.is_empty();
         let point = self.confirmed.lineage.point_with(newest.unwrap_or(0)).or_else(|| self.confirmed.point());
         let point = point.filter(|point| !entry.made_on.contains(point));
@@ -203,7 +212,13 @@ impl Replica {
             }
             settled.data = Some(forms::data(forms));
             settled.checks = (!settled.conflicts.is_empty()).then_some(wire::ValueList { values: added });
-            settled.made_on = self.queue.points_for(entry, &incarnation);
+            (settled.made_on, settled.era) = (self.queue.points_for(entry, &incarnation), entry.stored.era);
+            if entry.is_unmarked() {
+                let lost = wire::HistoryPoint { t: u64::MAX, ..Default::default() };
+                settled
+                    .made_on
+                    .push(self.confirmed.point().filter(|_| entry.fits(&self.confirmed)).unwrap_or(lost));
+            }
         }
         settled
     }
@@ -211,6 +226,23 @@ impl Replica {
 
 fn entry_of(values: Vec<wire::Value>, strong: bool) -> QueueEntry {
     QueueEntry { forms: Some(wire::ValueList { values }), strong, ..QueueEntry::default() }
+}
+
+/// The entities that the application can have from a rejection.
+fn entities_of(rejection: &Settled) -> BTreeSet<EntityId> {
+    let data = rejection.data.clone().and_then(|data| data.data);
+    let mut forms = if let Some(Data::Forms(list)) = data { list.values } else { Vec::new() };
+    forms.extend(rejection.checks.iter().flat_map(|checks| checks.values.clone()));
+    for conflict in &rejection.conflicts {
+        forms.extend(
+            conflict
+                .mine
+                .iter()
+                .map(|mine| forms::entity(EntityId(mine.entity)))
+                .chain(conflict.theirs.clone()),
+        );
+    }
+    entities_in(&mut forms)
 }
 
 fn tempids(body: &TxBody) -> Vec<wire::Tempid> {

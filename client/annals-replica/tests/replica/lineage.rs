@@ -4,9 +4,7 @@ use annals_edn::Code;
 use annals_replica::v1::{QueueEntry, Settings, Transact};
 use annals_wire::Message;
 
-use crate::model::{
-    Server, Store, TITLES, Tab, device, offline, query, quoted, retitle, server_with_a_task, synced,
-};
+use crate::model::{Server, Store, TITLES, Tab, device, offline, query, quoted, server_with_a_task, synced};
 
 fn new_task(title: &str) -> String {
     format!(r#"[{{:db/id "task" :task/team "red" :task/title "{title}"}}]"#)
@@ -57,11 +55,7 @@ fn only_edits_of_lost_entities_are_set_aside() {
         assert_eq!((tab.take_outcomes(), tab.status.era), (vec![Some(code), None, None], 1));
         assert_eq!(tab.rows(TITLES), quoted(["edited", "new", "theirs"]));
 
-        let resolves = tab.rejections.first().cloned();
-        tab.transact(&format!("[[:db/retractEntity {lost}]]"), Transact { resolves, ..Default::default() })
-            .unwrap();
-        tab.sync();
-        assert_eq!((tab.take_outcomes(), tab.rejections.len()), (vec![Some(Code::Diverged)], 1));
+        assert_resolution_cannot_reach(&mut tab, &lost);
     }
 }
 
@@ -87,19 +81,57 @@ fn a_provisional_id_does_not_follow_its_lost_commit_to_another_entity() {
 }
 
 #[test]
-fn an_entry_of_the_previous_release_is_set_aside_after_a_rollback() {
-    let (server, store) = (server_with_a_task(), Store::default());
-    let mut tab = synced(&server, &store, Settings::default());
-    tab.disconnect(None);
-    tab.edit(&retitle("mine"));
-    tab.flush();
-    for (_, _, bytes) in &mut store.0.borrow_mut().entries {
-        let entry = QueueEntry::decode(bytes.clone()).unwrap();
-        *bytes = QueueEntry { made_on: Vec::new(), is_independent: false, ..entry }.encode_to_vec().into();
+fn an_entry_of_the_previous_release_is_set_aside_after_a_rollback_even_if_the_data_was_dropped() {
+    for is_dropped in [false, true] {
+        let (server, store) = (server_with_a_task(), Store::default());
+        let mut tab = synced(&server, &store, Settings::default());
+        let lost = id_of(&mut tab, "first");
+        server.0.borrow_mut().revoked.extend(is_dropped.then(|| "ana".to_owned()));
+        tab.edit(&format!("[[:db/retractEntity {lost}]]"));
+        while tab.update(0) || tab.receive() {}
+        tab.disconnect(None);
+        tab.flush();
+        for (_, _, bytes) in &mut store.0.borrow_mut().entries {
+            let entry = QueueEntry::decode(bytes.clone()).unwrap();
+            *bytes = QueueEntry { made_on: Vec::new(), ..entry }.encode_to_vec().into();
+        }
+        server.0.borrow_mut().revoked.clear();
+        server.roll_back(server.basis() - 1);
+        server.commit(&new_task("theirs"));
+        let mut tab = synced(&server, &store, Settings::default());
+        assert_eq!(tab.take_outcomes(), [Some(Code::Diverged)]);
+        assert_resolution_cannot_reach(&mut tab, &lost);
     }
-    server.roll_back(server.basis() - 1);
-    let mut tab = synced(&server, &store, Settings::default());
-    assert_eq!((tab.take_outcomes(), tab.rejections.len()), (vec![Some(Code::Diverged)], 1));
+}
+
+/// A retry with the id `lost`, which the task "theirs" has now, is neither shown nor committed. One without it is.
+fn assert_resolution_cannot_reach(tab: &mut Tab, lost: &str) {
+    let retry = format!("[[:db/retractEntity {lost}]]");
+    for (data, outcome) in [(retry, Some(Code::Diverged)), (new_task("again"), None)] {
+        let resolves = tab.rejections.first().cloned();
+        tab.transact(&data, Transact { resolves, checked: true, ..Default::default() }).unwrap();
+        while tab.flush() || tab.send() || tab.receive() || tab.update(0) {
+            assert_eq!(id_of(tab, "theirs"), lost);
+        }
+        assert_eq!((tab.take_outcomes(), tab.rejections.len()), (vec![outcome], outcome.iter().len()));
+    }
+}
+
+#[test]
+fn an_edit_of_a_draft_is_set_aside_with_its_entity() {
+    let server = server_with_a_task();
+    server.commit(r#"[{:draft/name "plan"}]"#);
+    let (mut tab, t) = (device(&server), server.basis());
+    server.commit(&new_task("lost"));
+    tab.sync();
+    tab.disconnect(None);
+    for title in ["lost", "first"] {
+        let data = format!(r#"[[:db/add {} :task/title "planned"]]"#, id_of(&mut tab, title));
+        tab.transact(&data, Transact { draft: "plan".to_owned(), ..Transact::default() }).unwrap();
+    }
+    server.roll_back(t);
+    tab.sync();
+    assert_eq!(tab.take_outcomes(), [Some(Code::Diverged), None]);
 }
 
 /// Every edit marks its entity with the serial that the user saw there. Serials are never reused, but ids are.

@@ -1,10 +1,11 @@
 //! Rejections are kept until they are dismissed, and a resolution keeps the edits that did not conflict.
 
 use annals_edn::Code;
+use annals_replica::v1::draft_command::Command;
 use annals_replica::v1::input::Input;
-use annals_replica::v1::{Settings, Transact, TransactionIds};
+use annals_replica::v1::{DraftCommand, Settings, Transact, TransactionIds};
 
-use crate::model::{Server, Store, Tab, device, offline, retitle, server_with_a_task, synced};
+use crate::model::{Server, Store, Tab, device, offline, retitle, server_with_a_task, synced, value_text};
 
 const FACTS: &str = r#"[:find ?name ?v :with ?e :where [?e ?a ?v] [?a :db/ident ?ident] [(name ?ident) ?name]
     [(ground ["rank" "serial" "tags" "title"]) [?name ...]] :order-by [?name ?v]]"#;
@@ -46,7 +47,7 @@ fn a_rejection_loses_only_the_values_of_the_server_with_the_right_to_read_them()
     let mut tab = in_conflict(&server, &retitle("mine"));
     server.0.borrow_mut().revoked.insert("ana".to_owned());
     while tab.update(0) || tab.receive() || tab.flush() {}
-    assert_eq!((tab.rejections.len(), tab.rejections[0].conflicts.len()), (1, 0));
+    assert_eq!((tab.rejections.len(), tab.rejections[0].conflicts.len()), (1, 1));
     assert_eq!(["mine", "first", "theirs"].map(|text| tab.store.contains(text)), [true, false, false]);
 }
 
@@ -63,6 +64,11 @@ fn a_resolution_keeps_the_edits_that_did_not_conflict() {
             r#"[{:db/id TASK :task/title "mine" :task/rank 2}]"#,
             r#"[{:task/code "a" :task/rank 1}]"#,
             "rank 1, title theirs",
+        ),
+        (
+            r#"[{:db/id TASK :task/title "mine" :task/rank 2}]"#,
+            r#"[[:db/retractEntity [:task/code "a"]]]"#,
+            "",
         ),
         ("[[:db/retractEntity TASK]]", "[]", "rank 1, title theirs"),
         (&with_other, &merged, "rank 1, serial 7, title merged"),
@@ -124,4 +130,35 @@ fn a_rejection_that_is_repeated_together_with_its_resolution_is_not_kept() {
     let mut tab = offline(&server, &tab.store, Settings::default());
     tab.sync();
     assert_eq!((tab.take_outcomes(), tab.rejections.len()), (vec![Some(Code::TransactionIdReused), None], 0));
+}
+
+#[test]
+fn a_resolution_keeps_the_other_edits_after_an_excision() {
+    let server = server_with_a_task();
+    let mut tab = in_conflict(&server, r#"[{:db/id TASK :task/title "mine" :task/rank 2}]"#);
+    server.commit(r#"[{:db/excise [:person/name "Bo"]}]"#);
+    tab.sync();
+    assert_eq!(value_text(&tab.rejections[0].conflicts[0].theirs), r#""theirs""#);
+    resolve(&mut tab, &retitle("merged"));
+    tab.sync();
+    assert_eq!(tab.rows(FACTS), [r#""rank" 2"#, r#""title" "merged""#]);
+}
+
+#[test]
+fn the_resolution_of_the_commit_of_a_draft_removes_the_draft() {
+    let server = server_with_a_task();
+    server.commit(r#"[{:draft/name "plan"}]"#);
+    let (mut tab, name) = (device(&server), "plan".to_owned());
+    let data = r#"[{:task/code "a" :task/title "mine"} {:task/team "red" :task/serial 7}]"#;
+    tab.transact(data, Transact { draft: name.clone(), ..Transact::default() }).unwrap();
+    tab.sync();
+    server.commit(&retitle("theirs"));
+    let command = Some(Command::Commit(Default::default()));
+    tab.enqueue(|tx_id| Input::Draft(DraftCommand { name, tx_id, command })).unwrap();
+    tab.sync();
+    resolve(&mut tab, "[]");
+    tab.sync();
+    assert_eq!(tab.take_outcomes(), [None, Some(Code::CasFailed), None]);
+    assert_eq!(tab.rows(FACTS), [r#""rank" 1"#, r#""serial" 7"#, r#""title" "theirs""#]);
+    assert!(server.query("[:find ?e . :where [?e :draft/name]]").is_nil());
 }

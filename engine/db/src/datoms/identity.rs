@@ -7,6 +7,9 @@ use super::id::T;
 pub struct Incarnation(pub u128);
 
 impl Incarnation {
+    /// That of the partial copy in a replica. It is not a valid UUID, so no server assigns it.
+    pub const REPLICA: Incarnation = Incarnation(u128::from_be_bytes(*b"annals replica  "));
+
     /// The encoding used in messages, tokens and the Raft log.
     #[must_use]
     pub fn to_bytes(self) -> [u8; 16] {

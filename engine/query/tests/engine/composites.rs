@@ -174,7 +174,7 @@ fn a_cached_plan_is_not_used_where_tuples_may_be_missing() {
     let db = apply(&complete(), "[{:i/no 1 :i/at 900}]");
     let (page, before) = (first_page(&db), T(db.basis().0 - 1));
     assert!(runs_on_composite(&page, &db) && runs_on_composite(&page, &db.as_of(before)));
-    let replica = with_items(&with_composite(&members(Incarnation(0)), ":i/state :i/at"));
+    let replica = with_items(&with_composite(&members(Incarnation::REPLICA), ":i/state :i/at"));
     let hidden = Arc::new(Without(db.schema().composites()[0]));
     for view in [db.since(before), db.filtered(hidden.clone()), db.restricted(hidden), replica] {
         assert!(!runs_on_composite(&page, &view));

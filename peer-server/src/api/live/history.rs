@@ -11,6 +11,7 @@ use annals_peer::Database;
 use annals_peer::db::{Db, T};
 use annals_wire::v1;
 
+use super::hub::reloaded;
 use crate::Result;
 use crate::api::Api;
 use crate::api::read::request::BASIS_TIMEOUT;
@@ -26,7 +27,7 @@ pub(super) async fn check(api: &Api, database: &Arc<Database>, point: &v1::Histo
     let name = &database.name;
     // This server may lag.
     if !Arc::ptr_eq(&api.peer.synced(name, BASIS_TIMEOUT).await?, database) {
-        return Err(Error::new(Code::NotReady, format!("this peer server has reloaded database '{name}'")));
+        return Err(reloaded(name));
     }
     if has(&database.db(), point).await? {
         return Ok(());

@@ -172,11 +172,16 @@ async fn follow(api: &Api, weak: &Weak<Hub>) -> Result<()> {
         // The log is in memory only after the index root.
         let is_quick = db.base().is_none_or(|base| base.t() <= since)
             && db.novelty_datoms().saturating_sub(matched.novelty_datoms()) <= INLINE_DATOMS;
-        matched = db.clone();
+        let before = std::mem::replace(&mut matched, db.clone());
         if is_quick {
             hub.advance(since, db);
-        } else if tokio::task::spawn_blocking(move || hub.advance(since, db)).await.is_err() {
-            return Ok(());
+            continue;
+        }
+        let advance = move || continues(&before, &db).then(|| hub.advance(since, db));
+        match tokio::task::spawn_blocking(advance).await {
+            Ok(Some(())) => {}
+            Ok(None) => return Err(reloaded(&database.name)),
+            Err(_) => return Ok(()),
         }
     }
 }
@@ -191,6 +196,16 @@ async fn still_served(api: &Api, database: &Arc<Database>) -> Result<Db> {
     }
     match Arc::ptr_eq(&api.peer.database(name)?, database) {
         true => Ok(database.db()),
-        false => Err(Error::new(Code::NotReady, format!("this peer server has reloaded database '{name}'"))),
+        false => Err(reloaded(name)),
     }
+}
+
+/// False if `db` has another history than `before`, as when a peer has jumped to a root after a rollback. Can block.
+fn continues(before: &Db, db: &Db) -> bool {
+    let row = db.transaction(before.basis()).ok().flatten();
+    row.is_none_or(|row| (row.instant, row.next_counter) == (before.last_instant(), before.next_counter()))
+}
+
+pub(super) fn reloaded(name: &str) -> Error {
+    Error::new(Code::NotReady, format!("this peer server has reloaded database '{name}'"))
 }

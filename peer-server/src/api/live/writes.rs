@@ -33,7 +33,7 @@ use crate::api::read::request::BASIS_TIMEOUT;
 /// The maximum number of transactions whose outcome has not been sent.
 const MAX_PENDING: usize = 256;
 /// The maximum length of `LiveTransaction.made_on`.
-const MAX_POINTS: usize = 1024;
+const MAX_POINTS: usize = 16_384;
 /// No request is read while the queued transactions are larger than this.
 const QUEUE_BYTES: usize = 4 << 20;
 /// The maximum size of a report, which leaves room within the 4 MiB that gRPC libraries accept.

@@ -7485,7 +7485,7 @@ pub struct LiveTransaction {
     /// new stream, in their original order and with the same bytes.
     #[prost(bool, tag = "3")]
     pub resent: bool,
-    /// It is rejected with DIVERGED unless the history of the database has these points, of which there may be 1,024. In
+    /// It is rejected with DIVERGED unless the history of the database has these points, of which there may be 16,384. In
     /// another history, its entity ids would name other entities.
     #[prost(message, repeated, tag = "4")]
     pub made_on: ::prost::alloc::vec::Vec<HistoryPoint>,
