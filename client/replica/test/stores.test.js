@@ -121,6 +121,24 @@ test("IndexedDB: after an erasure, no object that was open can write", async () 
   assert.deepEqual([await first.erase(false), numbers(await next.read(true))], [true, [[], [6]]]);
 });
 
+test("IndexedDB: an erasure needs no room", async (t) => {
+  const store = indexedDbStore("full");
+  const [first, second] = [await owner(store), await store.open("db@user")];
+  await Promise.all([first.append([entry(1)]), first.write(change(false, [2]))]);
+  await second.read(true);
+  const put = t.mock.method(globalThis.IDBObjectStore.prototype, "put", () => {
+    throw new DOMException("full", "QuotaExceededError");
+  });
+  assert.equal(await second.erase(true), true);
+  put.mock.restore();
+  assert.deepEqual([await first.write(change(false, [3])), (await first.read(false)).signedOut], [false, true]);
+  const [next, other] = [await owner(store), await store.open("db@user")];
+  const contents = await next.read(false);
+  assert.deepEqual([contents.erased, contents.signedOut, numbers(await other.read(true))], [false, undefined, [[], []]]);
+  await other.erase(false);
+  assert.equal((await next.read(false)).signedOut, true);
+});
+
 test("a journal is written in its frozen format", async () => {
   const [store, path] = await withJournal();
   const part = await owner(store);

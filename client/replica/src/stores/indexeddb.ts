@@ -8,8 +8,9 @@
  *
  * The ids are random so that they also differ after the user has cleared the site's data.
  */
+import { storageError } from "./errors.js";
 import { Database, randomId, result, type Tables } from "./indexeddb/database.js";
-import { endEpoch, endStore, guard, hasEnded } from "./indexeddb/guards.js";
+import { clearQueue, endEpoch, endStore, guard, hasEnded } from "./indexeddb/guards.js";
 import type { Change, Contents, Entry, OpenStore, Store } from "./store.js";
 
 /**
@@ -20,7 +21,8 @@ const CHECK_VALID_MS = 2000;
 
 /** The state of the store, apart from its records and entries. */
 interface Meta {
-  store: string;
+  /** Unset from a sign-out on a full quota until the next epoch. */
+  store?: string;
   /** Before the first epoch, an id that stands for that time. */
   epoch: string;
   snapshot?: string;
@@ -58,7 +60,7 @@ class IndexedDbPart implements OpenStore {
       return Promise.all([this.#meta(tables), after(tables.records, from?.record), after(tables.queue, from?.entry)]);
     });
     if (signedOut) return { whole: true, records: [], entries: [], signedOut };
-    const [fenced, erased] = [this.#epoch !== undefined && epoch !== this.#epoch, known && known.store !== store];
+    const [fenced, erased] = [this.#epoch !== undefined && epoch !== this.#epoch, (known?.store ?? store) !== store];
     if (from && (fenced || erased || from.snapshot !== snapshot)) return this.read(true);
     this.#position = { store, snapshot, dequeued, record: records.last, entry: entries.last };
     if (fenced) this.#epoch = undefined;
@@ -68,17 +70,19 @@ class IndexedDbPart implements OpenStore {
   async append(entries: readonly Entry[]): Promise<void> {
     await this.#database.transact({ durability: "strict", tables: ["queue"] }, async ({ queue }) => {
       const added = entries.map((entry) => result(queue.add(entry)));
-      await Promise.all([...added, this.#position && guard(queue, this.#position.store)]);
+      const store = this.#position?.store;
+      await Promise.all([...added, store && guard(queue, store)]);
     });
   }
 
   async acquire(): Promise<void> {
     this.#epoch = undefined;
     const [waits, own] = [!(await this.#database.abortsOnErrors()), randomId()];
-    const { on, epoch, signedOut } = await this.#check([]);
+    const { on, store, epoch, signedOut } = await this.#check([]);
     if (signedOut) return;
     try {
       await this.#database.transact({ durability: "relaxed", waits, on }, async ({ meta, queue }) => {
+        if (store === undefined) meta.put(randomId(), "store");
         meta.put(own, "epoch");
         await endEpoch(queue, epoch);
       });
@@ -126,7 +130,7 @@ class IndexedDbPart implements OpenStore {
   /** The database stays, with ids that stop the other tabs. Deleting it would wait for those that are frozen. */
   async erase(ifUnchanged: boolean): Promise<boolean> {
     const known = this.#position;
-    const clear = async (tables: Tables) => {
+    const clear = (hasRoom: boolean) => async (tables: Tables) => {
       const { meta, records, queue } = tables;
       const unread = result(queue.count(IDBKeyRange.lowerBound(known?.entry ?? 0, true)));
       const [{ store, epoch, dequeued, signedOut }, count] = await Promise.all([this.#meta(tables), unread]);
@@ -134,13 +138,16 @@ class IndexedDbPart implements OpenStore {
       if (ifUnchanged && (count > 0 || dequeued !== known?.dequeued)) return false;
       records.clear();
       meta.clear();
+      clearQueue(queue);
+      if (!hasRoom) return true;
       meta.put(randomId(), "store");
       meta.put(Date.now(), "signedOut");
-      endStore(queue, store);
+      if (store !== undefined) endStore(queue, store);
       await endEpoch(queue, epoch);
       return true;
     };
-    return this.#database.transact({ durability: "strict", waits: true }, clear);
+    const attempt = (hasRoom: boolean) => this.#database.transact({ durability: "strict", waits: true }, clear(hasRoom));
+    return attempt(true).catch((error) => (storageError(error).code === "DISK_FULL" ? attempt(false) : Promise.reject(error)));
   }
 
   async close(): Promise<void> {
@@ -151,7 +158,7 @@ class IndexedDbPart implements OpenStore {
     const known = this.#position?.store;
     const values = ["store", "epoch", "snapshot", "dequeued", "signedOut"].map((key) => result(meta.get(key)));
     const [isEnded, store, epoch, snapshot, dequeued, time] = await Promise.all([known && hasEnded(queue, known), ...values]);
-    const signedOut = isEnded === true || (store !== known && this.#openedAt < time && time <= Date.now());
+    const signedOut = isEnded === true || (store !== known && (!store || (this.#openedAt < time && time <= Date.now())));
     return { store, epoch: epoch ?? `start of ${store}`, snapshot, dequeued, signedOut };
   }
 

@@ -57,8 +57,9 @@ export class Database {
   /** Whether a transaction that does not wait is atomic. Firefox commits it unless its last request fails. */
   async abortsOnErrors(): Promise<boolean> {
     const probe = async ({ meta }: Tables) => {
-      meta.add("", "store"); // The key exists.
-      meta.get("store");
+      meta.add("", "probe");
+      meta.add("", "probe");
+      meta.delete("probe");
     };
     const isRefusal = (error: Error) => error.name === "ConstraintError";
     const plan: Plan = { durability: "relaxed", tables: ["meta"] };
@@ -91,14 +92,18 @@ async function finish<T>(transaction: IDBTransaction, working: Promise<T>, waits
     }
   };
   let timer;
+  let failure: unknown;
   const ended = new Promise<void>((resolve, reject) => {
     transaction.oncomplete = () => resolve();
-    transaction.onabort = () => reject(transaction.error ?? new Error("IndexedDB has aborted a transaction"));
+    transaction.onabort = () => reject(transaction.error ?? failure ?? new Error("IndexedDB has aborted a transaction"));
     // A write that can no longer be aborted may still happen, so it is awaited.
     const giveUp = () => reject(new Error(`IndexedDB has not answered within ${TIMEOUT_MS / 1000} s`));
     timer = setTimeout(transaction.mode === "readonly" ? giveUp : abort, TIMEOUT_MS);
   });
-  working.catch(abort);
+  working.catch((error) => {
+    failure = error;
+    abort();
+  });
   // If `work` has thrown, this lets the abort come first.
   if (!waits) queueMicrotask(() => commit(transaction));
   try {

@@ -22,10 +22,15 @@ export function endEpoch(queue: IDBObjectStore, id: string): Promise<unknown> {
   return result(queue.add({ id }, -Math.max(Date.now(), 3) - Math.random()));
 }
 
-/** Removes all entries, and ends the id of the store. */
+/** Ends the id of the store, after `clearQueue`. */
 export function endStore(queue: IDBObjectStore, id: string): void {
-  queue.delete(IDBKeyRange.lowerBound(GUARD));
   queue.add({ id }, -1 - Math.random());
+}
+
+/** Removes all entries and the rows of all epochs, without adding anything. */
+export function clearQueue(queue: IDBObjectStore): void {
+  queue.delete(IDBKeyRange.lowerBound(GUARD));
+  queue.delete(IDBKeyRange.upperBound(-3));
 }
 
 export async function hasEnded(queue: IDBObjectStore, id: string): Promise<boolean> {
