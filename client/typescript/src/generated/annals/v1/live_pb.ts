@@ -343,7 +343,7 @@ export type LiveTransaction = Message<"annals.v1.LiveTransaction"> & {
   resent: boolean;
 
   /**
-   * It is rejected with DIVERGED unless the history of the database has these points, of which there may be 1,024. In
+   * It is rejected with DIVERGED unless the history of the database has these points, of which there may be 16,384. In
    * another history, its entity ids would name other entities.
    *
    * @generated from field: repeated annals.v1.HistoryPoint made_on = 4;
