@@ -95,14 +95,19 @@ pub(crate) fn conflict(db: &Db, check: &wire::Value) -> Option<Conflict> {
     Some(Conflict { mine: Some(mine), theirs })
 }
 
-/// Gives the failed check of a retraction the same code as that of a replacement. `status` is the encoded rejection.
+/// Gives a rejection with `conflicts` the code of a failed replacement, if a retraction has failed or the reason was
+/// lost. `status` is the encoded rejection.
 pub(crate) fn translate(status: &mut Bytes, conflicts: &[Conflict]) {
     let mut edits = conflicts.iter().filter_map(|conflict| conflict.mine.as_ref());
-    if let Some(Edit { entity, attribute, .. }) = edits.find(|edit| edit.value.is_none())
-        && decode_error(status.clone()).code() == Code::DatomsConflict
-    {
+    let cause = match decode_error(status.clone()).code() {
+        Code::DatomsConflict => edits.find(|edit| edit.value.is_none()),
+        Code::TransactionIdReused => edits.next(),
+        _ => None,
+    };
+    if let Some(Edit { entity, attribute, value, .. }) = cause {
+        let verb = if value.is_none() { "retracts" } else { "replaces" };
         let message =
-            format!("the transaction retracts a value of :{attribute} that has changed on the server");
+            format!("the transaction {verb} a value of :{attribute} that has changed on the server");
         let error = Error::new(Code::CasFailed, message)
             .with("entity", entity)
             .with("attribute", format!(":{attribute}"));

@@ -147,8 +147,11 @@ impl Connection {
                 Ok(transaction) => transaction,
                 Err(error) => {
                     let outcome = Some(Outcome::Rejected(encode_error(&error)));
-                    return (at == 0)
-                        .then(|| wire::LiveOutcome { tx_id: entry.stored.tx_id.clone(), outcome });
+                    return (at == 0).then(|| wire::LiveOutcome {
+                        tx_id: entry.stored.tx_id.clone(),
+                        outcome,
+                        ..Default::default()
+                    });
                 }
             };
             let follows_unsent = journal.unsent.is_some_and(|tx| journal.undurable().any(|id| id == tx));
@@ -169,7 +172,7 @@ impl Connection {
     ) -> Result<wire::LiveTransaction> {
         let is_other = |incarnation: &Bytes| !self.incarnation.is_empty() && *incarnation != self.incarnation;
         let is_elsewhere = !entry.belongs_to(&self.incarnation)
-            || queue.commits_for(entry).any(|(_, report)| is_other(&report.incarnation));
+            || queue.commits_for(entry).any(|(report, _)| is_other(&report.incarnation));
         if is_elsewhere && (entry.is_unmarked() || !confirmed.is_compared()) {
             return Err(deleted());
         }

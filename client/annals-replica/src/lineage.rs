@@ -7,9 +7,8 @@
 use std::collections::BTreeSet;
 
 use annals_db::{EntityId, Partition};
-use annals_live::transaction_fingerprint;
 use annals_wire::v1::value::Kind;
-use annals_wire::v1::{HistoryPoint, LiveAdvance, TransactionReport, Value};
+use annals_wire::v1::{HistoryPoint, LiveAdvance, Value};
 
 use crate::forms;
 use crate::v1::{Checkpoint, Lineage};
@@ -46,12 +45,6 @@ impl Lineage {
 pub(crate) fn point_of(advance: &LiveAdvance) -> HistoryPoint {
     let LiveAdvance { basis_t, instant_ms, fingerprint, .. } = advance;
     HistoryPoint { t: *basis_t, instant_ms: *instant_ms, fingerprint: fingerprint.clone() }
-}
-
-/// The point of a transaction of this replica.
-pub(crate) fn point_of_commit(id: u128, report: &TransactionReport) -> HistoryPoint {
-    let fingerprint = transaction_fingerprint(Some(id)).to_vec().into();
-    HistoryPoint { t: report.t, instant_ms: report.instant_ms, fingerprint }
 }
 
 /// The counter of `e` among the entities of users, which all partitions share.

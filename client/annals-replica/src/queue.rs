@@ -11,7 +11,6 @@ use bytes::Bytes;
 use rustc_hash::FxHashMap;
 
 use crate::confirmed::Confirmed;
-use crate::lineage::point_of_commit;
 use crate::v1::{FORMAT, QueueEntry};
 use crate::{Result, forms};
 
@@ -119,14 +118,16 @@ impl Queue {
         self.entries.iter().find(|entry| entry.id == id)
     }
 
-    /// The commits that `entry` depends on.
+    /// The commits that `entry` depends on, each with its fingerprint.
     pub(crate) fn commits_for(
         &self,
         entry: &Entry,
-    ) -> impl Iterator<Item = (u128, &wire::TransactionReport)> {
-        entry.dependencies.iter().filter_map(|tx| match self.outcome(*tx)?.outcome.as_ref()? {
-            Outcome::Committed(report) => Some((*tx, report)),
-            Outcome::Rejected(_) => None,
+    ) -> impl Iterator<Item = (&wire::TransactionReport, &Bytes)> {
+        entry.dependencies.iter().filter_map(|tx| match self.outcome(*tx)? {
+            LiveOutcome { outcome: Some(Outcome::Committed(report)), fingerprint, .. } => {
+                Some((report, fingerprint))
+            }
+            _ => None,
         })
     }
 
@@ -134,8 +135,12 @@ impl Queue {
     pub(crate) fn points_for(&self, entry: &Entry, incarnation: &[u8]) -> Vec<wire::HistoryPoint> {
         let is_needed = !(entry.stored.is_independent && entry.belongs_to(incarnation));
         // A report without tempids may have no instant.
-        let commits = self.commits_for(entry).filter(|(_, report)| !report.tempids.is_empty());
-        let commits = commits.map(|(tx, report)| point_of_commit(tx, report));
+        let commits = self.commits_for(entry).filter(|(report, _)| !report.tempids.is_empty());
+        let commits = commits.map(|(report, fingerprint)| wire::HistoryPoint {
+            t: report.t,
+            instant_ms: report.instant_ms,
+            fingerprint: fingerprint.clone(),
+        });
         entry.stored.made_on.iter().filter(|_| is_needed).cloned().chain(commits).collect()
     }
 

@@ -19,7 +19,7 @@ pub use answer::{Answer, Difference, Splice};
 pub use evaluate::{Evaluated, evaluate};
 pub use explain::{Report, explain};
 pub use registry::{Changes, Evaluation, Progress, Registry, StreamId, Update, ViewId, ViewKey};
-pub use rows::{Cell, Row, Rows, entity_digest, transaction_fingerprint};
+pub use rows::{Cell, Row, Rows, entity_digest};
 pub use subject::{Context, Definition, Limits, Subject};
 
 /// The result type of this crate.

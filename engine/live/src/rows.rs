@@ -146,13 +146,6 @@ pub fn entity_digest<'a>(e: EntityId, facts: impl Iterator<Item = (&'a str, Valu
     truncated(blake3::hash(&bytes))
 }
 
-/// Tells transactions with the same t and instant apart, without revealing their ids.
-#[must_use]
-pub fn transaction_fingerprint(id: Option<u128>) -> [u8; 16] {
-    let id = id.map(u128::to_be_bytes);
-    *blake3::hash(id.as_ref().map_or(&[], |id| id)).as_bytes().first_chunk().expect("a hash has 32 bytes")
-}
-
 impl<'a> Row<'a> {
     /// The values of the columns. Those of a scope are the entity, the ident of the attribute and the value.
     pub fn cells(self) -> impl Iterator<Item = Cell> + 'a {

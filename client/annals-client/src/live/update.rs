@@ -34,7 +34,7 @@ impl Update {
             let (retracted, asserted) = (decode(message.retracted.take())?, decode(message.asserted.take())?);
             self.changes.push(Change { message, rows, retracted, asserted });
         }
-        for v1::LiveOutcome { tx_id, outcome } in response.outcomes {
+        for v1::LiveOutcome { tx_id, outcome, .. } in response.outcomes {
             let outcome = match outcome {
                 Some(Outcome::Committed(report)) => Report::of(report, false),
                 Some(Outcome::Rejected(status)) => Err(error_of(status)),

@@ -177,7 +177,7 @@ impl Pending {
 
 impl Driver {
     pub(crate) fn settle(&mut self, settled: Settled) {
-        let v1::LiveOutcome { tx_id, outcome } = settled.outcome.unwrap_or_default();
+        let v1::LiveOutcome { tx_id, outcome, .. } = settled.outcome.unwrap_or_default();
         let id = TxId(tx_id[..].try_into().unwrap_or_default());
         let result = match outcome {
             Some(Outcome::Committed(report)) => Report::try_from(report),
@@ -207,7 +207,7 @@ fn id_of(settled: &Settled) -> Bytes {
 }
 
 fn rejection(settled: Settled) -> Rejection {
-    let v1::LiveOutcome { tx_id, outcome } = settled.outcome.unwrap_or_default();
+    let v1::LiveOutcome { tx_id, outcome, .. } = settled.outcome.unwrap_or_default();
     let status = if let Some(Outcome::Rejected(status)) = outcome { status } else { Bytes::new() };
     Rejection {
         id: TxId(tx_id[..].try_into().unwrap_or_default()),

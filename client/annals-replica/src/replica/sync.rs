@@ -80,7 +80,8 @@ impl Replica {
             )
             .hint("read the data to see whether it was committed");
             let outcome = Some(Outcome::Rejected(encode_error(&unknown)));
-            let outcome = wire::LiveOutcome { tx_id: entry.stored.tx_id.clone(), outcome };
+            let outcome =
+                wire::LiveOutcome { tx_id: entry.stored.tx_id.clone(), outcome, ..Default::default() };
             self.step.output.settled.push(self.settled(entry, &outcome));
         }
         self.queue.reopen(stored);

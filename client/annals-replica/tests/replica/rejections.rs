@@ -129,7 +129,7 @@ fn a_rejection_that_is_repeated_together_with_its_resolution_is_not_kept() {
     tab.write_store(false);
     let mut tab = offline(&server, &tab.store, Settings::default());
     tab.sync();
-    assert_eq!((tab.take_outcomes(), tab.rejections.len()), (vec![Some(Code::TransactionIdReused), None], 0));
+    assert_eq!((tab.take_outcomes(), tab.rejections.len()), (vec![Some(Code::CasFailed), None], 0));
 }
 
 #[test]

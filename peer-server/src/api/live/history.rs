@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
-use annals_live::transaction_fingerprint;
 use annals_peer::Database;
 use annals_peer::db::{Db, T};
 use annals_wire::v1;
@@ -51,7 +50,9 @@ pub(super) async fn point_at(db: &Db, t: u64) -> Result<v1::HistoryPoint> {
             read.map_err(|error| Error::new(Code::Internal, format!("cannot read the log: {error}")))??
         }
     };
-    let fingerprint = transaction_fingerprint(row.and_then(|row| row.client_id)).to_vec().into();
+    // Replicas store this, so it never changes. It is a hash because a policy can hide the id.
+    let id = row.and_then(|row| row.client_id).unwrap_or(0);
+    let fingerprint = blake3::hash(&id.to_be_bytes()).as_bytes()[..16].to_vec().into();
     Ok(v1::HistoryPoint { t, instant_ms: row.map_or(0, |row| row.instant), fingerprint })
 }
 

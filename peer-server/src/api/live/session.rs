@@ -18,6 +18,7 @@ use annals_transport::Caller;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::error::retry_delay;
 use annals_wire::v1;
+use annals_wire::v1::live_outcome::Outcome;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -164,13 +165,13 @@ impl<'a> Session<'a> {
         self.outbox.room().await?;
         self.hub.reach(required.unwrap_or(0)).await?;
         let (update, longest) = self.evaluate().await?;
-        let outcomes = self.writes.take_through(update.db.basis().0).await;
+        let mut outcomes = self.writes.take_through(update.db.basis().0).await;
         // The hub may be ahead, and a client must not rewrite its data before it has the effects of an excision.
         let (excised_t, seen_t) = (self.hub.excised_t(), self.advance.excised_t);
         let excised_t = if excised_t <= update.db.basis().0 { excised_t } else { seen_t };
         let previous = std::mem::replace(&mut self.advance, advance_to(&update.db, excised_t));
         if self.for_replica {
-            Box::pin(self.describe(&update.db, previous)).await?;
+            Box::pin(self.describe(&update.db, previous, &mut outcomes)).await?;
         }
         let has_new = self.deliver(update).await?;
         for outcome in outcomes {
@@ -190,7 +191,19 @@ impl<'a> Session<'a> {
     }
 
     /// Adds what only a replica needs to the update at `db`.
-    async fn describe(&mut self, db: &Db, previous: v1::LiveAdvance) -> Result<()> {
+    async fn describe(
+        &mut self,
+        db: &Db,
+        previous: v1::LiveAdvance,
+        outcomes: &mut [v1::LiveOutcome],
+    ) -> Result<()> {
+        for v1::LiveOutcome { outcome, fingerprint, .. } in outcomes {
+            if let Some(Outcome::Committed(report)) = outcome
+                && !report.tempids.is_empty()
+            {
+                *fingerprint = history::point_at(db, report.t).await?.fingerprint;
+            }
+        }
         self.advance.fingerprint = match previous.basis_t == db.basis().0 && !previous.fingerprint.is_empty()
         {
             true => previous.fingerprint,

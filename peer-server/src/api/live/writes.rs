@@ -287,7 +287,10 @@ impl Writes {
         let Some(transaction) = state.queue.pop_front() else { return };
         state.queue_bytes -= transaction.encoded_len();
         state.resolved += 1;
-        state.outcomes.push_back((t, v1::LiveOutcome { tx_id: transaction.tx_id, outcome: Some(outcome) }));
+        state.outcomes.push_back((
+            t,
+            v1::LiveOutcome { tx_id: transaction.tx_id, outcome: Some(outcome), ..Default::default() },
+        ));
         self.resolved.iter().for_each(Notify::notify_one);
     }
 

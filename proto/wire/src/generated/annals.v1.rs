@@ -7390,7 +7390,7 @@ pub struct LiveOpen {
     /// See `StreamOptions.row_format`.
     #[prost(uint32, tag = "3")]
     pub row_format: u32,
-    /// If true, the updates have `LiveAdvance.fingerprint` and `LiveResponse.former_idents`.
+    /// If true, the updates have fingerprints and `LiveResponse.former_idents`.
     #[prost(bool, tag = "4")]
     pub for_replica: bool,
     /// If set, the stream fails with DIVERGED unless the history of the database has this point, and the first update has
@@ -7411,7 +7411,7 @@ pub struct HistoryPoint {
     /// Its `:db/txInstant`, in milliseconds since 1970-01-01T00:00:00Z.
     #[prost(sint64, tag = "2")]
     pub instant_ms: i64,
-    /// See `LiveAdvance.fingerprint`. If empty, only the instant is compared.
+    /// A hash of its id, as the server has sent it. If empty, only the instant is compared.
     #[prost(bytes = "bytes", tag = "3")]
     pub fingerprint: ::prost::bytes::Bytes,
 }
@@ -7549,8 +7549,7 @@ pub struct LiveAdvance {
     /// Whether the database creates attributes on first use.
     #[prost(bool, tag = "5")]
     pub schema_on_read: bool,
-    /// With `for_replica`: the first 16 bytes of the BLAKE3 hash of the id of the transaction at the basis, or of no bytes
-    /// if it has none.
+    /// With `for_replica`: the `HistoryPoint.fingerprint` of the basis.
     #[prost(bytes = "bytes", tag = "6")]
     pub fingerprint: ::prost::bytes::Bytes,
 }
@@ -7616,6 +7615,9 @@ pub struct LiveOutcome {
     /// The id that the client chose.
     #[prost(bytes = "bytes", tag = "1")]
     pub tx_id: ::prost::bytes::Bytes,
+    /// With `for_replica`, for a commit with tempids: its `HistoryPoint.fingerprint`.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub fingerprint: ::prost::bytes::Bytes,
     #[prost(oneof = "live_outcome::Outcome", tags = "2, 3")]
     pub outcome: ::core::option::Option<live_outcome::Outcome>,
 }

@@ -230,6 +230,42 @@ async fn under_a_policy_offline_edits_of_deleted_and_changed_entities_are_reject
     assert_eq!(board.titles(&View::Current), r#"["theirs"]"#);
 }
 
+/// The log has other ids for the transactions of a principal with a policy.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn under_a_policy_edits_are_shown_despite_hidden_predicates_and_can_refer_to_pending_entities() {
+    let folder = Folder::serving(&[]);
+    let admin = folder.client();
+    create(&admin).await;
+    let functions = "[{:db/ident :task/is? :db/fn {:params [?e] :where [[?e :task/code]]}}
+                      {:db/ident :task/short? :db/fn {:params [?v] :where [[(count ?v) ?n] [(< ?n 9)]]}}]";
+    admin.transact(DATABASE, functions).await.unwrap();
+    let t = admin.transact(DATABASE, "[{:db/id :task/title :db.attr/preds task/short?}]").await.unwrap().t;
+    admin.sync(DATABASE, Some(t), PATIENCE).await.unwrap();
+    let user = with_key(&folder, "ann", grant("ann", &[], "(task/is? ?e)")).await;
+    let directory = folder.path().join("laptop");
+    drop(Board::open(&user, &directory).await);
+
+    let board = Board::open(&offline(&folder), &directory).await;
+    let new =
+        board.replica.transact(r#"[{:db/id "b" :task/code "b" :task/title "new"}]"#).unwrap().tempids[0].1;
+    for title in ["renamed", "much too long"] {
+        board.replica.transact(&format!(r#"[[:db/add {new} :task/title "{title}"]]"#)).unwrap();
+    }
+    assert_eq!(board.titles(&View::Current), r#"["first" "much too long"]"#);
+    drop(board);
+    let board = Board::open(&user, &directory).await;
+    board.until(|status| status.pending == 0).await;
+    assert_eq!(board.titles(&View::Current), r#"["first" "renamed"]"#);
+    drop(board);
+
+    let board = Board::open(&user, &directory).await;
+    let [rejection] = &board.replica.rejections()[..] else { panic!("one rejection is kept") };
+    assert_eq!(rejection.error.code(), Code::AttrPred);
+    let resolution = board.replica.resolve(rejection.id, &retitle("resolved")).unwrap();
+    within(resolution.outcome()).await.unwrap();
+    assert_eq!(board.replica.status().borrow().rejections, 0);
+}
+
 /// The test runs again in a child process, whose files cannot grow beyond 16 KiB (32 KiB in some shells).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_that_the_disk_has_no_room_for_fails_and_the_others_are_kept() {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use annals_db::database::Restriction;
 use annals_db::{Batch, Columns, Db, EntityId, Incarnation, Options, T, transact};
 use annals_edn::{Code, Edn, Error, read_one};
-use annals_live::{Answer, Cell, Definition, Subject, evaluate, transaction_fingerprint};
+use annals_live::{Answer, Cell, Definition, Subject, evaluate};
 use annals_query::{Argument, Datalog, Prepared, QueryCtx};
 use annals_results::Statement;
 use annals_wire::db::{incarnation_to_wire, tx_data};
@@ -164,7 +164,7 @@ impl State {
 
     pub fn point(&self, t: u64) -> Option<v1::HistoryPoint> {
         let row = self.db().transaction(T(t)).unwrap()?;
-        let fingerprint = transaction_fingerprint(row.client_id).to_vec().into();
+        let fingerprint = row.client_id.map_or(0, |id| !id).to_be_bytes().to_vec().into();
         Some(v1::HistoryPoint { t, instant_ms: row.instant, fingerprint })
     }
 
@@ -231,7 +231,15 @@ impl State {
             }
         };
         let outcome = result.map_or_else(|error| Outcome::Rejected(encode_error(&error)), Outcome::Committed);
-        (self.commits[&tx_id].1.t, v1::LiveOutcome { tx_id, outcome: Some(outcome) })
+        let t = self.commits[&tx_id].1.t;
+        (
+            t,
+            v1::LiveOutcome {
+                tx_id,
+                outcome: Some(outcome),
+                fingerprint: self.point(t).unwrap().fingerprint,
+            },
+        )
     }
 
     fn apply(&mut self, forms: &Edn, id: Option<&Bytes>) -> Result<v1::TransactionReport, Error> {

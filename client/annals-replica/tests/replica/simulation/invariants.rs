@@ -94,7 +94,7 @@ fn outcomes_are_final_and_reported_once_in_order(
     observed.tab.reported.aliases.drain(..).for_each(|_| count("alias"));
     let mut last = None;
     for settled in observed.tab.reported.settled.drain(..) {
-        let v1::LiveOutcome { tx_id, outcome } = settled.outcome.unwrap();
+        let v1::LiveOutcome { tx_id, outcome, .. } = settled.outcome.unwrap();
         let rejection = match outcome.unwrap() {
             Outcome::Committed(_) => None,
             Outcome::Rejected(error) => code(&error),

@@ -2,12 +2,14 @@
 
 use annals_client::Code;
 use annals_suite::harness::Folder;
+use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::{Message, v1};
 
 use super::stream::{Caller, Stream, first_request};
 use super::transactions::{message, result};
 use super::{Cluster, NUMBERS, SHOP, query};
 use crate::messages::latest;
+use crate::wire;
 
 async fn open(folder: &Folder, open: v1::LiveOpen) -> Stream {
     let open = Some(v1::LiveOpen { database: Some(latest(SHOP)), for_replica: true, ..open });
@@ -74,14 +76,15 @@ async fn a_large_response_is_divided_only_on_request() {
 async fn the_writer_rejects_a_stream_from_another_history() {
     let Cluster { folder, admin: client } = Cluster::with_shop(1).await;
     let t = client.transact(SHOP, "[]").await.unwrap().t;
+    // A peer server would keep retrying.
+    let (config, identity) = folder.embedded();
+    let mut service = TransactServiceClient::new(wire::open(&config.transactors[0], &identity));
     for seen_t in [t - 1, t, t + 1] {
         let seen_lineage = vec![1; 16].into();
         let start =
             v1::TransactStreamStart { database: SHOP.into(), seen_t, seen_lineage, ..Default::default() };
         let first =
             v1::TransactStreamRequest { request: Some(v1::transact_stream_request::Request::Start(start)) };
-        let mut service =
-            v1::transact_service_client::TransactServiceClient::new(Caller::admin(&folder, 0).channel);
         let call = async {
             service.transact_stream(futures_util::stream::iter([first])).await?.into_inner().message().await
         };

@@ -25,7 +25,7 @@ const DATOMS: &str = "[:find ?e ?ident ?v :in $ [?e ...] :where [?e ?a ?v] [?a :
 /// A principal with a connection of its own to one peer server.
 #[derive(Clone)]
 pub struct Caller {
-    pub channel: Channel,
+    channel: Channel,
     bearer: Option<Bearer>,
     pub client: Client,
 }
