@@ -12,21 +12,29 @@ interface Exports {
   panic_message(): number;
 }
 
+const HINT = "serve the file annalsdb-replica/annals.wasm, and pass its URL as the option wasm; "
+  + 'with Vite, get the URL from: import wasm from "annalsdb-replica/annals.wasm?url"';
+
 let bundled: Promise<WebAssembly.Module> | undefined;
 
 /** Compiles the engine. The one in this package is compiled once. */
 export async function compile(source?: WasmSource): Promise<WebAssembly.Module> {
   try {
     if (source instanceof WebAssembly.Module) return source as WebAssembly.Module;
-    if (source === undefined) return await (bundled ??= download(new URL("../annals.wasm", import.meta.url)));
+    if (source === undefined) return await (bundled ??= download(bundledUrl()));
     if (typeof source === "string" || source instanceof URL) return await download(source);
     return await WebAssembly.compile(source as BufferSource);
   } catch (cause) {
     bundled = undefined;
-    const hint = "serve the file annalsdb-replica/annals.wasm, and pass its URL as the option wasm";
     const message = `cannot load the WebAssembly engine: ${(cause as Error).message}`;
-    throw Object.assign(new AnnalsError("unavailable", "CONFIG", message, { hint }), { cause });
+    throw Object.assign(new AnnalsError("unavailable", "CONFIG", message, { hint: HINT }), { cause });
   }
+}
+
+/** Vite 7's development server moves the code of a dependency into its cache, and leaves the other files in the package. */
+function bundledUrl(): string {
+  const { href } = new URL("../annals.wasm", import.meta.url);
+  return href.replace("/node_modules/.vite/annals.wasm", "/node_modules/annalsdb-replica/dist/annals.wasm");
 }
 
 /** One instance of the engine, with its own memory. */

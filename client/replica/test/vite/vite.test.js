@@ -4,6 +4,7 @@ import { after, test } from "node:test";
 import { startServer } from "annalsdb/testing";
 import { chromium } from "playwright-core";
 import { build, createServer, preview } from "vite";
+import { createServer as createServer7 } from "vite7";
 import { attach } from "./launcher.mjs";
 
 const server = await startServer();
@@ -16,6 +17,7 @@ const proxy = { "/v1": { target, ws: true, rewriteWsOrigin: true, changeOrigin: 
 const address = { host: "127.0.0.1", port: 0, proxy };
 const SITES = {
   dev: async () => (await createServer({ logLevel: "error", server: address })).listen(),
+  dev7: async () => (await createServer7({ logLevel: "error", server: address })).listen(),
   build: async () => (await build({ logLevel: "error" })) && preview({ logLevel: "error", preview: address }),
 };
 
