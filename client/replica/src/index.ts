@@ -8,7 +8,11 @@ export type { Entity, EntityId, EntityMap, Report, TxData, Value } from "annalsd
 export type * from "./api.js";
 export { DRAFT_PATTERN, DRAFT_SCHEMA } from "./draft-schema.js";
 export { followStore, type FollowOptions, type Follower } from "./follower.js";
+export type { Readable } from "./readable.js";
 export { openReplica } from "./replica.js";
+export { skip, type Skip } from "./skip.js";
+export type { Loading, Local } from "./states.js";
 export { indexedDbStore } from "./stores/indexeddb.js";
 export { memoryStore } from "./stores/memory.js";
 export type { Change, Contents, Entry, OpenStore, Store } from "./stores/store.js";
+export { watch, type Watched } from "./watch.js";

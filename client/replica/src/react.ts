@@ -1,52 +1,34 @@
 /**
  * React hooks for a replica. Wrap the application in a {@link ReplicaProvider}, load data with {@link useScope}, read it
- * with {@link useQuery}, and change it with {@link useTransact}.
+ * with {@link useQuery}, and change it with {@link useTransact}. On a server, during hydration, and until the provider has
+ * a replica, all results are `loading` and empty.
  * @module
  */
-import type { Entity, EntityMap, TxData, Value } from "annalsdb/browser";
+import { AnnalsError, type Entity, type EntityMap, type TxData, type Value } from "annalsdb/browser";
 import { keyOf } from "annalsdb/internal";
 import {
-  createContext, createElement, useCallback, useContext, useLayoutEffect, useMemo, useState, useSyncExternalStore,
+  createContext, createElement, useCallback, useContext, useEffect, useLayoutEffect, useMemo, useState, useSyncExternalStore,
 } from "react";
 import type { ReactElement, ReactNode } from "react";
-import type { Edit, LocalSnapshot, LocalSubscription, Replica, Status, TransactOptions, Transaction, View } from "./api.js";
+import type { Edit, PendingWrite, Replica, Scope, Status, TransactOptions, Transaction } from "./api.js";
+import { Held } from "./held.js";
+import { outsideRender, share } from "./shared.js";
+import { isKnown, skip, type Skip } from "./skip.js";
+import { NOTHING, OPENING, isIncomplete, loadingOf, localOf, scopeState } from "./states.js";
+import type { Loading, Local, ResultState } from "./states.js";
+import { diffed, pulled, queried, type Subject } from "./subjects.js";
 
-/** Whether data is in the replica. The states are those of the hooks in `annalsdb/react`. */
-export type Loading =
-  | { readonly status: "loading" | "ready"; readonly error?: undefined }
-  | { readonly status: "error"; readonly error: Error };
+export { skip, type Loading, type Local, type Skip };
 
-/** A local result. It is `loading` while the replica is not complete, and `data` is then computed from what it has. */
-export type Local<T> = Loading & {
-  readonly data: T;
-  /** Whether it depends on a transaction that is not committed yet. */
-  readonly pending: boolean;
-};
+const IDLE = { listen: () => () => {}, read: () => undefined };
 
-/** A subscription that all hooks with equal arguments share. */
-interface Shared {
-  /** Absent if subscribing has failed. */
-  subscription?: LocalSubscription<unknown>;
-  failure?: Error;
-  users: number;
-  timer?: ReturnType<typeof setTimeout>;
-}
-
-/** How long a subscription waits for its render to be committed. React does not report an abandoned render. */
-const UNMOUNTED_MS = 1000;
-const DRAFT_CHANGES = `[:find ?change :in $ ?name
-  :where [?draft :draft/name ?name] [?draft :draft/edits ?edit] [?edit :draft.edit/change ?change]]`;
-const LOADING: Loading = { status: "loading" };
-const READY: Loading = { status: "ready" };
-const NOTHING: readonly never[] = [];
-
-const ReplicaContext = createContext<Replica | undefined>(undefined);
+/** `null` below a provider that has no replica yet. */
+const ReplicaContext = createContext<Replica | null | undefined>(undefined);
 const DraftContext = createContext<string | undefined>(undefined);
-const SHARED = new WeakMap<Replica, Map<string, Shared>>();
 
-/** Provides a replica to the hooks below it. It does not close the replica. */
-export function ReplicaProvider({ replica, children }: { replica: Replica; children?: ReactNode }): ReactElement {
-  return createElement(ReplicaContext.Provider, { value: replica }, children);
+/** Provides a replica to the hooks below it, which wait while there is none. It does not close the replica. */
+export function ReplicaProvider(props: { replica: Replica | null | undefined; children?: ReactNode }): ReactElement {
+  return createElement(ReplicaContext.Provider, { value: props.replica ?? null }, props.children);
 }
 
 /** Makes the hooks below it read and write the draft with this name, or the database if `name` is undefined. */
@@ -54,143 +36,90 @@ export function DraftProvider({ name, children }: { name: string | undefined; ch
   return createElement(DraftContext.Provider, { value: name }, children);
 }
 
-/** Returns the replica of the nearest provider. */
+/** Returns the replica of the nearest provider. Throws `NOT_READY` if that has none yet. */
 export function useReplica(): Replica {
+  return opened(useOptionalReplica(), "call useOptionalReplica in a component that renders without one");
+}
+
+/** Returns the replica of the nearest provider, or `undefined` if that has none yet. */
+export function useOptionalReplica(): Replica | undefined {
   const replica = useContext(ReplicaContext);
-  if (!replica) throw new Error("the hooks of annalsdb-replica/react must be used inside a <ReplicaProvider replica={...}>");
-  return replica;
+  if (replica !== undefined) return replica ?? undefined;
+  throw new Error("the hooks of annalsdb-replica/react must be used inside a <ReplicaProvider replica={...}>");
 }
 
 /** Returns the state of the connection, the store and the queue. */
 export function useStatus(): Status {
-  const replica = useReplica();
-  return useSyncExternalStore(useListen(replica), () => replica.status);
+  return useWatched(useOptionalReplica(), (replica) => replica.status, OPENING);
+}
+
+/** Returns the transactions without an outcome, in the order of the queue. */
+export function usePending(): readonly PendingWrite[] {
+  return useWatched(useOptionalReplica(), (replica) => replica.pending(), NOTHING);
 }
 
 /** Holds a scope while the component is mounted. Inputs are compared by value. */
-export function useScope(query: string, inputs: readonly Value[] = [], pattern?: string): Loading {
-  const [replica, key] = [useReplica(), keyOf([query, inputs, pattern])];
-  const slot = useMemo((): { scope?: { complete: boolean; error?: Error } } => ({}), [replica, key]);
+export function useScope(query: string | Skip, inputs: readonly (Value | Skip)[] = [], pattern?: string): Loading {
+  const [replica, key] = [useOptionalReplica(), keyOf([query, inputs, pattern])];
+  const slot = useMemo((): { scope?: Scope | Error } => ({}), [replica, key]);
   const [, setHeld] = useState<object>();
-  // A layout effect, so that a stored scope is never painted as loading, nor a missing one as empty.
-  useLayoutEffect(() => {
-    const scope = replica.scope(query, inputs, pattern);
+  // A layout effect, so that a stored scope is never painted as loading, nor a missing one as empty. On a server, neither
+  // kind runs, but React 18 warns about a layout effect.
+  (typeof window === "undefined" ? useEffect : useLayoutEffect)(() => {
+    if (!replica || query === skip || !isKnown(inputs)) return undefined;
+    const [scope, release] = Held.of(replica).add(query, inputs, pattern);
     setHeld((slot.scope = scope));
-    return () => scope.release();
+    return release;
   }, [slot]);
-  const state = useSyncExternalStore(useListen(replica), () => slot.scope?.error ?? (slot.scope?.complete ? READY : LOADING));
-  return useMemo(() => (state instanceof Error ? { status: "error", error: state } : state), [state]);
+  const state = useWatched(replica, () => scopeState(slot.scope), false);
+  return useMemo(() => loadingOf(state), [state]);
 }
 
 /** Returns the rows of a local query. Inputs are compared by value, and a row that has not changed keeps its identity. */
-export function useQuery<T = Value[]>(query: string, ...inputs: Value[]): Local<readonly T[]> {
-  const subscribe = (view: View) => view.subscribe<T>(query, ...inputs);
-  return useLocal(useContext(DraftContext), ["query", query, inputs], subscribe, (rows) => rows);
+export function useQuery<T = Value[]>(query: string | Skip, ...inputs: (Value | Skip)[]): Local<readonly T[]> {
+  return useLocal(queried<T>(useContext(DraftContext), query, inputs));
 }
 
 /** Returns the attributes of an entity that `pattern` selects, or `null` if it has none of them. */
-export function usePull<T = EntityMap>(pattern: string, entity: Entity): Local<T | null> {
-  const subscribe = (view: View) => view.subscribePull<T>(pattern, [entity]);
-  return useLocal(useContext(DraftContext), ["pull", pattern, entity], subscribe, (rows) => rows[0] ?? null);
+export function usePull<T = EntityMap>(pattern: string | Skip, entity: Entity | Skip): Local<T | null> {
+  return useLocal(pulled<T>(useContext(DraftContext), pattern, entity));
 }
 
 /** Returns the edits of a draft. There are none if the replica does not have the draft. */
-export function useDiff(name: string): Local<readonly Edit[]> {
-  const replica = useReplica();
-  const subscribe = (view: View) => view.subscribe(DRAFT_CHANGES, name);
-  return useLocal(undefined, ["diff", name], subscribe, (rows) => (rows.length ? replica.draft(name).diff() : NOTHING));
+export function useDiff(name: string | Skip): Local<readonly Edit[]> {
+  return useLocal(diffed(useOptionalReplica(), name));
 }
 
-/** Returns `replica.transact`. Below a {@link DraftProvider}, it adds to the draft, which is checked only when committed. */
+/**
+ * Returns `replica.transact`, which throws `NOT_READY` while the provider has no replica. Below a {@link DraftProvider}, it
+ * adds to the draft, which is checked only when committed.
+ */
 export function useTransact(): (data: TxData, options?: TransactOptions) => Transaction {
-  const [replica, draft] = [useReplica(), useContext(DraftContext)];
+  const [replica, draft] = [useOptionalReplica(), useContext(DraftContext)];
   return useCallback(
-    (data, options) => replica.transact(data, draft === undefined ? options : { draft, strong: options?.strong }),
+    (data, options) => opened(replica, "disable editing until it is open")
+      .transact(data, draft === undefined ? options : { draft, strong: options?.strong }),
     [replica, draft],
   );
 }
 
-function useListen(replica: Replica): (listener: () => void) => () => void {
-  return useCallback((listener) => replica.listen(outsideRender(listener)), [replica]);
+function opened(replica: Replica | undefined, hint: string): Replica {
+  if (replica) return replica;
+  throw new AnnalsError("unavailable", "NOT_READY", "the ReplicaProvider has no replica yet", { hint });
+}
+
+/** Returns `absent` without a source, on a server, and during hydration. */
+function useWatched<S extends Pick<Replica, "listen">, T>(source: S | undefined, read: (source: S) => T, absent: T): T {
+  const listen = useCallback((listener: () => void) => source?.listen(outsideRender(listener)) ?? IDLE.listen(), [source]);
+  return useSyncExternalStore(listen, () => (source ? read(source) : absent), () => absent);
 }
 
 /** The replica applies a change to all subscriptions before it notifies any, so one render never mixes two states. */
-function useLocal<R, T>(
-  draft: string | undefined,
-  subject: unknown[],
-  subscribe: (view: View) => LocalSubscription<R>,
-  select: (rows: readonly R[]) => T,
-): Local<T> {
-  const [replica, key] = [useReplica(), keyOf([draft, ...subject])];
-  // The key determines both functions.
-  const open = () => subscribe(draft === undefined ? replica : replica.draft(draft));
-  const { listen, read } = useMemo(() => store(replica, key, open), [replica, key]);
-  const state = useSyncExternalStore(listen, read) as LocalSnapshot<R> | Error;
-  return useMemo(() => {
-    const failed = (error: Error): Local<T> => ({ status: "error", error, data: select(NOTHING), pending: false });
-    if (state instanceof Error) return failed(state);
-    if (state.error) return failed(state.error);
-    try {
-      return { status: state.complete ? "ready" : "loading", data: select(state.rows), pending: state.pending };
-    } catch (error) {
-      return failed(error as Error);
-    }
-  }, [state]);
-}
-
-/** Unlike a server's subscription, a local one starts during rendering, so that the first render has its result. */
-function store(replica: Replica, key: string, open: () => LocalSubscription<unknown>) {
-  const all = SHARED.get(replica) ?? new Map<string, Shared>();
-  SHARED.set(replica, all);
-
-  function acquire(): Shared {
-    const known = all.get(key);
-    if (known) return known;
-    const shared: Shared = { users: 0, timer: setTimeout(() => closeIfUnused(shared), UNMOUNTED_MS) };
-    all.set(key, shared);
-    try {
-      isSubscribing = true;
-      shared.subscription = open();
-    } catch (error) {
-      shared.failure = error as Error;
-    } finally {
-      isSubscribing = false;
-    }
-    return shared;
-  }
-
-  function closeIfUnused(shared: Shared): void {
-    if (shared.users) return;
-    all.delete(key);
-    shared.subscription?.close();
-  }
-
-  function read(): LocalSnapshot<unknown> | Error | undefined {
-    const { subscription, failure } = acquire();
-    return failure ?? subscription?.error ?? subscription?.current;
-  }
-
-  function listen(listener: () => void): () => void {
-    const shared = acquire();
-    clearTimeout(shared.timer);
-    shared.users++;
-    const stop = shared.subscription?.listen(outsideRender(listener));
-    return () => {
-      stop?.();
-      // StrictMode, or a component that replaces this one, subscribes again in the same tick.
-      queueMicrotask(() => {
-        shared.users--;
-        closeIfUnused(shared);
-      });
-    };
-  }
-
-  return { listen, read };
-}
-
-let isSubscribing = false;
-
-/** A new subscription can make the replica notify others, and React accepts no update while it renders. */
-function outsideRender(listener: () => void): () => void {
-  return () => (isSubscribing ? queueMicrotask(listener) : listener());
+function useLocal<R, T>({ identity, open, select }: Subject<R, T>): Local<T> {
+  const [replica, key] = [useOptionalReplica(), keyOf(identity)];
+  const { listen, read } = useMemo(() => (replica && open ? share(replica, key, open) : IDLE), [replica, key]);
+  const state = useSyncExternalStore(listen, read, IDLE.read) as ResultState<R>;
+  const held = replica && isIncomplete(state) ? Held.of(replica) : undefined;
+  const scopeError = useWatched(held, ({ error }) => error, undefined);
+  return useMemo(() => localOf(state, select, scopeError), [state, scopeError]);
 }

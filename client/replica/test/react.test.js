@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { Window } from "happy-dom";
 import { StrictMode, Suspense, createElement as h, memo, startTransition, useLayoutEffect } from "react";
-import { createRoot } from "react-dom/client";
+import { createRoot, hydrateRoot } from "react-dom/client";
 import { renderToString } from "react-dom/server";
 import { DRAFT_SCHEMA, add, attribute } from "../dist/index.js";
 import {
-  DraftProvider, ReplicaProvider, useDiff, usePull, useQuery, useScope, useStatus, useTransact,
+  DraftProvider, ReplicaProvider, skip, useDiff, useOptionalReplica, usePending, usePull, useQuery, useReplica, useScope,
+  useStatus, useTransact,
 } from "../dist/react.js";
 import { database, open } from "./fixtures.js";
 
@@ -186,4 +187,75 @@ test("hooks below a DraftProvider read and write the draft", async (t) => {
   await committed;
   draft.commit();
   await shows("oats;;");
+});
+
+test("hooks wait for an input, and read nothing meanwhile", async (t) => {
+  const { replica, render, shows, milk } = await setUp(t);
+  const calls = ["scope", "subscribe", "subscribePull"].map((name) => t.mock.method(replica, name).mock);
+  function Waiting({ list = skip, id = skip, draft = skip }) {
+    const results = [useScope(LIST, [list]), useQuery(LIST, list), usePull("[:todo/title]", id), useDiff(draft)];
+    return results.map(({ status, data }) => `${status} ${JSON.stringify(data)};`);
+  }
+  const waiting = "loading undefined;loading [];loading null;loading [];";
+  render(h(Waiting));
+  await shows(waiting);
+  assert.deepEqual(calls.map((mock) => mock.callCount()), [0, 0, 0]);
+  render(h(Waiting, { list: "home", id: milk, draft: "none" }));
+  await shows(`ready undefined;ready [[${milk}]];ready {"todo/title":"milk"};ready [];`);
+  render(h(Waiting));
+  await shows(waiting);
+  await eventually(() => assert.deepEqual(replica.inspect().scopes, []));
+});
+
+test("a failing scope is the error of incomplete results, which keep their data", async (t) => {
+  const { render, shows } = await setUp(t);
+  const Broken = () => void useScope("[:find ?e :where [?e :no/such]]");
+  function Query() {
+    const { status, error, data } = useQuery(TITLES);
+    return `${error?.code ?? status} ${data}`;
+  }
+  render(h(Scope), h(Query), h(Broken));
+  await shows("ready;NOT_AN_ENTITY milk");
+  render(h(Scope), h(Query));
+  await shows("ready;ready milk");
+});
+
+test("usePending lists the queue", async (t) => {
+  const { replica, render, shows, element, milk } = await setUp(t);
+  const Queue = () => usePending().map(({ data, stored }) => `${data[0].at(-1)} ${stored}`);
+  render(h(Scope), h(Queue));
+  await shows("ready;");
+  replica.transact([add(milk, "todo/title", "oats")]);
+  await null;
+  assert.equal(element.textContent, "ready;oats false");
+  await shows("ready;");
+});
+
+test("a page renders on a server, and hydrates with or without a replica", async (t) => {
+  const { replica, milk } = await setUp(t);
+  await replica.scope(LIST, ["home"]).loaded;
+  let transact;
+  function Page() {
+    transact = useTransact();
+    const results = [useScope(LIST, ["home"]), useQuery(TITLES), usePull("[:todo/title]", milk), useDiff("none")];
+    return h("p", null, `${results.map(({ status }) => status)} ${results[1].data} ${useStatus().connection} ${usePending().length}`);
+  }
+  const page = (replica) => h(StrictMode, null, h(ReplicaProvider, { replica }, h(Page)));
+  const html = renderToString(page(undefined));
+  assert.equal(html, "<p>loading,loading,loading,loading  connecting 0</p>");
+  assert.throws(() => transact([]), { code: "NOT_READY" });
+  assert.equal(renderToString(page(replica)), html);
+  for (const first of [replica, null]) {
+    const [element, mismatches] = [Object.assign(window.document.createElement("div"), { innerHTML: html }), []];
+    transact = undefined;
+    const root = hydrateRoot(element, page(first), { onRecoverableError: (error) => mismatches.push(error) });
+    await eventually(() => assert.ok(transact));
+    root.render(page(replica));
+    await eventually(() => assert.equal(element.textContent, "ready,ready,ready,ready milk connected 0"));
+    root.unmount();
+    assert.deepEqual(mismatches, []);
+  }
+  const without = (hook) => renderToString(h(ReplicaProvider, null, h(() => `${hook()}`)));
+  assert.equal(without(useOptionalReplica), "undefined");
+  assert.throws(() => without(useReplica), { code: "NOT_READY" });
 });
