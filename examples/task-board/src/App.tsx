@@ -1,14 +1,16 @@
 import { DRAFT_PATTERN } from "annalsdb-replica";
-import { DraftProvider, useQuery, useScope, useStatus } from "annalsdb-replica/react";
+import { DraftProvider, useQuery, useReplica, useScope, useStatus } from "annalsdb-replica/react";
 import { useState } from "react";
 import { Board } from "./Board";
+import { Connection } from "./Connection";
 import { DraftPanel, DraftTabs } from "./Drafts";
 import { Problems } from "./Problems";
 import { DRAFTS, TEAM_ITEMS, type Account, type DraftRow } from "./model";
 import { Avatar, Icon } from "./parts";
-import { setOffline, switchUser, useOffline } from "./session";
+import { signOut } from "./session";
 
 export function App({ account: { user, team } }: { account: Account }) {
+  const [replica, { era }] = [useReplica(), useStatus()];
   const scope = useScope(TEAM_ITEMS, [team], DRAFT_PATTERN);
   const drafts = useQuery<DraftRow>(DRAFTS).data;
   const [selected, select] = useState<string>();
@@ -21,7 +23,7 @@ export function App({ account: { user, team } }: { account: Account }) {
         <h1>{team} team</h1>
         <Connection />
         <span className="account"><Avatar user={user} /> <span>{user}</span></span>
-        <button className="plain" onClick={() => switchUser("")}>Sign out</button>
+        <button className="plain" onClick={() => signOut(replica).catch(reportError)}>Sign out</button>
       </header>
       <main>
         {scope.status === "ready" ? (
@@ -29,7 +31,8 @@ export function App({ account: { user, team } }: { account: Account }) {
             <DraftTabs team={team} drafts={drafts} selected={draft?.name} onSelect={select} />
             {draft && <DraftPanel {...draft} />}
             <DraftProvider name={draft?.name}>
-              <Board team={team} />
+              {/* After a restore of the database, an id may name another task, so a half-typed title must not stay with it. */}
+              <Board key={era} team={team} />
             </DraftProvider>
           </>
         ) : (
@@ -38,21 +41,5 @@ export function App({ account: { user, team } }: { account: Account }) {
       </main>
       <Problems />
     </>
-  );
-}
-
-function Connection() {
-  const [{ connection, pending, error }, offline] = [useStatus(), useOffline()];
-  const label = { connecting: "Connecting", connected: pending ? "Saving" : "Synced", offline: "Offline", closed: "Closed" };
-  return (
-    <div className="connection">
-      <span role="status" className={`pill ${connection}`} title={error?.message}>
-        {label[connection]}{pending > 0 && ` · ${pending} pending`}
-      </span>
-      <label>
-        Work offline
-        <input type="checkbox" role="switch" checked={offline} onChange={({ target }) => setOffline(target.checked)} />
-      </label>
-    </div>
   );
 }

@@ -2,8 +2,9 @@
 import { add, retract, retractEntity, type EntityId } from "annalsdb-replica";
 import { usePull, useQuery, useReplica, useTransact } from "annalsdb-replica/react";
 import { memo } from "react";
+import { Title } from "./Title";
 import { ACCOUNTS, COLUMNS, COLUMN_TASKS, TASK, type ColumnRow, type Task } from "./model";
-import { AddField, Avatar, EditableText, IconButton } from "./parts";
+import { AddField, Avatar, IconButton } from "./parts";
 
 const ORDER = Object.keys(COLUMNS);
 
@@ -38,7 +39,7 @@ const Card = memo(function Card({ id, team }: { id: EntityId; team: string }) {
   const assign = (user: string) => transact([user ? add(id, "task/owner", user) : retract(id, "task/owner")]);
   return (
     <article className={pending ? "card pending" : "card"} aria-label={title}>
-      <EditableText label="Title" value={title} onSave={rename} />
+      <Title value={title} onSave={rename} />
       <footer>
         <Avatar user={owner} />
         <select aria-label="Owner" value={owner ?? ""} onChange={({ target }) => assign(target.value)}>

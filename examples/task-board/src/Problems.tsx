@@ -1,10 +1,12 @@
 // Conflicts, rejected edits and failures of the store.
-import { AnnalsError, type Rejection } from "annalsdb-replica";
+import { AnnalsError, add, type Rejection } from "annalsdb-replica";
 import { useReplica, useStatus } from "annalsdb-replica/react";
 import { useEffect, useState, type ReactNode } from "react";
+import { TitleChoice } from "./Title";
 import { IconButton } from "./parts";
 
 const DELETED = "The task has been deleted, or does not belong to your team.";
+const RESTORED = "The board was restored to an earlier state, which may not have the task that you edited.";
 const STALE_DRAFT = "Someone has changed one of its tasks in the meantime. Undo that change, or discard the draft.";
 
 export function Problems() {
@@ -25,32 +27,31 @@ export function Problems() {
   );
 }
 
+/** A rejection is stored, so it is shown again after a reload, until it is dismissed or resolved. */
 function Rejected({ rejection }: { rejection: Rejection }) {
   const replica = useReplica();
   const { data, error: { code, message }, conflicts: [conflict] } = rejection;
   const notice = (title: string, text: string) => <Notice title={title} onClose={() => replica.dismiss(rejection)}>{text}</Notice>;
+  if (code === "DIVERGED" || code === "DB_NOT_FOUND") return notice("An edit was not applied", RESTORED);
   // Only renames and the commits of drafts can have a conflict.
   const isRename = conflict?.attribute === "item/title" && Array.isArray(data) && data.length === 1;
-  if (isRename && conflict.theirs !== null) return <ConflictPrompt rejection={rejection} />;
+  if (isRename && conflict.theirs !== null) return <RenameConflict rejection={rejection} />;
   if (!isRename && code === "CAS_FAILED") return notice("The draft was not committed", STALE_DRAFT);
   return notice("An edit was rejected", isRename || code === "POLICY_DENIED" ? DELETED : message);
 }
 
-function ConflictPrompt({ rejection }: { rejection: Rejection }) {
+/** `resolve` applies the chosen value together with the edits of the transaction that did not conflict. */
+function RenameConflict({ rejection }: { rejection: Rejection }) {
   const replica = useReplica();
-  const [{ base, mine, theirs }] = rejection.conflicts;
-  function keepMine() {
-    replica.transact(rejection.data, { checked: true });
-    replica.dismiss(rejection);
-  }
-  return (
-    <div className="notice conflict" role="alert">
-      <h2>Someone else also renamed this task</h2>
-      <p>It was “{`${base}`}”. Which title should it have?</p>
-      <button onClick={keepMine}><small>Keep mine</small> {`${mine}`}</button>
-      <button onClick={() => replica.dismiss(rejection)}><small>Keep theirs</small> {`${theirs}`}</button>
-    </div>
-  );
+  const [{ entity, attribute, base, mine, theirs }] = rejection.conflicts;
+  const keepMine = () => replica.resolve(rejection, [add(entity, attribute, mine)]);
+  const keepTheirs = () => replica.resolve(rejection);
+  // If both chose the same title, there is nothing to ask.
+  useEffect(() => {
+    if (mine === theirs && replica.status.rejections.includes(rejection)) keepTheirs();
+  }, [rejection]);
+  if (mine === theirs) return null;
+  return <TitleChoice base={`${base}`} mine={`${mine}`} theirs={`${theirs}`} onMine={keepMine} onTheirs={keepTheirs} />;
 }
 
 function Notice({ title, onClose, children }: { title: string; onClose?: () => void; children: ReactNode }) {

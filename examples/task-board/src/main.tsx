@@ -4,13 +4,13 @@ import { StrictMode } from "react";
 import { createRoot } from "react-dom/client";
 import { App } from "./App";
 import { SignIn } from "./SignIn";
-import { account, open } from "./session";
+import { account, guard, open } from "./session";
 import "./style.css";
 
 async function page() {
   if (!account) return <SignIn />;
   return (
-    <ReplicaProvider replica={await open(account.user)}>
+    <ReplicaProvider replica={guard(await open(account.user))}>
       <App account={account} />
     </ReplicaProvider>
   );

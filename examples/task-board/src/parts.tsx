@@ -40,26 +40,3 @@ export function AddField({ label, onAdd }: { label: string; onAdd: (text: string
     </form>
   );
 }
-
-/** Text that can be edited in place. Enter or leaving the field saves it, and Escape restores it. */
-export function EditableText({ label, value, onSave }: { label: string; value: string; onSave: (text: string) => void }) {
-  const [text, setText] = useState<string>();
-  return (
-    <textarea
-      aria-label={label}
-      rows={1}
-      value={text ?? value}
-      onChange={({ target }) => setText(target.value)}
-      onKeyDown={(event) => {
-        if (event.key === "Escape") setText(undefined);
-        if (event.key !== "Enter" || event.nativeEvent.isComposing) return;
-        event.preventDefault();
-        event.currentTarget.blur();
-      }}
-      onBlur={() => {
-        if (text?.trim() && text.trim() !== value) onSave(text.trim());
-        setText(undefined);
-      }}
-    />
-  );
-}

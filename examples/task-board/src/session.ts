@@ -1,12 +1,12 @@
-// Signs in, opens the replica, and simulates a lost network.
-import { openReplica, type Replica } from "annalsdb-replica";
+// Signs in and out, opens the replica, and simulates a lost network.
+import { AnnalsError, openReplica, type Replica } from "annalsdb-replica";
 import { useSyncExternalStore } from "react";
 import { ACCOUNTS } from "./model";
 
 /** The account of this tab. It is in session storage, so that two windows can use different accounts. */
 export const account = ACCOUNTS.find(({ user }) => user === sessionStorage.getItem("user"));
 
-/** Signs in, or signs out if `user` is empty. */
+/** Shows the board of `user`, or the sign-in page if that is empty. */
 export function switchUser(user: string): void {
   sessionStorage.setItem("user", user);
   location.reload();
@@ -21,6 +21,26 @@ export function open(user: string): Promise<Replica> {
     return response.text();
   }
   return openReplica({ url: "/", database: "board", user, token, WebSocket: SwitchedSocket });
+}
+
+/** Warns before the page is left with an edit that is not stored yet, and leaves it after a sign-out in any tab. */
+export function guard(replica: Replica): Replica {
+  addEventListener("beforeunload", (event) => replica.status.unstored && event.preventDefault());
+  replica.listen(() => {
+    const { connection, error } = replica.status;
+    if (connection === "closed" && error?.code === "UNAUTHENTICATED") switchUser("");
+  });
+  return replica;
+}
+
+/** Erases the account's data from this browser. The replica refuses while that would lose an edit of any tab. */
+export async function signOut(replica: Replica): Promise<void> {
+  try {
+    await replica.signOut();
+  } catch (error) {
+    if (!(error instanceof AnnalsError && error.code === "NOT_READY")) throw error;
+    if (confirm("Some of your edits are not on the server. Discard them and sign out?")) await replica.signOut({ discard: true });
+  }
 }
 
 // The rest is only for the demo. The switch is in local storage, because the tabs of an account share a connection.
