@@ -3,12 +3,13 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { resolve } from "node:path";
 import { after, test } from "node:test";
-import { launch } from "./browser.js";
+import { IS_REPEATED, launch } from "./browser.js";
 import { background } from "./servers.js";
 
 const example = `${process.env.ROOT}/examples/task-board`;
 const env = { ...process.env, PORT: "0", DATA: resolve("board-data") };
-const { match: [, url] } = await background(`${example}/start`, [], { env }, /is ready at (\S+)\n/);
+const [command, ...args] = IS_REPEATED ? ["node", `${example}/server/main.js`] : [`${example}/start`];
+const { match: [, url] } = await background(command, args, { env }, /is ready at (\S+)\n/);
 const browser = await launch("board");
 after(() => browser.close());
 const [first, second, support] = [await signIn("design-1"), await signIn("design-2"), await signIn("support-1")];
@@ -26,7 +27,11 @@ function button(parent, name) {
 }
 
 function status(page, text) {
-  return page.getByRole("status").getByText(text, { exact: true }).waitFor();
+  const pill = page.getByRole("status");
+  return pill.getByText(text, { exact: true }).waitFor().catch(async () => {
+    const found = [await pill.textContent(), await pill.getAttribute("title"), await page.getByRole("alert").allTextContents()];
+    assert.fail(`the status is not "${text}": ${JSON.stringify(found)}`);
+  });
 }
 
 const column = (page, name) => page.getByRole("region", { name });
@@ -58,7 +63,7 @@ test("offline edits are pending, survive a reload, and are then committed", asyn
   await whileOffline(first, async () => {
     await enter(column(first, "To do").getByLabel("Add a task"), "Order ink");
     await card(first, "Order ink").getByLabel("Owner").selectOption("design-2");
-    await status(first, "Offline · 2 pending");
+    await status(first, "Offline · 2 saved on this device");
     await first.reload();
     await card(first, "Order ink").getByText("Pending").waitFor();
     assert.equal(await card(second, "Order ink").count(), 0);
@@ -68,15 +73,60 @@ test("offline edits are pending, survive a reload, and are then committed", asyn
   assert.equal(await first.getByText("Pending").count(), 0);
 });
 
-test("a conflict asks which title to keep", async () => {
+test("an edit that is not stored yet is not shown as saved, and makes the page warn before it unloads", async () => {
+  const warns = () => first.evaluate(() => !dispatchEvent(new Event("beforeunload", { cancelable: true })));
   await whileOffline(first, async () => {
-    await enter(card(first, "Order ink").getByLabel("Title"), "Order blue ink");
-    await enter(card(second, "Order ink").getByLabel("Title"), "Order red ink");
+    // A transaction on the same tables delays the replica's.
+    await first.evaluate(async () => {
+      const { name } = (await indexedDB.databases()).find(({ name }) => name.includes("design-1"));
+      const database = await new Promise((resolve) => (indexedDB.open(name).onsuccess = ({ target }) => resolve(target.result)));
+      const table = database.transaction("queue", "readwrite").objectStore("queue");
+      const hold = () => (window.isReleased ? database.close() : (table.count().onsuccess = hold));
+      hold();
+    });
+    await card(first, "Order ink").getByLabel("Owner").selectOption("design-1");
+    await status(first, "Offline · Saving");
+    assert.equal(await warns(), true);
+    await first.evaluate("window.isReleased = true");
+    await status(first, "Offline · 1 saved on this device");
+    assert.equal(await warns(), false);
+  });
+  await card(second, "Order ink").getByText("d1").waitFor();
+});
+
+async function renameInBoth(title, mine, theirs) {
+  await whileOffline(first, async () => {
+    await enter(card(first, title).getByLabel("Title"), mine);
+    await enter(card(second, title).getByLabel("Title"), theirs);
+    await card(second, theirs).waitFor();
     await status(second, "Synced");
   });
+}
+
+test("equal titles need no answer", async () => {
+  await renameInBoth("Order ink", "Order more ink", "Order more ink");
+  await status(first, "Synced");
+  assert.equal(await first.getByRole("alert").count(), 0);
+});
+
+test("a rename that arrives during typing asks which title to keep", async () => {
+  await card(first, "Order more ink").getByLabel("Title").fill("Order less ink");
+  await enter(card(second, "Order more ink").getByLabel("Title"), "Order no ink");
+  await card(first, "Order no ink").getByLabel("Title").press("Enter");
+  await button(first, "Keep theirs Order no ink").waitFor();
+  await status(first, "Synced");
+  await button(first, "Keep mine Order less ink").click();
+  await card(second, "Order less ink").waitFor();
+  await status(first, "Synced");
+});
+
+test("a conflict asks which title to keep, also after a reload", async () => {
+  await renameInBoth("Order less ink", "Order blue ink", "Order red ink");
   await button(first, "Keep theirs Order red ink").waitFor();
+  await first.reload();
   await button(first, "Keep mine Order blue ink").click();
   await card(second, "Order blue ink").waitFor();
+  await status(first, "Synced");
 });
 
 test("an edit of a deleted task is rejected", async () => {
@@ -128,7 +178,7 @@ test("a draft can be made and committed offline", async () => {
     await enter(first.getByLabel("New draft"), "On the train");
     await enter(column(first, "To do").getByLabel("Add a task"), "Book a room");
     await button(first, "Commit").click();
-    await status(first, "Offline · 3 pending");
+    await status(first, "Offline · 3 saved on this device");
   });
   await card(second, "Book a room").waitFor();
   assert.equal(await button(second, "On the train").count(), 0);
@@ -157,6 +207,25 @@ test("the server hides a team's items from another team, and rejects writes to t
     return [await write.catch(({ code }) => code), values(":item/team"), values(":draft/name"), values(":draft.edit/change")];
   });
   assert.deepEqual(seen, ["POLICY_DENIED", ["support"], [], []]);
+});
+
+test("sign-out asks before it discards edits, and signs out the account's other tabs", async () => {
+  const other = await signIn("design-1");
+  await first.getByRole("switch").check();
+  await status(first, "Offline");
+  await enter(column(first, "To do").getByLabel("Add a task"), "Never sent");
+  for (const answer of ["dismiss", "accept"]) {
+    await status(other, "Offline · 1 saved on this device");
+    await Promise.all([first.waitForEvent("dialog").then((dialog) => dialog[answer]()), button(first, "Sign out").click()]);
+  }
+  for (const page of [first, other]) await page.getByText("Choose a demo account").waitFor();
+  await button(first, "design-1").click();
+  await first.getByRole("switch").uncheck();
+  await card(first, "Order paper").waitFor();
+  await status(first, "Synced");
+  assert.equal(await card(first, "Never sent").count(), 0);
+  await button(first, "Sign out").click();
+  await first.getByText("Choose a demo account").waitFor();
 });
 
 test("no page logged an error", () => assert.deepEqual(browser.errors, []));

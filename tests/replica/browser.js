@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { chromium } from "playwright-core";
 
 export const TIMEOUT_MS = 60_000;
+/** Whether an earlier round of `run` has installed the packages. */
+export const IS_REPEATED = Number(process.env.ROUND) > 1;
 
 /** Starts a browser. Two with different profiles share nothing. */
 export async function launch(profile) {

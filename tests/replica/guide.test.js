@@ -2,12 +2,13 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
+import { renameSync } from "node:fs";
 import { mkdtemp, readFile, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { after, test } from "node:test";
-import { launch } from "./browser.js";
+import { IS_REPEATED, launch } from "./browser.js";
 import { ANNALS, env } from "./launcher.mjs";
 import { background } from "./servers.js";
 
@@ -19,7 +20,10 @@ const blocks = (language) => [...guide.matchAll(new RegExp(`^\`\`\`${language}\n
 const [serve, setUp, startPage] = blocks("sh");
 
 const folder = await mkdtemp(join(tmpdir(), "guide-"));
-const shell = (script) => ["-ec", `annals() { "${ANNALS}" "$@"; }\n${script}`];
+// A repeated round takes over the packages that the first has installed.
+const modules = resolve("../guide-modules");
+const npm = IS_REPEATED ? `npm() { [ -d node_modules ] || mv "${modules}" node_modules; }` : "";
+const shell = (script) => ["-ec", `annals() { "${ANNALS}" "$@"; }\n${npm}\n${script}`];
 const run = (script, cwd = folder) => execFileSync("bash", shell(script), { cwd, env, encoding: "utf8" });
 const startAnnals = () =>
   background("bash", shell(`${serve} --listen 127.0.0.1:${mainPort} --web 127.0.0.1:${webPort}`), { cwd: folder, env }, /annals is ready/);
@@ -27,6 +31,7 @@ const startAnnals = () =>
 const server = await startAnnals();
 run(setUp);
 const web = join(folder, "web");
+process.on("exit", () => renameSync(join(web, "node_modules"), modules));
 await writeFile(join(web, "app.tsx"), blocks("tsx")[0]);
 await background("bash", shell(`${startPage} --port ${pagePort}`), { cwd: web, env }, /Local:/);
 const browsers = [await launch("normal"), await launch("private")];
@@ -49,7 +54,7 @@ async function enter(page, text) {
 const shows = (page, text) => page.getByText(text).waitFor();
 
 test("two windows stay in sync, also across an outage and a reload", async () => {
-  await shows(pages[0], "connected, 0 pending");
+  await shows(pages[0], "connected, synced");
   await enter(pages[0], "first");
   await shows(pages[1], "first");
 
@@ -58,15 +63,14 @@ test("two windows stay in sync, also across an outage and a reload", async () =>
     await shows(page, "offline");
     await enter(page, `window ${at}`);
     await page.getByText(`window ${at}`).getByRole("checkbox").check();
-    // A script can reload sooner than a person. Another tab shows the edits once they are stored.
-    await shows(await browsers[at].open(page.url()), "offline, 2 pending");
+    await shows(page, "offline, 2 saved on this device");
     await page.reload();
     await shows(page, `window ${at}`);
   }
 
   await startAnnals();
   for (const page of pages) {
-    for (const text of ["connected, 0 pending", "window 0", "window 1"]) await shows(page, text);
+    for (const text of ["connected, synced", "window 0", "window 1"]) await shows(page, text);
     await page.waitForFunction("document.querySelectorAll(':checked').length === 2");
   }
   assert.deepEqual(browsers.flatMap(({ errors }) => errors), []);
@@ -78,8 +82,9 @@ test("the other examples type-check and run", async () => {
   const results = "Object.assign(window, { results: [rows, complete, pending, before.rows, preview.rows, edits.length] });";
   await writeFile(join(web, "more.ts"), [...opening, ...blocks("ts"), results].join("\n"));
   await writeFile(join(web, "more.html"), '<script type="module" src="/more.ts"></script>');
+  await writeFile(join(web, "all.tsx"), blocks("tsx").join("\n"));
   const options = "--strict --noEmit --module preserve --target es2022 --jsx react-jsx --types vite/client";
-  run(`npm install typescript@5 @types/react @types/react-dom && npx tsc ${options} app.tsx more.ts`, web);
+  run(`npm install typescript@5 @types/react @types/react-dom && npx tsc ${options} all.tsx more.ts`, web);
   const browser = await launch("examples");
   after(() => browser.close());
   const page = await browser.open(`http://localhost:${pagePort}/more.html`);

@@ -1,27 +1,34 @@
-// A full quota is reported, and loses no stored edit.
+// A full quota is reported, loses no stored edit, and does not stop the queue.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { after, test } from "node:test";
+import { retractEntity } from "annalsdb";
 import { launch, until } from "./browser.js";
 import { startNotes, startSite } from "./servers.js";
 
 const QUOTA_BYTES = 300_000;
+/** How many transactions a replica sends before it stores their outcomes. */
+const IN_FLIGHT = 256;
 
 const annals = await startNotes();
 const site = await startSite(annals);
 const browser = await launch("full");
 after(() => browser.close());
-// Chromium caches the free space, so the quota is set before the first write.
-const settings = await browser.open("about:blank");
-const session = await settings.context().newCDPSession(settings);
-const setQuota = (quotaSize) => session.send("Storage.overrideQuotaForOrigin", { origin: new URL(site.url).origin, quotaSize });
-await setQuota(QUOTA_BYTES);
+const setQuota = await limit(browser, QUOTA_BYTES);
 const page = await browser.open(site.url);
+
+/** Chromium caches the free space, so this must precede the first write. Returns a function that changes the quota. */
+async function limit(browser, bytes) {
+  const settings = await browser.open("about:blank");
+  const session = await settings.context().newCDPSession(settings);
+  const set = (quotaSize) => session.send("Storage.overrideQuotaForOrigin", { origin: new URL(site.url).origin, quotaSize });
+  await set(bytes);
+  return set;
+}
 
 const tooLarge = () => randomBytes(2 * QUOTA_BYTES).toString("base64");
 const create = (label, text) => page.evaluate((edit) => window.edit([edit]), { serial: label, action: "create", label, text });
-const shown = async () => (await page.evaluate("notes().map((note) => note['note/label'])")).sort();
-const committed = () => annals.db.query("[:find [?label ...] :where [_ :note/label ?label]]").all();
+const shown = () => page.evaluate("labels()");
 
 test("an edit that does not fit is reported and withdrawn, and the queue is kept", async () => {
   await until(page, "status.complete");
@@ -36,7 +43,7 @@ test("an edit that does not fit is reported and withdrawn, and the queue is kept
   await until(page, "status.pending === 1");
   site.setOnline(true);
   await until(page, "status.pending === 0");
-  assert.deepEqual(await committed(), ["before"]);
+  assert.deepEqual(await annals.labels(), ["before"]);
 });
 
 test("confirmed data that does not fit is reported, and is stored once there is room", async () => {
@@ -60,4 +67,37 @@ test("an edit that is made while the page unloads is kept if the store is idle",
   await page.reload();
   await until(page, "status.pending === 1");
   assert.deepEqual(await shown(), ["before", "last", "received"]);
+});
+
+test("a queue that fills the quota drains, also after a reload", async (t) => {
+  const other = await launch("filled");
+  t.after(() => other.close());
+  await limit(other, QUOTA_BYTES);
+  site.setOnline(true);
+  // The confirmed data of the earlier tests alone would exceed the quota.
+  await annals.db.transact([retractEntity(await annals.db.query('[:find ?note . :where [?note :note/label "received"]]').first())]);
+  await page.close();
+  const filled = await other.open(site.url);
+  await until(filled, "status.complete && status.connection === 'connected'");
+  site.setOnline(false);
+  const stored = await filled.evaluate(async () => {
+    const text = () => btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(150))));
+    const labels = [];
+    // Ever smaller batches leave no room.
+    for (let size = 64; size >= 1; ) {
+      const batch = Array.from({ length: size }, (_, at) => `queued ${labels.length + at} of ${size}`);
+      const store = (label) => window.replica.transact([{ "note/label": label, "note/text": text() }]).stored.then(() => label);
+      const results = await Promise.allSettled(batch.map(store));
+      labels.push(...results.flatMap(({ value }) => value ?? []));
+      if (results.some(({ reason }) => reason)) size /= 4;
+    }
+    return labels;
+  });
+  assert.ok(stored.length > IN_FLIGHT, `only ${stored.length} edits fit`);
+  await filled.reload();
+  await until(filled, `status.pending === ${stored.length}`);
+  site.setOnline(true);
+  await until(filled, "status.pending === 0");
+  assert.deepEqual((await annals.labels()).filter((label) => label.startsWith("queued")), stored.sort());
+  assert.deepEqual(other.errors, []);
 });
