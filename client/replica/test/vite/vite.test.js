@@ -15,9 +15,11 @@ after(() => browser.close());
 
 const proxy = { "/v1": { target, ws: true, rewriteWsOrigin: true, changeOrigin: true } };
 const address = { host: "127.0.0.1", port: 0, proxy };
+// Each version must pre-bundle the package itself.
+const development = { logLevel: "error", server: address, optimizeDeps: { force: true } };
 const SITES = {
-  dev: async () => (await createServer({ logLevel: "error", server: address })).listen(),
-  dev7: async () => (await createServer7({ logLevel: "error", server: address })).listen(),
+  dev: async () => (await createServer(development)).listen(),
+  dev7: async () => (await createServer7(development)).listen(),
   build: async () => (await build({ logLevel: "error" })) && preview({ logLevel: "error", preview: address }),
 };
 
