@@ -11,6 +11,12 @@ const browser = await launch("durability");
 after(() => browser.close());
 const page = await browser.open(site.url);
 
+async function reconnect() {
+  site.setOnline(true);
+  await until(page, "status.pending === 0");
+  assert.deepEqual(await page.evaluate("replica.status.rejections.map(({ data, error }) => [data, error.message])"), []);
+}
+
 async function reload(condition) {
   await page.reload();
   await until(page, condition);
@@ -33,8 +39,7 @@ test("two edits one timer tick apart survive an immediate reload", async () => {
     await until(page, "status.complete");
     assert.deepEqual(await page.evaluate("labels()"), made);
   }
-  site.setOnline(true);
-  await until(page, "status.pending === 0");
+  await reconnect();
   assert.deepEqual(await annals.labels(), made);
 });
 
@@ -47,8 +52,7 @@ test("an edit counts as unstored until it is stored", async () => {
     return [state(), await stored.then(state)];
   });
   assert.deepEqual(states, [[1, 1, [false]], [1, 0, [true]]]);
-  site.setOnline(true);
-  await until(page, "status.pending === 0");
+  await reconnect();
 });
 
 test("a conflict survives reloads until it is resolved, which keeps the other fields", async () => {
@@ -60,10 +64,10 @@ test("a conflict survives reloads until it is resolved, which keeps the other fi
   await annals.db.transact([add(note, "note/text", "theirs")]);
   site.setOnline(true);
   await until(page, "status.rejections.length === 1");
+  assert.equal(await page.evaluate("replica.status.rejections[0].error.code"), "CAS_FAILED");
 
   await reload("status.rejections.length === 1");
-  const { conflicts, code } = await page.evaluate("((it) => ({ conflicts: it.conflicts, code: it.error.code }))(replica.status.rejections[0])");
-  assert.equal(code, "CAS_FAILED");
+  const conflicts = await page.evaluate("replica.status.rejections[0].conflicts");
   assert.deepEqual(conflicts, [{ entity: note, attribute: "note/text", base: "old", mine: "mine", theirs: "theirs" }]);
   await page.evaluate("replica.resolve(replica.status.rejections[0]).committed");
   assert.deepEqual(await annals.db.pull("[:note/label :note/text]", note), { "note/label": "renamed", "note/text": "theirs" });

@@ -36,7 +36,7 @@ function Rejected({ rejection }: { rejection: Rejection }) {
   // Only renames and the commits of drafts can have a conflict.
   const isRename = conflict?.attribute === "item/title" && Array.isArray(data) && data.length === 1;
   if (isRename && conflict.theirs !== null) return <RenameConflict rejection={rejection} />;
-  if (!isRename && code === "CAS_FAILED") return notice("The draft was not committed", STALE_DRAFT);
+  if (!isRename && (conflict || code === "CAS_FAILED")) return notice("The draft was not committed", STALE_DRAFT);
   return notice("An edit was rejected", isRename || code === "POLICY_DENIED" ? DELETED : message);
 }
 
