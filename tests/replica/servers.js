@@ -7,6 +7,7 @@ import { startServer } from "annalsdb/testing";
 import { preview } from "vite";
 import { attach, start, startDev } from "./launcher.mjs";
 
+const LABELS = "[:find ?label ?note :where [?note :note/label ?label]]";
 // Nothing is unique, so a transaction that is applied twice leaves a duplicate.
 const SCHEMA = [
   attribute("note/label", "string", { index: true }),
@@ -47,7 +48,7 @@ export async function startDurableNotes(data, ...flags) {
 
 function notesOf(db, profile) {
   const { url, key, annals: run } = attach(profile);
-  const labels = async () => (await db.query("[:find ?label ?note :where [?note :note/label ?label]]").all()).map(([label]) => label).sort();
+  const labels = async () => (await db.query(LABELS).all()).map(([label]) => label).sort();
   return { db, key, run, labels, port: Number(new URL(url).port) };
 }
 
