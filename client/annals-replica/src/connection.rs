@@ -3,8 +3,8 @@
 //! Whatever an earlier stream may have sent must be in the request that subscribes on the next, or an update could show its
 //! effect without its outcome. A transaction is therefore sent only if it could also be sent after a restart: it is among
 //! the first 256 entries and 128 KiB of the store's queue, and the outcomes that it depends on are durable, as are those
-//! of the earlier transactions that were rejected without being sent. If the store keeps failing, only the last rule
-//! applies, so that the queue can drain.
+//! of the earlier transactions that were rejected without being sent. If the store keeps failing, all outcomes
+//! count as durable, so that the queue can drain.
 
 mod scopes;
 
@@ -154,8 +154,8 @@ impl Connection {
                     });
                 }
             };
-            let follows_unsent = journal.unsent.is_some_and(|tx| journal.undurable().any(|id| id == tx));
-            if (!is_first && bytes > WINDOW_BYTES) || follows_unsent {
+            if (!is_first && bytes > WINDOW_BYTES) || journal.unsent.is_some_and(|tx| undurable.contains(&tx))
+            {
                 break;
             }
             self.sent.insert(entry.id);

@@ -8,8 +8,8 @@ import * as pb from "./generated/annals/replica/v1/replica_pb.js";
 
 interface Kept {
   rejection: Rejection;
-  /** The encoded `Settled`, unless the transaction was never stored. */
-  settled?: Uint8Array;
+  /** The encoded `Settled`. */
+  settled: Uint8Array;
 }
 
 /** As many as the queue can hold. */
@@ -68,7 +68,7 @@ export class Rejections {
   }
 
   /** Lists a rejection that the store does not have. */
-  addLocal(rejection: Rejection, settled?: pb.Settled): void {
+  addLocal(rejection: Rejection, settled: pb.Settled): void {
     if (this.#kept.has(rejection.id.text)) return;
     this.#local.add(this.#set(rejection, settled));
     if (this.#local.size > REJECTIONS_MAX) this.#remove(oldest(this.#local));
@@ -93,9 +93,9 @@ export class Rejections {
     for (const id of this.#kept.keys()) if (all || !this.#local.has(id)) this.#remove(id);
   }
 
-  #set(rejection: Rejection, settled?: pb.Settled): string {
+  #set(rejection: Rejection, settled: pb.Settled): string {
     // A copy, because its fields are views of the whole output.
-    this.#kept.set(rejection.id.text, { rejection, settled: settled && toBinary(pb.SettledSchema, settled) });
+    this.#kept.set(rejection.id.text, { rejection, settled: toBinary(pb.SettledSchema, settled) });
     this.#isStale = true;
     return rejection.id.text;
   }

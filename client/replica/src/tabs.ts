@@ -172,8 +172,8 @@ export class Tabs {
     if (hasClosed) this.scopes.delete(from);
     if (status && !this.#isOwner) {
       this.status = revivedStatus(status, this.status);
-      // The token of this tab may be newer than the owner's.
-      this.#isAnswered ||= status.error?.code !== "UNAUTHENTICATED";
+      // The token of this tab may be newer than the owner's, or of the right organization.
+      this.#isAnswered ||= !["UNAUTHENTICATED", "CONFIG"].includes(status.error?.code ?? "");
     }
     if (acknowledged) this.events.acknowledged(acknowledged);
     if (dismissed) this.events.dismissed(dismissed);

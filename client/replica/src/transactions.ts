@@ -1,10 +1,11 @@
 /** The promises of this tab's transactions, and the reports of failed ones. */
+import { create } from "@bufbuild/protobuf";
 import { AnnalsError, Uuid, type Report, type TxData } from "annalsdb/browser";
 import { decode, embeddedError, newTxId, raw, report, unknownOutcome } from "annalsdb/internal";
 import type { Rejection, Transaction } from "./api.js";
 import * as pb from "./generated/annals/replica/v1/replica_pb.js";
 import { Deferred, guarded } from "./promises.js";
-import type { Rejections } from "./rejections.js";
+import { dataOf, type Rejections } from "./rejections.js";
 import type { Entry } from "./stores/store.js";
 
 /** What the application has asked for. */
@@ -94,8 +95,9 @@ export class Transactions {
     pending?.stored.reject(error);
     // The rejection that it was to resolve returns to the list.
     if (!pending || pending.isResolution) return pending?.committed.reject(error);
-    const rejection = { id: new Uuid(id), data: pending.data ?? dataIn(pending.entry), error, conflicts: [] };
-    this.rejections.addLocal(rejection);
+    const settled = settledOf(pending.entry);
+    const rejection = { id: new Uuid(id), data: pending.data ?? dataOf(settled.data), error, conflicts: [] };
+    this.rejections.addLocal(rejection, settled);
     this.#failed.push({ rejection, pending });
   }
 
@@ -175,10 +177,11 @@ export class Transactions {
   }
 }
 
-/** Returns the data of an entry, without the checks that the engine has added. */
-function dataIn({ bytes }: Entry): TxData {
-  const { forms, checks } = decode.message(pb.QueueEntrySchema, bytes) as pb.QueueEntry;
-  return (forms?.values.slice(0, forms.values.length - checks).map(decode.value) ?? []) as TxData;
+/** Describes an entry that was never stored, so that a retry is tied to the same history. Its checks are left out. */
+function settledOf({ bytes }: Entry): pb.Settled {
+  const { txId, forms, checks, madeOn, era } = decode.message(pb.QueueEntrySchema, bytes) as pb.QueueEntry;
+  const value = { values: forms?.values.slice(0, forms.values.length - checks) };
+  return create(pb.SettledSchema, { outcome: { txId }, data: { data: { case: "forms", value } }, madeOn, era });
 }
 
 function tabOf(id: string): string {

@@ -5,11 +5,11 @@ import { test } from "node:test";
 import { connect } from "annalsdb";
 import { readProfile } from "../../typescript/dist/profile.js";
 import { startDev } from "../../../tests/support/launcher.mjs";
-import { add, retractEntity } from "../dist/index.js";
-import { Network, SCHEMA, TASKS, directory, loaded, task, titles, titlesOn, until } from "./fixtures.js";
+import { add, memoryStore, retractEntity } from "../dist/index.js";
+import { Network, SCHEMA, TASKS, directory, intercepted, loaded, quota, task, titles, titlesOn, until } from "./fixtures.js";
 
 /** Starts a server with a disk and the database app, and a replica that follows it across restarts. */
-async function durable(t) {
+async function durable(t, options) {
   const [data, network, it] = [directory(), new Network(), {}];
   const start = async () => {
     it.server = await startDev(data);
@@ -32,7 +32,7 @@ async function durable(t) {
       super(`${it.server.url.replace("http", "ws")}/v1/live`);
     }
   };
-  const replica = await loaded(t, it.db, { WebSocket, token: () => it.server.key, user: "ana" });
+  const replica = await loaded(t, it.db, { WebSocket, token: () => it.server.key, user: "ana", ...options });
   const errors = new Set();
   replica.listen(() => errors.add(replica.status.error?.code));
   return Object.assign(it, { network, replica, errors });
@@ -60,6 +60,23 @@ test("after a rollback, edits of lost entities are rejected, and the others are 
   const stale = replica.scope("[:find ?e :in $ ?e :where [?e :task/title]]", [provisional]);
   await stale.loaded;
   assert.ok(replica.inspect().scopes.some(({ inputs }) => inputs[0] === provisional));
+});
+
+test("the retry of an edit that was never stored does not reach another entity after a rollback", async (t) => {
+  let isFull = false;
+  const store = intercepted(memoryStore(), (method) => isFull && method === "append" && Promise.reject(quota()));
+  const it = await durable(t, { store });
+  const { replica } = it;
+  await it.restart((data) => cp(data, `${data}.snapshot`, { recursive: true }));
+  const { tempids } = await replica.transact([{ "db/id": "new", "task/title": "lost" }]).committed;
+  isFull = true;
+  await assert.rejects(replica.transact([retractEntity(tempids.new)]).stored, { code: "DISK_FULL" });
+  isFull = false;
+  await it.restart((data) => rm(data, { recursive: true }).then(() => rename(`${data}.snapshot`, data)));
+  await it.db.transact([{ "task/title": "theirs" }]);
+  await until(replica, () => replica.status.complete && titles(replica).includes("theirs"));
+  const [rejection] = replica.status.rejections;
+  await assert.rejects(replica.resolve(rejection, rejection.data).committed, { code: "DIVERGED" });
 });
 
 test("after a restore that has the replica's basis, the queue continues", async (t) => {

@@ -85,3 +85,19 @@ test("a row that a policy has hidden is not in the file after close", async (t) 
   assert.match(await journal(path), /shown/);
   assert.doesNotMatch(await journal(path), /secret/);
 });
+
+test("if a browser commits a part of an append, only the other edits fail", async (t) => {
+  const [db, [options]] = [await database(), browser()];
+  const replica = await loaded(t, db, options);
+  const { add: original } = globalThis.IDBObjectStore.prototype;
+  t.mock.method(globalThis.IDBObjectStore.prototype, "add", function (value, ...key) {
+    if (!(value.bytes?.length > 10_000)) return original.call(this, value, ...key);
+    // Like Firefox, this fails the request and still commits the transaction.
+    const request = { error: quota() };
+    this.transaction.addEventListener("complete", () => request.onerror());
+    return request;
+  });
+  const [small, large] = [replica.transact([task("small")]), replica.transact([task("x".repeat(20_000))])];
+  await Promise.all([small.committed, assert.rejects(large.stored, { code: "DISK_FULL" })]);
+  assert.deepEqual([replica.status.rejections.map(({ id }) => id.text), await titlesOn(db)], [[large.id.text], ["small"]]);
+});

@@ -132,7 +132,9 @@ test("IndexedDB: an erasure needs no room", async (t) => {
   assert.equal(await second.erase(true), true);
   put.mock.restore();
   assert.deepEqual([await first.write(change(false, [3])), (await first.read(false)).signedOut], [false, true]);
+  for (const start = Date.now(); Date.now() === start; ); // The next sign-in is later than the first.
   const [next, other] = [await owner(store), await store.open("db@user")];
+  assert.equal((await first.read(false)).signedOut, true);
   const contents = await next.read(false);
   assert.deepEqual([contents.erased, contents.signedOut, numbers(await other.read(true))], [false, undefined, [[], []]]);
   await other.erase(false);

@@ -115,9 +115,8 @@ impl Replica {
         let era = if stored.made_on.is_empty() { self.confirmed.lineage.era } else { stored.era };
         let checked = checks.of_prediction;
         let entry = Entry::new(QueueEntry { format: FORMAT, tx_id, incarnation, era, ..stored })?;
-        let is_current = era == self.confirmed.lineage.era;
-        let predicted = (is_current && (checked || !strong))
-            .then(|| self.prediction.evaluate(&entry, &self.queue, &mut self.predictor));
+        let predicted =
+            (checked || !strong).then(|| self.prediction.evaluate(&entry, &self.queue, &mut self.predictor));
         let body = predicted.clone().filter(|_| checked).transpose()?;
         let entry =
             Entry::new(self.anchored(self.with_checks(entry.stored, body.as_deref(), checks.inherited)?))?;
@@ -130,6 +129,10 @@ impl Replica {
             );
         }
         match predicted.filter(|_| !strong) {
+            Some(_) if !entry.fits(&self.confirmed) => {
+                let message = "the transaction names entities from before the database was restored";
+                queued.unpredicted = encode_error(&Error::new(Code::Diverged, message));
+            }
             Some(Ok(body)) => {
                 queued.tempids = tempids(&body);
                 self.step.added.extend_from_slice(&body.datoms);
@@ -165,14 +168,17 @@ impl Replica {
 
     /// `entry` with the earliest point of the history at which its entities are known to exist.
     fn anchored(&self, mut entry: QueueEntry) -> QueueEntry {
-        // Attributes and transactions have counters of their own.
         let entities = entities_in(&mut entry.forms.get_or_insert_default().values);
-        let newest = entities.into_iter().map(|e| counter_of(e).unwrap_or(u64::MAX)).max();
-        entry.is_independent = newest.is_none() && entry.made_on.is_empty();
-        let point = self.confirmed.lineage.point_with(newest.unwrap_or(0)).or_else(|| self.confirmed.point());
-        let point = point.filter(|point| !entry.made_on.contains(point));
+        entry.is_independent = entities.is_empty() && entry.made_on.is_empty();
+        let point = self.point_with(&entities).filter(|point| !entry.made_on.contains(point));
         entry.made_on.extend(point);
         entry
+    }
+
+    fn point_with(&self, entities: &BTreeSet<EntityId>) -> Option<wire::HistoryPoint> {
+        // Attributes and transactions have counters of their own.
+        let newest = entities.iter().map(|e| counter_of(*e).unwrap_or(u64::MAX)).max();
+        self.confirmed.lineage.point_with(newest.unwrap_or(0)).or_else(|| self.confirmed.point())
     }
 
     pub(super) fn list_pending(&self) -> Vec<PendingWrite> {
@@ -196,29 +202,37 @@ impl Replica {
     /// The report of an entry that has left the queue with `outcome`.
     pub(super) fn settled(&self, entry: &Entry, outcome: &wire::LiveOutcome) -> Settled {
         let mut settled = Settled { outcome: Some(outcome.clone()), ..Settled::default() };
-        if let Some(Outcome::Rejected(status)) = settled.outcome.as_mut().and_then(|it| it.outcome.as_mut()) {
-            let resolved = entry.resolved(|tx, name| self.queue.committed_id(tx, name));
-            let mut forms = resolved.unwrap_or_else(|_| entry.forms().to_vec());
-            let added = forms.split_off(forms.len().saturating_sub(entry.stored.checks as usize));
-            let db = self.confirmed.db();
-            // In another history, its ids would show the values of unrelated entities.
-            if !matches!(decode_error(status.clone()).code(), Code::Diverged | Code::DbNotFound) {
-                settled.conflicts = added.iter().filter_map(|form| checks::conflict(db, form)).collect();
-            }
-            checks::translate(status, &settled.conflicts);
-            let incarnation = self.confirmed.incarnation();
-            if !entry.belongs_to(&incarnation) && decode_error(status.clone()).code() == Code::Diverged {
+        let Some(Outcome::Rejected(status)) = settled.outcome.as_mut().and_then(|it| it.outcome.as_mut())
+        else {
+            return settled;
+        };
+        let resolved = entry.resolved(|tx, name| self.queue.committed_id(tx, name));
+        let mut forms = resolved.unwrap_or_else(|_| entry.forms().to_vec());
+        let added = forms.split_off(forms.len().saturating_sub(entry.stored.checks as usize));
+        let (incarnation, fits) = (self.confirmed.incarnation(), entry.fits(&self.confirmed));
+        // Unless its ids are from this history, they would show the values of unrelated entities.
+        let (is_here, is_evaluated) = match decode_error(status.clone()).code() {
+            Code::CasFailed | Code::DatomsConflict => (true, entry.stored.draft.is_none()),
+            Code::Diverged if !entry.belongs_to(&incarnation) => {
                 *status = encode_error(&deleted());
+                (false, false)
             }
-            settled.data = Some(forms::data(forms));
-            settled.checks = (!settled.conflicts.is_empty()).then_some(wire::ValueList { values: added });
-            (settled.made_on, settled.era) = (self.queue.points_for(entry, &incarnation), entry.stored.era);
-            if entry.is_unmarked() {
-                let lost = wire::HistoryPoint { t: u64::MAX, ..Default::default() };
-                settled
-                    .made_on
-                    .push(self.confirmed.point().filter(|_| entry.fits(&self.confirmed)).unwrap_or(lost));
-            }
+            Code::Diverged | Code::DbNotFound => (false, false),
+            _ => (fits, false),
+        };
+        let conflicts =
+            added.iter().filter(|_| is_here).filter_map(|form| checks::conflict(self.confirmed.db(), form));
+        settled.conflicts = conflicts.collect();
+        checks::translate(status, &settled.conflicts);
+        settled.data = Some(forms::data(forms));
+        settled.checks = (!settled.conflicts.is_empty()).then_some(wire::ValueList { values: added });
+        settled.made_on = self.queue.points_for(entry, &incarnation);
+        settled.era = if is_evaluated { self.confirmed.lineage.era } else { entry.stored.era };
+        if entry.is_unmarked() && !fits {
+            settled.made_on.push(wire::HistoryPoint { t: u64::MAX, ..Default::default() });
+        } else if entry.is_unmarked() || !settled.conflicts.is_empty() {
+            // The other users' values can be newer entities.
+            settled.made_on.extend(self.point_with(&entities_of(&settled)));
         }
         settled
     }

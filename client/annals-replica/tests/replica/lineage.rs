@@ -4,7 +4,9 @@ use annals_edn::Code;
 use annals_replica::v1::{QueueEntry, Settings, Transact};
 use annals_wire::Message;
 
-use crate::model::{Server, Store, TITLES, Tab, device, offline, query, quoted, server_with_a_task, synced};
+use crate::model::{
+    Server, Store, TITLES, Tab, device, offline, query, quoted, retitle, server_with_a_task, synced,
+};
 
 fn new_task(title: &str) -> String {
     format!(r#"[{{:db/id "task" :task/team "red" :task/title "{title}"}}]"#)
@@ -115,6 +117,50 @@ fn assert_resolution_cannot_reach(tab: &mut Tab, lost: &str) {
         }
         assert_eq!((tab.take_outcomes(), tab.rejections.len()), (vec![outcome], outcome.iter().len()));
     }
+}
+
+#[test]
+fn a_resolution_does_not_accept_a_reference_to_a_lost_entity() {
+    let server = server_with_a_task();
+    let (mut tab, t) = (device(&server), server.basis());
+    let (first, checked) = (id_of(&mut tab, "first"), Transact { checked: true, ..Transact::default() });
+    tab.transact(&format!("[[:db/add {first} :task/owner {first}]]"), checked).unwrap();
+    server.commit(r#"[{:task/code "a" :task/owner {:task/code "b" :task/team "red" :task/title "lost"}}]"#);
+    tab.sync();
+    let lost = id_of(&mut tab, "lost");
+    tab.disconnect(None);
+    server.roll_back(t);
+    server.commit(&new_task("theirs"));
+    tab.sync();
+    let resolves = tab.rejections.first().cloned();
+    tab.transact(
+        &format!("[[:db/add {first} :task/owner {lost}]]"),
+        Transact { resolves, ..Default::default() },
+    )
+    .unwrap();
+    tab.sync();
+    assert_eq!(tab.take_outcomes(), [Some(Code::CasFailed), Some(Code::Diverged)]);
+}
+
+#[test]
+fn a_conflict_of_an_edit_that_survived_a_rollback_is_resolved_like_any_other() {
+    let server = server_with_a_task();
+    let (mut tab, t) = (device(&server), server.basis());
+    server.commit(&new_task("lost"));
+    tab.sync();
+    tab.disconnect(None);
+    let checked = Transact { checked: true, ..Transact::default() };
+    let (first, resolves) = (id_of(&mut tab, "first"), |tab: &Tab| tab.rejections.first().cloned());
+    tab.transact(&format!(r#"[[:db/add {first} :task/title "mine"]]"#), checked.clone()).unwrap();
+    server.roll_back(t);
+    server.commit(&retitle("theirs"));
+    tab.sync();
+    let resolution = Transact { resolves: resolves(&tab), ..checked };
+    tab.transact(&format!(r#"[[:db/add {first} :task/title "merged"]]"#), resolution).unwrap();
+    assert_eq!(tab.rows(TITLES), quoted(["merged"]));
+    server.commit(&retitle("theirs again"));
+    tab.sync();
+    assert_eq!(tab.take_outcomes(), [Some(Code::CasFailed); 2]);
 }
 
 #[test]

@@ -83,7 +83,10 @@ fn the_queue_drains_and_frees_space_while_no_record_can_be_written() {
     tab.disconnect(None);
     let task = tab.edit(r#"[{:db/id "task" :task/team "red" :task/title "new"}]"#);
     tab.edit(&format!("[{{:note/task {task}}}]"));
-    tab.edit(r#"[[:db/cas [:task/code "a"] :task/rank 0 0]]"#);
+    let never = tab
+        .edit(r#"[{:db/id "task" :task/team "red"} [:db/cas [:task/code "a"] :task/title "first" "mine"]]"#);
+    tab.edit(&format!("[{{:note/task {never}}}]"));
+    server.commit(&retitle("theirs"));
     for rank in 1..=600 {
         tab.edit(&format!(r#"[[:db/cas [:task/code "a"] :task/rank {rank} {}]]"#, rank + 1));
     }
@@ -92,11 +95,11 @@ fn the_queue_drains_and_frees_space_while_no_record_can_be_written() {
         while tab.write_store(true) || tab.connect() || tab.send() || tab.receive() || tab.update(0) {}
         tab.repair_store();
     }
-    assert_eq!((tab.status.pending, store.0.borrow().entries.len()), (0, 2));
+    assert_eq!((tab.status.pending, store.0.borrow().entries.len()), (0, 3));
     drop(tab);
     let mut tab = offline(&server, &store, Settings::default());
     tab.sync();
-    assert_eq!((tab.take_outcomes(), tab.rejections.len()), (vec![None, Some(Code::TransactionIdReused)], 1));
+    assert_eq!(tab.take_outcomes(), [None, Some(Code::TransactionIdReused), Some(Code::NotAnEntity)]);
     assert_eq!(tab.rows("[:find ?rank (count ?n) :where [_ :task/rank ?rank] [?n :note/task]]"), ["601 1"]);
 }
 

@@ -1,6 +1,6 @@
 /** The entries on their way to the store's queue. Those of one tick share an append. */
 import type { AnnalsError } from "annalsdb/browser";
-import { storageError } from "../stores/errors.js";
+import { PartialAppend, storageError } from "../stores/errors.js";
 import type { Entry, OpenStore } from "../stores/store.js";
 
 /** Each append syncs the disk, so beyond this number, the entries wait and share one. */
@@ -28,8 +28,13 @@ export class Appends {
 
   async flush(): Promise<void> {
     const entries = this.#entries.splice(0);
-    this.error = await this.store.append(entries).then(() => undefined, storageError);
-    this.onEnd(entries, this.error);
+    let stored = new Set<string>();
+    this.error = await this.store.append(entries).then(() => undefined, (error: unknown) => {
+      if (error instanceof PartialAppend) stored = new Set(error.stored);
+      return storageError(error instanceof PartialAppend ? error.cause : error);
+    });
+    if (stored.size) this.onEnd(entries.filter(({ id }) => stored.has(id)));
+    this.onEnd(entries.filter(({ id }) => !stored.has(id)), this.error);
   }
 
   discard(): void {

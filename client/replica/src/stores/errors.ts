@@ -12,3 +12,13 @@ export function storageError(cause: unknown): AnnalsError {
     : new AnnalsError("unavailable", "STORAGE", `the store of the replica failed: ${message || name || cause}`);
   return Object.assign(error, { cause });
 }
+
+/** An append has failed, although the store has some of its entries. */
+export class PartialAppend extends Error {
+  constructor(
+    readonly stored: readonly string[],
+    cause: unknown,
+  ) {
+    super("some entries were not stored", { cause });
+  }
+}

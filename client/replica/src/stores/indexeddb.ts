@@ -8,7 +8,7 @@
  *
  * The ids are random so that they also differ after the user has cleared the site's data.
  */
-import { storageError } from "./errors.js";
+import { PartialAppend, storageError } from "./errors.js";
 import { Database, randomId, result, type Tables } from "./indexeddb/database.js";
 import { clearQueue, endEpoch, endStore, guard, hasEnded } from "./indexeddb/guards.js";
 import type { Change, Contents, Entry, OpenStore, Store } from "./store.js";
@@ -68,27 +68,37 @@ class IndexedDbPart implements OpenStore {
   }
 
   async append(entries: readonly Entry[]): Promise<void> {
-    await this.#database.transact({ durability: "strict", tables: ["queue"] }, async ({ queue }) => {
-      const added = entries.map((entry) => result(queue.add(entry)));
-      const store = this.#position?.store;
-      await Promise.all([...added, store && guard(queue, store)]);
-    });
+    try {
+      await this.#database.transact({ durability: "strict", tables: ["queue"] }, async ({ queue }) => {
+        const added = entries.map((entry) => result(queue.add(entry)));
+        const store = this.#position?.store;
+        await Promise.all([...added, store && guard(queue, store)]);
+      });
+    } catch (error) {
+      // Firefox commits the requests that have succeeded.
+      const ids = entries.map(({ id }) => id);
+      const keys = await this.#find(ids).then(({ keys }) => keys, () => []);
+      const stored = ids.filter((_, at) => keys[at] !== undefined);
+      throw stored.length ? new PartialAppend(stored, error) : error;
+    }
   }
 
   async acquire(): Promise<void> {
     this.#epoch = undefined;
     const [waits, own] = [!(await this.#database.abortsOnErrors()), randomId()];
-    const { on, store, epoch, signedOut } = await this.#check([]);
+    const { on, store, epoch, signedOut } = await this.#check();
     if (signedOut) return;
     try {
       await this.#database.transact({ durability: "relaxed", waits, on }, async ({ meta, queue }) => {
+        // The sign-out that had no room for these must still close the tabs that were open then.
         if (store === undefined) meta.put(randomId(), "store");
+        if (store === undefined) meta.put(this.#openedAt, "signedOut");
         meta.put(own, "epoch");
         await endEpoch(queue, epoch);
       });
       this.#epoch = own;
     } catch (error) {
-      if ((await this.#check([])).epoch === epoch) throw error;
+      if ((await this.#check()).epoch === epoch) throw error;
       await this.acquire();
     }
   }
@@ -97,7 +107,8 @@ class IndexedDbPart implements OpenStore {
     const [known, own] = [this.#position, this.#epoch];
     if (!known || !own) return false;
     const waits = !(await this.#database.abortsOnErrors());
-    const { on, epoch, keys } = await this.#check(dequeue);
+    const found = dequeue.length ? await this.#find(dequeue) : undefined;
+    const { on, epoch } = await this.#check(found?.on);
     const [snapshot, dequeued] = [replace ? randomId() : known.snapshot, dequeue.length ? randomId() : known.dequeued];
     // The latest records can be loaded again after a power failure, but outcomes and removals of data must last.
     const durability = replace || dequeue.length ? "strict" : "relaxed";
@@ -106,12 +117,12 @@ class IndexedDbPart implements OpenStore {
       if (replace) meta.put(snapshot, "snapshot");
       if (dequeue.length) meta.put(dequeued, "dequeued");
       added.forEach((bytes, at) => records.add(bytes, known.record + 1 + at));
-      for (const key of keys) queue.delete(key);
+      for (const key of found?.keys ?? []) if (key !== undefined) queue.delete(key);
       await guard(queue, own);
       return true;
     };
     const isWritten = epoch === own && await this.#database.transact({ durability, waits, on }, work).catch(async (error) => {
-      if ((await this.#check([])).epoch === own) throw error;
+      if ((await this.#check()).epoch === own) throw error;
       return false;
     });
     if (isWritten) this.#position = { ...known, snapshot, dequeued, record: known.record + added.length };
@@ -121,9 +132,9 @@ class IndexedDbPart implements OpenStore {
 
   /** A browser that refuses every write on a full quota still allows a transaction that only deletes. */
   async remove(ids: readonly string[]): Promise<void> {
-    const { on, keys } = await this.#check(ids);
+    const { on, keys } = await this.#find(ids);
     await this.#database.transact({ durability: "strict", tables: ["queue"], on }, async ({ queue }) => {
-      for (const key of keys) queue.delete(key);
+      for (const key of keys) if (key !== undefined) queue.delete(key);
     });
   }
 
@@ -158,19 +169,26 @@ class IndexedDbPart implements OpenStore {
     const known = this.#position?.store;
     const values = ["store", "epoch", "snapshot", "dequeued", "signedOut"].map((key) => result(meta.get(key)));
     const [isEnded, store, epoch, snapshot, dequeued, time] = await Promise.all([known && hasEnded(queue, known), ...values]);
-    const signedOut = isEnded === true || (store !== known && (!store || (this.#openedAt < time && time <= Date.now())));
+    // An object that has found the store without an id was opened after that sign-out.
+    const isLater = this.#openedAt < time && time <= Date.now() && !(this.#position && !known);
+    const signedOut = isEnded === true || (store !== known && (!store || isLater));
     return { store, epoch: epoch ?? `start of ${store}`, snapshot, dequeued, signedOut };
   }
 
-  /** Reads what a write needs to know: the state, and the keys of the entries `ids`. */
-  async #check(ids: readonly string[]): Promise<Meta & { keys: IDBValidKey[]; on: IDBDatabase }> {
+  /** Reads the state just before a write. */
+  async #check(earlier?: IDBDatabase): Promise<Meta & { on: IDBDatabase }> {
     const start = Date.now();
-    const [meta, on, ...keys] = await this.#database.transact({ tables: ["meta", "queue"] }, (tables) => {
-      const found = ids.map((id) => result(tables.queue.index("id").getKey(id)));
-      return Promise.all([this.#meta(tables), tables.meta.transaction.db, ...found]);
+    const [meta, on] = await this.#database.transact({ tables: ["meta", "queue"], on: earlier }, (tables) => {
+      return Promise.all([this.#meta(tables), tables.meta.transaction.db]);
     });
-    if (Date.now() - start > CHECK_VALID_MS) return this.#check(ids);
-    return { ...meta, on, keys: keys.filter((key) => key !== undefined) };
+    return Date.now() - start > CHECK_VALID_MS ? this.#check(earlier) : { ...meta, on };
+  }
+
+  /** Reads the key of each of the entries `ids`. */
+  #find(ids: readonly string[]): Promise<{ keys: (IDBValidKey | undefined)[]; on: IDBDatabase }> {
+    return this.#database.transact({ tables: ["queue"] }, async ({ queue }) => {
+      return { on: queue.transaction.db, keys: await Promise.all(ids.map((id) => result(queue.index("id").getKey(id)))) };
+    });
   }
 }
 
