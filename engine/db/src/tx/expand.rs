@@ -2,6 +2,7 @@
 //! idents and lookup refs against db-before. Tempids remain unresolved.
 
 mod call;
+mod declare;
 mod function;
 mod map;
 mod patch;

@@ -119,9 +119,13 @@ fn operation(parts: Vec<Edn>) -> Result<Vec<Edn>, Error> {
         operation.as_keyword().map(Keyword::as_str),
         Some("db/add" | "db/retract" | "db/cas" | "db.fn/cas")
     );
-    let is_patch = operation.as_keyword().is_some_and(|name| name.as_str() == "db/patch");
+    let map_at = match operation.as_keyword().map(Keyword::as_str) {
+        Some("db/declare") => Some(0),
+        Some("db/patch") => Some(1),
+        _ => None,
+    };
     let arguments = parts.enumerate().map(|(at, part)| match at {
-        1 if is_patch => in_entity(part),
+        _ if map_at == Some(at) => in_entity(part),
         1 if has_attribute => name(part),
         _ => attribute_value(part),
     });

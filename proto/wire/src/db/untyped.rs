@@ -160,6 +160,7 @@ impl<'a> Untyped<'a> {
         if operation == Operation::StoredFunction {
             return arguments.iter_mut().try_for_each(|argument| self.in_one_value(None, argument));
         }
+        // The map of a declaration takes the place of an entity.
         let Some((entity, rest)) = arguments.split_first_mut() else { return Ok(()) };
         self.in_entity(entity, operation == Operation::OnExistingEntity)?;
         if let [Edn { node: Node::Map(patch), .. }] = rest {
@@ -420,7 +421,7 @@ enum Operation {
 impl Operation {
     fn of(form: &Edn) -> Operation {
         match name(form).as_ref().map(Keyword::as_str) {
-            Some("db/add") => Operation::Add,
+            Some("db/add" | "db/declare") => Operation::Add,
             Some(
                 "db/retract"
                 | "db/patch"

@@ -1,6 +1,6 @@
 //! Entity maps: `{:db/id e, :attribute value, :attribute [value …], :attribute {…}, :_reverse e}`.
 
-use annals_edn::{Code, Edn, Error, Node};
+use annals_edn::{Code, Edn, Error, Keyword, Node};
 
 use super::Expander;
 use super::place::{key_ident, reversed};
@@ -23,7 +23,10 @@ impl<'a> Expander<'a> {
             Some(Edn { node: Node::Long(id @ 0..), .. }) if entries.len() == 1 && self.nesting == 1 => {
                 Subject::Id(EntityId(id.unsigned_abs()))
             }
-            Some(form) => self.entity(form)?,
+            Some(form) => {
+                self.check_not_rename(form, entries)?;
+                self.entity(form)?
+            }
             None => Subject::Temp(self.out.temps.anonymous()),
         };
         for (key, value) in entries {
@@ -33,6 +36,25 @@ impl<'a> Expander<'a> {
         }
         self.nesting -= 1;
         Ok(subject)
+    }
+
+    /// Rejects a rename that identifies the attribute by a string. That is a tempid, so a new entity would get the name.
+    fn check_not_rename(&self, id: &Edn, entries: &[(Edn, Edn)]) -> Result<()> {
+        let (Node::Str(text), [(one, first), (other, second)]) = (&id.node, entries) else { return Ok(()) };
+        let Some(name) =
+            (if is_key(one, "db/ident") { Some(first) } else { is_key(other, "db/ident").then_some(second) })
+                .and_then(Edn::as_keyword)
+        else {
+            return Ok(());
+        };
+        let spelled = Keyword::new(text.clone());
+        if spelled == *name || self.schema.attribute_of(&spelled).is_none() {
+            return Ok(());
+        }
+        let message = format!("{text:?} is a tempid, so this would not rename {spelled}");
+        Err(Error::new(Code::InvalidEntityId, message)
+            .at(id.span)
+            .hint(format!("identify the attribute by the keyword {spelled}, or rename the tempid")))
     }
 
     fn entry(&mut self, subject: Subject, key: &Edn, value: &Edn) -> Result<()> {

@@ -23,7 +23,10 @@ use crate::tx::refusal::show_value;
 pub(super) fn check(db: &Db, body: &TxBody, before: &Attribute, after: &Attribute) -> Result<()> {
     let refuse = |code: Code, why: String| Err(invalid(before, code, &why));
     if let Some(what) = fixed_change(body, before, after) {
-        return refuse(Code::UnsupportedAlterSchema, format!("its {what} after installation"));
+        let hint = "an attribute cannot be dropped or redefined: add a new one and copy the values, as \
+                    docs/schema-changes.md shows";
+        return refuse(Code::UnsupportedAlterSchema, format!("its {what} after installation"))
+            .map_err(|error| error.hint(hint));
     }
     if let Err(why) = check_flags(after) {
         return refuse(Code::UnsupportedAlterSchema, why.to_owned());
@@ -57,7 +60,7 @@ fn check_index(db: &Db, before: &Attribute) -> Result<()> {
     }
     if !before.in_avet() {
         let why = "it has current or historical data and is not indexed; set :db/index first";
-        return Err(invalid(before, Code::UniqueWithoutIndex, why));
+        return Err(invalid(before, Code::UniqueWithoutIndex, why).hint("'annals schema apply' does both"));
     }
     if db.count(&Range::attr(before.id))? <= FEW_DATOMS {
         return Ok(());

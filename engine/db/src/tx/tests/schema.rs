@@ -208,3 +208,54 @@ fn a_schema_made_from_the_log_is_the_schema() {
     assert_eq!(schema.checks, world.db.schema().checks);
     assert_eq!((schema.checks.predicates().len(), schema.checks.always().len()), (1, 1));
 }
+
+fn declare(ident: &str, rest: &str) -> String {
+    format!("[[:db/declare {{:db/ident {ident} :db/cardinality :db.cardinality/one {rest}}}]]")
+}
+
+#[test]
+fn a_declaration_does_not_undo_a_schema_change() {
+    let (text, pair) =
+        (":db/valueType :db.type/string", ":db/valueType :db.type/tuple :db/tupleAttrs [:p/a :p/b]");
+    let startup = [
+        declare(":p/a", &format!("{text} :db/doc \"first\"")),
+        declare(":p/b", text),
+        declare(":p/pair", pair),
+        declare(":p/point", ":db/valueType :db.type/tuple :db/tupleTypes [:db.type/long :db.type/long]"),
+        "[[:db/declare {:db/ident :color/red}]]".to_owned(),
+    ];
+    let mut world = World::new("[]");
+    startup.iter().for_each(|text| assert!(!world.commit(text).is_empty(), "{text}"));
+    world.commit(
+        "[{:db/id :p/a :db/ident :p/c :db/doc \"second\"} {:db/id :p/b :db/unique :db.unique/value}
+          {:db/id :color/red :db/ident :color/crimson}]",
+    );
+    world.commit("[{:p/c \"x\"}]");
+    startup.iter().for_each(|text| assert!(world.commit(text).is_empty(), "{text}"));
+    let indexed = world.commit(&declare(":p/a", &format!("{text} :db/index true")));
+    assert!(indexed.contains(&"+:p/c :db/index true".to_owned()), "{indexed:?}");
+}
+
+#[test]
+fn a_declaration_is_rejected_if_the_attribute_behaves_differently() {
+    let mut world = World::new(&attribute(":p/a", ":db/valueType :db.type/ref :db/isComponent true"));
+    world.commit(&attribute(":p/b", ":db/valueType :db.type/long"));
+    world.commit("[{:p/b 1} {:db/ident :color/red}]");
+    let altered = Code::InvalidAlterAttribute;
+    for (text, code) in [
+        (declare(":p/a", ":db/valueType :db.type/long"), altered),
+        (declare(":p/a", ":db/valueType :db.type/ref :db/isComponent false"), altered),
+        (declare(":p/b", ":db/valueType :db.type/long :db/unique :db.unique/identity"), altered),
+        (declare(":p/b", ":db/valueType :db.type/long").replace("/one", "/many"), altered),
+        (
+            declare(":p/ab", ":db/valueType :db.type/tuple :db/tupleAttrs [:p/a :p/b]"),
+            Code::InvalidInstallAttribute,
+        ),
+        (declare(":color/red", ":db/valueType :db.type/long"), Code::NotInSystemPartition),
+        ("[[:db/declare {:db/ident :p/spec :db.entity/attrs [:p/a]}]]".to_owned(), Code::NotTransactionData),
+        ("[[:db/declare {:p/b 1}]]".to_owned(), Code::NotTransactionData),
+        ("[{:db/id \"p/b\" :db/ident :p/renamed}]".to_owned(), Code::InvalidEntityId),
+    ] {
+        refused(&world, &text, code);
+    }
+}
