@@ -1,5 +1,6 @@
-"""`annals query --format parquet` and `annals export`, read back by DuckDB and Polars."""
+"""Parquet output, read back by DuckDB and Polars, and the import of Parquet and gzip files."""
 
+import gzip
 import json
 import math
 import os
@@ -221,3 +222,56 @@ def test_a_terminal_is_rejected_and_a_closed_pipe_is_not_an_error(server, comman
 @pytest.mark.parametrize("command", [["import", "sample", "-"], ["pull", "sample", "[*]", "1"], ["top"], ["repl"]])
 def test_other_commands_reject_the_format(server, command):
     assert b"invalid value 'parquet'" in server.run(*command, "--format", "parquet").stderr
+
+
+@pytest.mark.parametrize("compression", ["snappy", "zstd", "gzip", "lz4"])
+def test_an_imported_file_keeps_its_types(server, tmp_path, compression):
+    columns = {
+        "id": ("18446744073709551615::UBIGINT", "18446744073709551615N"),
+        "code": ("'007'", '"007"'),
+        "blank": ("''", '""'),
+        "price": ("1.500::DECIMAL(9,3)", "1.500M"),
+        "whole": ("2::DOUBLE", "2.0"),
+        "ratio": ("'-inf'::FLOAT", "##-Inf"),
+        "paid": ("false", "false"),
+        "day": ("DATE '1969-12-31'", '#inst "1969-12-31T00:00:00.000-00:00"'),
+        "seen": ("TIMESTAMP_NS '2026-01-02 03:04:05.678000001'", '#inst "2026-01-02T03:04:05.678-00:00"'),
+        "opens": ("TIME '09:30:00.5'", '"09:30:00.5"'),
+        "key": (f"'{ID}'::UUID", f'#uuid "{ID}"'),
+        "raw": ("'\\x00\\xFF'::BLOB", '#bytes "AP8="'),
+        "sizes": ("[2, 1]", "[1 2]"),
+        "labels": ("MAP {'a': 1}", '"{\\"a\\":1}"'),
+    }
+    values = ", ".join(f'{value} AS "{name}"' for name, (value, _) in columns.items())
+    file = tmp_path / "item.parquet"
+    duckdb.sql(f"COPY (SELECT {values}, {{'zip': '01'}} AS home, NULL::INT AS gap) TO '{file}' (COMPRESSION {compression})")
+    database = server.create_database()
+    done = server.run("import", database, file, "--yes", "--key", "code")
+    assert done.returncode == 0, done.stderr
+    assert b"truncated to milliseconds" in done.stderr and b"stored as JSON" in done.stderr
+    entity = server.annals("pull", database, "[*]", '[:item/code "007"]')
+    assert [name for name, (_, edn) in columns.items() if f":item/{name} {edn}" not in entity] == [], entity
+    assert '/zip "01"' in entity
+
+
+def test_a_corrupt_file_is_rejected_with_its_cause(server, tmp_path):
+    file, database = tmp_path / "item.parquet", server.create_database()
+    duckdb.sql(f"COPY (SELECT range AS n FROM range(1000)) TO '{file}'")
+    whole = file.read_bytes()
+    for content, cause in [
+        (whole[:-20], b"the Parquet file cannot be read"),
+        (whole[:5] + bytes(60) + whole[65:], b"the Parquet file cannot be read"),
+        (gzip.compress(b"n\n1\n")[:-3], b"the gzip file is corrupt"),
+        (gzip.compress(b"-- PostgreSQL database dump\nSET a = 1;\n"), b"annals import DATABASE postgres://"),
+    ]:
+        file.write_bytes(content)
+        done = server.run("import", database, file, "--yes")
+        assert (done.returncode, cause in done.stderr, b"panicked" in done.stderr) == (12, True, False), done.stderr
+
+
+def test_a_gzip_file_is_imported_under_its_inner_name(server, tmp_path):
+    file, database = tmp_path / "towns.tsv.gz", server.create_database()
+    file.write_bytes(gzip.compress(b"name\tsize\nOslo, Norway\t1\n") + gzip.compress(b"Rome\t2\n"))
+    server.annals("import", database, file, "--yes")
+    names = server.annals("query", database, "[:find [?n ...] :where [_ :towns/name ?n]]", "--format", "json")
+    assert sorted(json.loads(names)) == ["Oslo, Norway", "Rome"]

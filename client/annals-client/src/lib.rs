@@ -20,6 +20,7 @@ pub mod activity;
 pub mod answer;
 pub mod client;
 pub mod database;
+mod declare;
 pub mod entities;
 pub mod explain;
 pub mod follow;

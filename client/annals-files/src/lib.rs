@@ -33,6 +33,7 @@ pub mod spelling;
 pub mod text;
 mod workbook;
 
+pub use names::slug;
 pub use plan::{Choices, Plan};
 pub use reading::{Format, Quotes, Reading};
 pub use record::{Datum, Record};

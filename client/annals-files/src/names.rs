@@ -57,6 +57,7 @@ impl Header<'_> {
 }
 
 /// Converts words to an attribute name: `First Name`, `first_name` and `firstName` become `first-name`.
+#[must_use]
 pub fn slug(words: &str) -> String {
     let mut slug = String::new();
     let mut after_small = false;

@@ -3,7 +3,7 @@
 //! A value alone does not show whether `1.234` is more than a thousand, or whether `01/02/2026` is in January. The
 //! caller specifies the spelling; [`crate::evidence`] determines which spellings fit a whole column.
 
-pub(crate) mod array;
+pub mod array;
 mod date;
 mod number;
 

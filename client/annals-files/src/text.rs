@@ -6,18 +6,19 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
 const CONVERT_UTF_32: &str = "convert it with 'iconv -f UTF-32 -t UTF-8'";
 /// What to do with a SQL dump.
-pub(crate) const FROM_SQL_DUMP: &str = "load it into its database, and save each table as CSV, for example with \
-                                        psql -c '\\copy users to users.csv csv header'";
+pub(crate) const FROM_SQL_DUMP: &str = "load it with psql, pg_restore or sqlite3, then import that database: annals \
+                                        import DATABASE postgres://USER@HOST/NAME, or annals import DATABASE FILE.sqlite; \
+                                        pgloader copies a MySQL database to PostgreSQL";
 
 /// The signatures of unsupported files, with what they are and what to do.
 const UNSUPPORTED: [(&[u8], &str, &str); 8] = [
     (b"PK\x03\x04", "a ZIP archive", "unpack it"),
     (b"\x1f\x8b", "compressed with gzip", "unpack it with 'gunzip'"),
-    (b"PAR1", "a Parquet file", "convert it to CSV or NDJSON"),
+    (b"PAR1\x15", "a Parquet file", "convert it to CSV or NDJSON"),
     (
         b"SQLite format 3\0",
-        "a SQLite database",
-        "save each table as CSV: sqlite3 -header -csv FILE 'SELECT * FROM users' > users.csv",
+        "a SQLite database in a pipe or an archive",
+        "save it as a plain file, and import that",
     ),
     (b"PGDMP", "a PostgreSQL dump", FROM_SQL_DUMP),
     (b"%PDF-", "a PDF document", "import the file that it was printed from"),

@@ -14,6 +14,7 @@ mod files;
 mod formats;
 pub mod help;
 mod repl;
+mod schema;
 #[cfg(feature = "dev")]
 mod servers;
 
@@ -40,6 +41,7 @@ pub use db::{DbCommand, Flexibility, UsageArguments, UsageOrder};
 pub use files::{ExportArguments, FileFormat, ImportArguments};
 pub use formats::{ExportFormat, QueryFormat};
 pub use repl::ReplArguments;
+pub use schema::{Language, SchemaArguments, SchemaCommand};
 #[cfg(feature = "dev")]
 pub use servers::{
     ConfigArguments, ConfigCommand, ConfigKind, DEV_LISTEN, DatahikeArguments, DevArguments,
@@ -185,7 +187,12 @@ pub enum Command {
         #[command(subcommand)]
         command: TxCommand,
     },
-    /// Import CSV, spreadsheet, JSON or EDN files
+    /// Keep a schema in a file: dump, compare and apply it, and generate types
+    Schema {
+        #[command(subcommand)]
+        command: SchemaCommand,
+    },
+    /// Import a SQLite or PostgreSQL database, or CSV, spreadsheet, Parquet, JSON or EDN files
     ///
     /// To resume an interrupted import, run the same command again.
     Import(ImportArguments),

@@ -33,6 +33,7 @@ mod query;
 #[cfg(feature = "dev")]
 mod reindex;
 mod repl;
+mod schema;
 #[cfg(feature = "dev")]
 mod serve;
 #[cfg(feature = "dev")]
@@ -148,6 +149,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Db { command } => db::run(&connect(profile)?, &target, command).await,
         Command::Transact(command) => transact::run(&connect(profile)?, &command).await,
         Command::Tx { command } => tx::run(&connect(profile)?, command).await,
+        Command::Schema { command } => schema::run(|| connect(profile), command).await,
         Command::Import(command) => import::run(&connect(profile)?, &target, &command).await,
         Command::Export(command) => export::run(&connect(profile)?, &command).await,
         Command::Repl(command) => repl::run(&connect(profile)?, &command).await,
@@ -178,8 +180,10 @@ fn target_options(arguments: &Arguments) -> Vec<(&'static str, String)> {
 
 /// Whether the command may commit transactions to a standalone store.
 fn writes_to_store(arguments: &Arguments) -> bool {
-    matches!(arguments.command, Command::Transact(_) | Command::Import(_) | Command::Repl(_))
-        && is_standalone(&target_options(arguments))
+    matches!(
+        arguments.command,
+        Command::Transact(_) | Command::Import(_) | Command::Repl(_) | Command::Schema { .. }
+    ) && is_standalone(&target_options(arguments))
 }
 
 /// Whether the result of [`target_options`] selects only stores.

@@ -14,12 +14,15 @@
 //!
 //! Records are parsed on a separate thread ([`prepare`]) and sent in one transaction stream ([`send`]). A file whose
 //! records refer to each other by local names is sent in [`stages`]. Rejected records are counted ([`rejections`]) and
-//! written to a file for correction ([`rejects_file`]).
+//! written to a file for correction ([`rejects_file`]). Gzip and Parquet files are converted first ([`unpack`]).
+//!
+//! A [`sql`] database, which [`location`] tells from files, is imported in a different way.
 
 pub mod aliases;
 pub mod columns;
 pub mod describe;
 pub mod file;
+pub mod location;
 pub mod namespace;
 pub mod plan;
 pub mod prepare;
@@ -27,5 +30,8 @@ pub mod rejections;
 pub mod rejects_file;
 pub mod runs;
 pub mod send;
+#[cfg_attr(not(feature = "sql"), path = "import/without_sql.rs")]
+pub mod sql;
 pub mod stages;
 pub mod survey;
+pub mod unpack;

@@ -11,6 +11,7 @@ mod inputs;
 mod interrupt;
 mod output;
 mod point;
+mod schema;
 
 use std::process::ExitCode;
 
@@ -64,7 +65,7 @@ fn parse_arguments() -> Arguments {
     parse_or_exit()
 }
 
-/// As `Arguments::parse`, but a usage error does not quote an argument that may be a key.
+/// As `Arguments::parse`, but a usage error does not quote an argument that may be a key or a password.
 fn parse_or_exit() -> Arguments {
     Arguments::try_parse().unwrap_or_else(|error| {
         // Only help needs the groups of commands, so other runs do not spend time on them.
@@ -74,10 +75,16 @@ fn parse_or_exit() -> Arguments {
             }
             _ => error,
         };
-        if !error.use_stderr() || !may_have_key(&error.to_string()) {
-            error.exit();
-        }
-        let message = format!("{}; the argument resembles a key, and is not shown\n", error.kind());
+        let text = error.to_string();
+        let secret = match () {
+            () if !error.use_stderr() => error.exit(),
+            () if may_have_key(&text) => "resembles a key",
+            () if text.contains("password=") || text.contains("://") && text.contains('@') => {
+                "may have a password"
+            }
+            () => error.exit(),
+        };
+        let message = format!("{}; the argument {secret}, and is not shown\n", error.kind());
         clap::Error::raw(error.kind(), message).exit()
     })
 }

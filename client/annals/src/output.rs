@@ -23,6 +23,7 @@ use std::io::{BufWriter, IsTerminal, Write};
 
 use annals_client::Row;
 use annals_client::answer::Shape;
+use annals_edn::{Code, Error};
 use annals_wire::v1;
 
 use crate::args::Format;
@@ -56,6 +57,24 @@ pub fn note(text: impl Display) {
     progress::around(|| {
         let _ = writeln!(Escaping::always(std::io::stderr().lock()), "{text}");
     });
+}
+
+/// Asks whether to do `what`.
+///
+/// # Errors
+/// `CANCELLED` unless the user agrees; `INVALID_ARGUMENT` with `hint` without a terminal.
+pub fn confirm(what: &str, hint: &str) -> Result<(), Error> {
+    if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
+        let message = format!("this would {what}, which needs confirmation");
+        return Err(Error::new(Code::InvalidArgument, message).hint(hint));
+    }
+    note(format_args!("{what}? [y/N]"));
+    let mut answer = String::new();
+    let _ = std::io::stdin().read_line(&mut answer);
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Error::new(Code::Cancelled, "cancelled; nothing was changed")),
+    }
 }
 
 /// Prints the rows of one result to standard output.

@@ -1,16 +1,17 @@
 //! Parses one-dimensional arrays as PostgreSQL writes them: `{a,"b c",NULL}`.
 
 /// The elements of an array, with `None` for `NULL`. Returns `None` if `text` is not such an array.
+#[must_use]
 pub fn elements(text: &str) -> Option<Vec<Option<String>>> {
-    let mut rest = text.strip_prefix('{')?.strip_suffix('}')?.trim();
+    let mut rest = text.strip_prefix('{')?.strip_suffix('}')?.trim_ascii();
     let mut elements = Vec::new();
     while !rest.is_empty() {
         if !elements.is_empty() {
-            rest = rest.strip_prefix(',')?.trim_start();
+            rest = rest.strip_prefix(',')?.trim_ascii_start();
         }
         let (element, after) = rest.strip_prefix('"').map_or_else(|| bare(rest), quoted)?;
         elements.push(element);
-        rest = after.trim_start();
+        rest = after.trim_ascii_start();
     }
     Some(elements)
 }
@@ -18,7 +19,7 @@ pub fn elements(text: &str) -> Option<Vec<Option<String>>> {
 /// The element at the beginning of `text`, and the text after it.
 fn bare(text: &str) -> Option<(Option<String>, &str)> {
     let (element, after) = text.split_at(text.find(',').unwrap_or(text.len()));
-    let element = element.trim_end();
+    let element = element.trim_ascii_end();
     let is_valid = !element.is_empty() && !element.contains(['{', '}', '"', '\\']);
     is_valid.then(|| ((!element.eq_ignore_ascii_case("null")).then(|| element.to_owned()), after))
 }

@@ -50,7 +50,8 @@ pub enum QuoteStyle {
 pub struct ImportArguments {
     /// The database
     pub database: String,
-    /// CSV, TSV, workbook, JSON, NDJSON or EDN files, imported in the order given; '-' is standard input
+    /// A SQLite file or a postgres:// URL; or CSV, TSV, workbook, Parquet, JSON, NDJSON or EDN files, which may be
+    /// compressed with gzip and are imported in the order given; '-' is standard input
     #[arg(required = true)]
     pub files: Vec<PathBuf>,
     /// Records per transaction; an interrupted import must be resumed with the same number
@@ -65,6 +66,12 @@ pub struct ImportArguments {
     /// Declare new attributes without asking
     #[arg(long, short)]
     pub yes: bool,
+    /// Import only this table of a SQL database; may be repeated
+    #[arg(long = "table", value_name = "TABLE")]
+    pub tables: Vec<String>,
+    /// Omit this table, or this TABLE.COLUMN, of a SQL database; may be repeated
+    #[arg(long = "exclude", value_name = "NAME")]
+    pub excluded: Vec<String>,
     /// The column or columns that identify an entity: a row with an existing value updates that entity
     #[arg(long, value_name = "COLUMN,…")]
     pub key: Option<String>,
@@ -77,7 +84,7 @@ pub struct ImportArguments {
     /// The namespace of the table's attributes [default: that of matching attributes, or the file name]
     #[arg(long, value_name = "NAME")]
     pub namespace: Option<String>,
-    /// The type of a column, such as price=bigdec [default: inferred from all its values]
+    /// The type of a column, such as price=bigdec, or item.price=bigdec in a SQL database [default: inferred from all its values]
     #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = column_type)]
     pub types: Vec<(String, Type)>,
     /// The decimal mark [default: detected]
@@ -168,6 +175,16 @@ impl ImportArguments {
     /// The options that determine the column mapping, except for the key, as text. Transaction ids are derived from
     /// it, so later versions must return the same text.
     pub fn taking(&self) -> String {
+        self.mapping_options().map(|(option, value)| format!("--{option} {value:?}\n")).collect()
+    }
+
+    /// A specified option that does not apply to a SQL database.
+    pub fn option_of_files(&self) -> Option<&'static str> {
+        let others = [self.key.as_ref().map(|_| "key"), self.again.then_some("again")].into_iter().flatten();
+        self.mapping_options().map(|(option, _)| option).chain(others).find(|option| *option != "type")
+    }
+
+    fn mapping_options(&self) -> impl Iterator<Item = (&'static str, String)> {
         let once = [
             ("namespace", self.namespace.clone()),
             ("decimal", self.decimal.and_then(typed)),
@@ -187,8 +204,7 @@ impl ImportArguments {
         let columns = self.columns.iter().map(|name| ("columns", name.clone()));
         let links = self.links.iter().map(|link| ("ref", link.to_string()));
         let arrays = self.arrays.iter().map(|name| ("array", name.clone()));
-        let all = once.chain(types).chain(nulls).chain(columns).chain(links).chain(arrays);
-        all.map(|(option, value)| format!("--{option} {value:?}\n")).collect()
+        once.chain(types).chain(nulls).chain(columns).chain(links).chain(arrays)
     }
 }
 

@@ -6,7 +6,7 @@ use super::Arguments;
 
 /// The heading and the commands of each group, with the everyday ones first.
 pub(super) const GROUPS: [(&str, &str); 7] = [
-    ("Everyday commands", "dev repl query transact db import export"),
+    ("Everyday commands", "dev repl query transact db schema import export"),
     ("Reading data", "pull entity explain log tx datoms index-range index-pull"),
     ("Servers", "transactor peer-server server config cert doctor"),
     ("Administration", "status top cancel access cluster log-level"),

@@ -1,7 +1,6 @@
 //! `annals import`: reads each file, shows and confirms its plan, sends it, and reports what was not imported.
 
 use std::collections::{HashMap, HashSet};
-use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -26,10 +25,10 @@ use crate::import::rejects_file::command;
 use crate::import::send::{Sender, Tally};
 use crate::import::stages::{Names, Stage};
 use crate::import::survey::Survey;
-use crate::import::{aliases, namespace, runs};
+use crate::import::{aliases, location, namespace, runs, sql};
 use crate::interrupt::on_interrupt;
 use crate::output::progress::Progress;
-use crate::output::{line, note};
+use crate::output::{confirm, line, note};
 
 /// The number of entities that a dry run shows.
 const SHOWN: usize = 3;
@@ -54,6 +53,11 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
             note(format_args!("interrupted; records that were already sent will be committed; {RESUME_HINT}"))
         });
     }
+    if let Some(source) = location::database(arguments)? {
+        let datoms = sql::run(client, arguments, source).await.map_err(resumable)?;
+        index(client, target, &arguments.database, datoms).await;
+        return Ok(ExitCode::SUCCESS);
+    }
     for (at, path) in arguments.files.iter().enumerate() {
         let (mut file, later) = (ImportFile::open(path, arguments)?, &arguments.files[at + 1..]);
         notes(&file).for_each(note);
@@ -64,16 +68,21 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
             false => import(client, target, arguments, file, &mut total.tally).await.map_err(resumable)?,
         };
     }
-    if is_standalone(target)
-        && total.tally.datoms >= INDEXED_DATOMS
-        && let Err(error) = client.checkpoint(&arguments.database, INDEX_WAIT).await
-    {
-        note(format_args!("the records are committed, but not indexed yet: {}", error.message()));
-    }
+    index(client, target, &arguments.database, total.tally.datoms).await;
     if !arguments.dry_run {
         line(summary(&total, started.elapsed()))?;
     }
     Ok(ExitCode::from(if total.bad == 0 { 0 } else { Kind::Incorrect.exit_code() }))
+}
+
+/// Indexes a database of a standalone store that has received many datoms.
+async fn index(client: &Client, target: &[(&str, String)], database: &str, datoms: u64) {
+    if is_standalone(target)
+        && datoms >= INDEXED_DATOMS
+        && let Err(error) = client.checkpoint(database, INDEX_WAIT).await
+    {
+        note(format_args!("the records are committed, but not indexed yet: {}", error.message()));
+    }
 }
 
 /// Plans the import of a file, checks it against the database, and shows it. Except in a dry run, it then asks for
@@ -122,7 +131,8 @@ async fn examine(
         return Ok(());
     }
     if let Some(what) = file.plan().and_then(question).filter(|_| !arguments.yes) {
-        confirm(file, &what)?;
+        let hint = "specify --yes to confirm, --namespace for another namespace, or --dry-run to preview";
+        confirm(&what, hint).map_err(|error| prefixed(file.path.display(), &error))?;
     }
     // An EDN file declares its attributes itself, but too late for their aliases.
     let early = if aliases.is_empty() { Vec::new() } else { survey.undeclared };
@@ -155,25 +165,6 @@ async fn has_policy(client: &Client, database: &str) -> bool {
     let grants: Vec<_> =
         grants.iter().filter(|grant| covers(grant, database) && !grant.name.is_empty()).collect();
     !grants.is_empty() && grants.iter().all(|grant| grant.policy.is_some())
-}
-
-/// Asks for confirmation. Fails without a terminal.
-fn confirm(file: &ImportFile, what: &str) -> Result<(), Error> {
-    let path = file.path.display();
-    if !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
-        return Err(Error::new(
-            Code::InvalidArgument,
-            format!("{path}: this would {what}, which needs confirmation"),
-        )
-        .hint("specify --yes to confirm, --namespace for another namespace, or --dry-run to preview"));
-    }
-    note(format_args!("{what}? [y/N]"));
-    let mut answer = String::new();
-    let _ = std::io::stdin().read_line(&mut answer);
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Error::new(Code::Cancelled, format!("{path}: cancelled; nothing was declared or imported"))),
-    }
 }
 
 /// Parses the whole file without sending anything, and returns the number of invalid records.

@@ -69,7 +69,8 @@ pub fn notes(file: &ImportFile) -> impl Iterator<Item = String> {
             source.line(first)
         )
     });
-    let notes = encoding.into_iter().chain(source.notes().iter().cloned()).chain(guards);
+    let notes =
+        encoding.into_iter().chain(file.unpacked.1.iter().chain(source.notes()).cloned()).chain(guards);
     notes.map(|text| format!("{}: {text}", file.path.display()))
 }
 

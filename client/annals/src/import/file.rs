@@ -16,6 +16,7 @@ use super::plan::{self, Line};
 use super::rejects_file::original;
 use super::stages::{Stage, name_of};
 use super::survey::Effect;
+use super::unpack::unpack;
 use crate::args::ImportArguments;
 use crate::failure::prefixed;
 
@@ -26,6 +27,8 @@ pub const MAX_FILE_BYTES: u64 = 4 << 30;
 pub struct ImportFile {
     /// The path as given on the command line.
     pub path: PathBuf,
+    /// The path of a file with its unpacked content, and what unpacking has not preserved.
+    pub unpacked: (PathBuf, Vec<String>),
     /// Its records.
     pub source: Source,
     /// The column mapping. EDN needs none.
@@ -51,10 +54,13 @@ impl ImportFile {
     pub fn read(path: &Path, reading: &Reading) -> Result<ImportFile, Error> {
         let bytes = bytes_of(path)?;
         let content = *blake3::hash(&bytes).as_bytes();
-        let source = Source::read(path, bytes, reading).map_err(|error| prefixed(path.display(), &error))?;
-        source.check_has_records().map_err(|error| prefixed(path.display(), &error))?;
+        let in_file = |error| prefixed(path.display(), &error);
+        let unpacked = unpack(path, bytes).map_err(in_file)?;
+        let source = Source::read(&unpacked.path, unpacked.bytes, reading).map_err(in_file)?;
+        source.check_has_records().map_err(in_file)?;
         Ok(ImportFile {
             path: path.to_path_buf(),
+            unpacked: (unpacked.path, unpacked.notes),
             source,
             plan: None,
             run: 0,
@@ -97,7 +103,7 @@ impl ImportFile {
 
     /// The file stem. For a rejects file, it is that of the original file.
     pub fn name(&self) -> String {
-        let name = self.path.file_stem().filter(|_| self.path != Path::new("-"));
+        let name = self.unpacked.0.file_stem().filter(|_| self.path != Path::new("-"));
         name.map(|name| original(&name.to_string_lossy()).to_owned()).unwrap_or_default()
     }
 
@@ -279,7 +285,8 @@ fn id_of(hasher: &blake3::Hasher) -> TxId {
     TxId::of_digest(id)
 }
 
-fn bytes_of(path: &Path) -> Result<Vec<u8>, Error> {
+/// The content of a file; `-` is standard input.
+pub fn bytes_of(path: &Path) -> Result<Vec<u8>, Error> {
     let unreadable = |error: std::io::Error| {
         Error::new(Code::FileNotFound, format!("{} cannot be read: {error}", path.display()))
     };

@@ -63,7 +63,7 @@ fn digest_of(path: &Path) -> std::io::Result<blake3::Hash> {
 fn path_for(file: &ImportFile, number: usize) -> PathBuf {
     let name = Some(file.name()).filter(|name| !name.is_empty()).unwrap_or_else(|| "import".into());
     let is_table = file.path != Path::new("-") && file.source.sheet().is_none();
-    let ending = file.path.extension().filter(|_| is_table).map(|ending| ending.to_string_lossy());
+    let ending = file.unpacked.0.extension().filter(|_| is_table).map(|ending| ending.to_string_lossy());
     let ending = ending.as_deref().unwrap_or(match file.source.format {
         Format::Csv => "csv",
         Format::Json | Format::Ndjson => "ndjson",

@@ -35,8 +35,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("annals-peer-server", &["annals-peer", "annals-results", "annals-formats"]),
     ("annals-client", &["annals-edn", "annals-wire", "annals-transport"]),
     ("annals-files", &["annals-formats"]),
+    ("annals-sql", &["annals-files"]),
     ("annalsdb", &["annals-client", "annals-peer-server"]),
-    ("annals", &["annalsdb", "annals-files", "annals-transactor"]),
+    ("annals", &["annalsdb", "annals-sql", "annals-transactor"]),
 ];
 
 /// Packages of tests: anything goes, nothing depends on them.

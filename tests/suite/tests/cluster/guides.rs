@@ -7,8 +7,9 @@
 //! and a server.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use annals_suite::harness::{Folder, annals};
+use annals_suite::harness::{Folder, annals, skip_test};
 
 #[test]
 fn the_guides_show_what_is_printed() {
@@ -21,12 +22,18 @@ fn the_guides_show_what_is_printed() {
         "import-export.md",
         "transactions.md",
         "functions.md",
+        "schema-changes.md",
+        "from-sql.md",
     ];
     for guide in guides {
         let file = docs().join(guide);
         // Not every guide has examples, or is there.
         let Ok(text) = std::fs::read_to_string(&file) else { continue };
         if !text.contains("```console") {
+            continue;
+        }
+        if text.contains("$ sqlite3") && Command::new("sqlite3").arg("--version").output().is_err() {
+            skip_test("install sqlite3");
             continue;
         }
         let (printed, differences) = typed(&text, guide);
@@ -46,6 +53,8 @@ fn docs() -> PathBuf {
 /// The guide with what its commands print now, and how that differs from what it shows.
 fn typed(guide: &str, name: &str) -> (String, String) {
     let folder = Folder::serving(&["--memory", "--sample"]);
+    std::os::unix::fs::symlink(docs().join("../examples"), folder.file("examples"))
+        .expect("the directory is new");
     let (mut text, mut differences) = (String::new(), String::new());
     let mut lines = guide.lines().peekable();
     let mut inside = false;

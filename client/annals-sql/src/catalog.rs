@@ -1,0 +1,111 @@
+//! The tables of a source, and the interface to it.
+
+use annals_edn::Error;
+
+use crate::value::{Cell, Form};
+
+/// Receives the rows of a query. An error ends the query.
+pub(crate) type Rows<'a> = &'a mut dyn FnMut(&[Cell<'_>]) -> Result<(), Error>;
+
+/// One snapshot of a SQL database.
+pub(crate) trait Source: Send {
+    /// Reads the catalog.
+    fn catalog(&mut self) -> Result<Catalog, Error>;
+
+    /// Runs a query, and streams its rows.
+    fn scan(&mut self, query: &str, rows: Rows<'_>) -> Result<(), Error>;
+
+    /// Runs a query with a small result. NULL is the empty string.
+    fn strings(&mut self, query: &str) -> Result<Vec<Vec<String>>, Error> {
+        let mut all = Vec::new();
+        self.scan(query, &mut |cells| {
+            all.push(cells.iter().map(|cell| cell.text(false)).collect());
+            Ok(())
+        })?;
+        Ok(all)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Catalog {
+    pub tables: Vec<Table>,
+    /// The views and other relations that are not imported.
+    pub skipped: Vec<String>,
+    /// What precedes a foreign key column, so that it is compared as the constraint does.
+    pub key_prefix: &'static str,
+}
+
+#[derive(Default)]
+pub(crate) struct Table {
+    /// The schema, unless it is the default one.
+    pub schema: Option<String>,
+    pub name: String,
+    /// The table in a `FROM` clause.
+    pub from: String,
+    /// The terms of a total order of its rows, each of which starts with a column.
+    pub order: Vec<String>,
+    pub columns: Vec<Column>,
+    pub indexes: Vec<Index>,
+    pub foreign_keys: Vec<ForeignKey>,
+    pub comment: String,
+    /// Its constraints, indexes and triggers that have no equivalent.
+    pub omitted: Vec<String>,
+}
+
+impl Table {
+    /// The name that the user sees and specifies.
+    pub fn label(&self) -> String {
+        self.schema.as_ref().map_or_else(|| self.name.clone(), |schema| format!("{schema}.{}", self.name))
+    }
+
+    /// The positions of columns, or `None` if one of them is missing.
+    pub fn positions(&self, names: &[String]) -> Option<Vec<usize>> {
+        names.iter().map(|name| self.columns.iter().position(|column| column.name == *name)).collect()
+    }
+
+    pub fn primary_key(&self) -> Option<&[String]> {
+        self.indexes.iter().find(|index| index.kind == IndexKind::Primary).map(|index| &index.columns[..])
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Column {
+    pub name: String,
+    /// Its SQL type.
+    pub declared: String,
+    /// What follows the column in a query.
+    pub cast: &'static str,
+    /// The first of these that fits all values is used.
+    pub forms: Vec<Form>,
+    pub is_required: bool,
+    pub has_default: bool,
+    pub comment: String,
+    /// What its attribute does not preserve, whatever the values.
+    pub caveat: Option<&'static str>,
+}
+
+/// From the strongest to the weakest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum IndexKind {
+    Primary,
+    Unique,
+    Plain,
+}
+
+pub(crate) struct Index {
+    pub kind: IndexKind,
+    pub columns: Vec<String>,
+}
+
+pub(crate) struct ForeignKey {
+    pub columns: Vec<String>,
+    /// The label of a table.
+    pub target: String,
+    /// A key of the target, or nothing if the constraint does not name one.
+    pub target_columns: Vec<String>,
+}
+
+/// An identifier in a query.
+pub(crate) fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}

@@ -1,0 +1,30 @@
+//! Reads a SQLite or PostgreSQL database as a schema and transaction data.
+//!
+//! An [`Import`] holds one snapshot of its source, and reads it twice. The first pass finds the type of each column, what
+//! cannot be carried over exactly, and a digest of all rows. The second converts the rows. Both need constant memory. The
+//! crate contacts no Annals server; `annals import` does. All calls block.
+//!
+//! Each row is the entity whose id is its position in the source, so rows never merge. The source resolves each foreign key
+//! to the position of its target with a join, under its own collations. References can therefore be written in any order,
+//! also in cycles. docs/design/sql-import.md has the alternatives.
+//!
+//! | Modules | Role |
+//! |---|---|
+//! | [`value`], [`catalog`] | Cells and their conversion; the tables of a source, and the interface to it |
+//! | [`sqlite`], [`postgres`] | The sources |
+//! | [`selection`], [`survey`] | The tables to import, with their queries; the first pass |
+//! | [`mapping`] | Attributes, keys and references, and the plan that the user sees |
+//! | [`import`] | The second pass, and checksums |
+
+mod catalog;
+mod import;
+mod mapping;
+mod postgres;
+mod selection;
+mod sqlite;
+mod survey;
+mod value;
+
+pub use import::{Batch, Checksum, Import, Location};
+pub use mapping::{Attribute, Plan, TablePlan};
+pub use selection::Options;

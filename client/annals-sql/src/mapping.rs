@@ -1,0 +1,224 @@
+//! Maps tables to attributes: columns, references, keys, indexes and join tables.
+
+mod table;
+mod warnings;
+
+use std::collections::HashSet;
+
+use annals_edn::{Edn, Keyword};
+use annals_files::{Type, Unique, slug};
+
+use crate::catalog::{IndexKind, Table};
+use crate::selection::Selected;
+use crate::survey::Survey;
+use crate::value::Form;
+use table::Mapper;
+
+/// What an import does.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The selected tables.
+    pub tables: Vec<TablePlan>,
+    /// What is not carried over exactly, one sentence each.
+    pub warnings: Vec<String>,
+}
+
+/// What one table becomes.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct TablePlan {
+    /// Its name, with its schema unless that is the default one.
+    pub name: String,
+    /// The number of its rows.
+    pub rows: u64,
+    /// The attributes. Composites follow their members.
+    pub attributes: Vec<Attribute>,
+    /// The entity spec with its comment and its NOT NULL columns.
+    pub spec: Option<Edn>,
+    /// For a join table, the link to the entity that gets the reference. Its rows are not entities.
+    pub(crate) owner: Option<usize>,
+}
+
+/// An attribute, and where its values come from.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Attribute {
+    /// Its name.
+    pub ident: Keyword,
+    /// The columns that it represents.
+    pub columns: String,
+    pub(crate) origin: Origin,
+    value_type: Type,
+    is_many: bool,
+    unique: Option<Unique>,
+    is_indexed: bool,
+    doc: String,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Origin {
+    Column(usize, Form),
+    /// The text of a column whose value cannot be part of a key; a SQL literal if true.
+    Exact(usize, bool),
+    /// A link, and the label of its target.
+    Link(usize, String),
+    Composite(Vec<Keyword>),
+}
+
+impl Attribute {
+    fn new(ident: Keyword, columns: String, origin: Origin) -> Attribute {
+        let (value_type, is_many) = match &origin {
+            Origin::Column(_, form) => (form.scalar.value_type(), form.is_array),
+            Origin::Exact(..) => (Type::String, false),
+            Origin::Link(..) => (Type::Ref, false),
+            Origin::Composite(_) => (Type::Tuple(Vec::new()), false),
+        };
+        Attribute {
+            ident,
+            columns,
+            origin,
+            value_type,
+            is_many,
+            unique: None,
+            is_indexed: false,
+            doc: String::new(),
+        }
+    }
+
+    /// Whether the database derives its values from other attributes.
+    #[must_use]
+    pub fn is_composite(&self) -> bool {
+        matches!(self.origin, Origin::Composite(_))
+    }
+
+    /// Its type and properties in words, such as `long, identity`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let value_type = match &self.origin {
+            Origin::Link(_, target) => format!("ref to {target}"),
+            Origin::Composite(_) => "composite".to_owned(),
+            _ => self.value_type.to_string(),
+        };
+        let flags = [
+            (self.is_many, ", many"),
+            (self.unique == Some(Unique::Identity), ", identity"),
+            (self.unique == Some(Unique::Value), ", unique"),
+            (self.is_indexed, ", indexed"),
+        ];
+        flags.into_iter().filter(|(is_set, _)| *is_set).fold(value_type, |text, (_, flag)| text + flag)
+    }
+
+    /// Its definition, as an entity map.
+    #[must_use]
+    pub fn definition(&self) -> Edn {
+        let name = |name: &str| Edn::keyword(name);
+        let mut entries = vec![("db/ident", name(self.ident.as_str()))];
+        if let Origin::Composite(members) = &self.origin {
+            entries.push(("db/valueType", name("db.type/tuple")));
+            entries
+                .push(("db/tupleAttrs", Edn::vector(members.iter().map(|it| name(it.as_str())).collect())));
+        } else {
+            entries.push(("db/valueType", name(&format!("db.type/{}", self.value_type))));
+        }
+        entries.push((
+            "db/cardinality",
+            name(if self.is_many { "db.cardinality/many" } else { "db.cardinality/one" }),
+        ));
+        entries.extend(self.unique.map(|unique| match unique {
+            Unique::Identity => ("db/unique", name("db.unique/identity")),
+            Unique::Value => ("db/unique", name("db.unique/value")),
+        }));
+        entries.extend(self.is_indexed.then(|| ("db/index", Edn::bool(true))));
+        entries.extend((!self.doc.is_empty()).then(|| ("db/doc", Edn::string(self.doc.as_str()))));
+        Edn::map(entries.into_iter().map(|(key, value)| (name(key), value)).collect())
+    }
+}
+
+/// The namespaces and idents that are in use.
+#[derive(Default)]
+struct Names(HashSet<String>);
+
+impl Names {
+    /// Takes the first of `candidates` that is free, or else the last one with a number.
+    fn take(&mut self, candidates: Vec<String>) -> String {
+        let last = candidates.last().cloned().unwrap_or_default();
+        let mut names = candidates.into_iter().chain((2..).map(|number| format!("{last}-{number}")));
+        names.find(|name| self.0.insert(name.clone())).unwrap_or_default()
+    }
+
+    fn ident(&mut self, namespace: &str, candidates: &[&str]) -> Keyword {
+        Keyword::new(self.take(candidates.iter().map(|name| format!("{namespace}/{name}")).collect()))
+    }
+
+    fn namespace(&mut self, table: &Table) -> String {
+        let parts: Vec<String> =
+            table.schema.iter().chain([&table.name]).map(|part| word(part, "table")).collect();
+        let prefix = if matches!(parts[0].as_str(), "db" | "annals") { "sql-" } else { "" };
+        self.take(vec![format!("{prefix}{}", parts.join("."))])
+    }
+}
+
+/// A SQL name as a part of an ident.
+fn word(name: &str, otherwise: &str) -> String {
+    Some(slug(name)).filter(|slug| annals_edn::is_name(slug)).unwrap_or_else(|| otherwise.to_owned())
+}
+
+/// The name of the reference that a foreign key of one column becomes: `artist` for `artist_id`.
+fn reference_name(column: &str, target: &Table) -> String {
+    let name = word(column, "id");
+    match name.strip_suffix("-id") {
+        Some(stem) => stem.to_owned(),
+        None if name == "id" => word(&target.name, "table"),
+        None => name,
+    }
+}
+
+/// `skipped` are the relations that are not tables.
+pub(crate) fn plan(selection: &[Selected], surveys: &[Survey], skipped: &[String]) -> Plan {
+    let (mut plan, mut names) = (Plan::default(), Names::default());
+    let namespaces: Vec<String> = selection.iter().map(|selected| names.namespace(&selected.table)).collect();
+    let referenced: HashSet<usize> =
+        selection.iter().flat_map(|it| &it.links).map(|link| link.target).collect();
+    let mut joins = Vec::new();
+    for (at, (selected, survey)) in selection.iter().zip(surveys).enumerate() {
+        let (name, rows) = (selected.table.label(), survey.rows);
+        let mut table = TablePlan { name, rows, attributes: Vec::new(), spec: None, owner: None };
+        if !referenced.contains(&at) && is_join_table(selected, survey) {
+            joins.push(at);
+        } else {
+            let (names, warnings) = (&mut names, &mut plan.warnings);
+            let namespace = &namespaces[at];
+            Mapper { selection, selected, survey, namespace, names, warnings, plan: &mut table }.map();
+        }
+        warnings::of_table(selected, survey, &table, &mut plan.warnings);
+        plan.tables.push(table);
+    }
+    // They come last, so that columns keep their names.
+    for at in joins {
+        let Selected { table, links, .. } = &selection[at];
+        let (owner, other) = if links[0].columns == [0] { (0, 1) } else { (1, 0) };
+        let target = &selection[links[other].target].table;
+        let (stem, whole) = (reference_name(&table.columns[1].name, target), word(&table.name, "table"));
+        let ident = names.ident(&namespaces[links[owner].target], &[&stem, &whole]);
+        let columns = format!("{}, {}", table.columns[0].name, table.columns[1].name);
+        let attribute = Attribute::new(ident, columns, Origin::Link(other, target.label()));
+        plan.tables[at].attributes.push(Attribute { is_many: true, doc: table.comment.clone(), ..attribute });
+        plan.tables[at].owner = Some(owner);
+    }
+    plan.warnings.extend(warnings::of_database(selection, skipped));
+    plan
+}
+
+/// Whether a table is exactly a set of pairs of rows.
+fn is_join_table(Selected { table, links, .. }: &Selected, survey: &Survey) -> bool {
+    let mut linked: Vec<&[usize]> = links.iter().map(|link| &link.columns[..]).collect();
+    linked.sort_unstable();
+    let mut keys = table.indexes.iter().filter(|index| index.kind != IndexKind::Plain).peekable();
+    table.columns.len() == 2
+        && linked == [[0], [1]]
+        && keys.peek().is_some()
+        && keys.all(|key| key.columns.len() == 2 && table.positions(&key.columns).is_some())
+        && survey.columns.iter().all(|values| values.nulls == 0)
+        && survey.orphans == [0, 0]
+}

@@ -1,0 +1,74 @@
+//! Describes the values and constraints that an import does not carry over exactly.
+
+use super::{Origin, TablePlan};
+use crate::catalog::Column;
+use crate::selection::Selected;
+use crate::survey::{MAX_VALUE_BYTES, Survey, Values};
+use crate::value::Scalar;
+
+pub(super) fn of_table(selected: &Selected, survey: &Survey, plan: &TablePlan, warnings: &mut Vec<String>) {
+    let (table, name) = (&selected.table, &plan.name);
+    for attribute in &plan.attributes {
+        let label = format!("{name}.{}", attribute.columns);
+        match attribute.origin {
+            Origin::Column(at, _) => {
+                let losses = of_column(&label, &table.columns[at], &survey.columns[at]);
+                warnings.extend(losses.into_iter().map(|loss| format!("{label}: {loss}")));
+            }
+            Origin::Link(at, ref target) if survey.orphans[at] > 0 => warnings.push(format!(
+                "{label}: {} rows have an orphan key that is not in {target}; they keep the key, and get no {}",
+                survey.orphans[at], attribute.ident
+            )),
+            _ => {}
+        }
+    }
+    if survey.empty_rows > 0 {
+        warnings.push(format!("{name}: {} rows have only NULLs, and become no entity", survey.empty_rows));
+    }
+    warnings.extend(table.omitted.iter().map(|what| format!("{name}: not carried over: {what}")));
+}
+
+fn of_column(label: &str, column: &Column, values: &Values) -> Vec<String> {
+    let (form, inexact) = (values.form(), values.inexact());
+    let keep = format!("--type {label}=string keeps them");
+    let mut losses = Vec::from_iter(column.caveat.map(str::to_owned));
+    if let Some(misfit) = values.misfit.as_ref().filter(|_| !column.declared.is_empty()) {
+        let value_type = form.scalar.value_type();
+        losses.push(format!(
+            "declared as {}, but imported as {value_type} because of the value {misfit}",
+            column.declared
+        ));
+    }
+    losses.extend(match form.scalar {
+        _ if inexact == 0 => None,
+        Scalar::Instant if form.is_array => {
+            Some(format!("{inexact} arrays lose their order, repeated values or microseconds; {keep}"))
+        }
+        _ if form.is_array => Some(format!("{inexact} arrays lose their order and repeated values; {keep}")),
+        Scalar::Instant => Some(format!("{inexact} times lose their microseconds; {keep}")),
+        _ => Some(format!("{inexact} numbers or blobs become strings")),
+    });
+    if values.oversized > 0 {
+        losses.push(format!(
+            "{} values exceed the default limit of {} MiB and would stop the import; raise the server's [limits], or \
+             specify --exclude {label}",
+            values.oversized,
+            MAX_VALUE_BYTES >> 20
+        ));
+    }
+    losses
+}
+
+pub(super) fn of_database(selection: &[Selected], skipped: &[String]) -> Vec<String> {
+    let any = |test: fn(&Column) -> bool| selection.iter().flat_map(|it| &it.table.columns).any(test);
+    let rules = [
+        (any(|column| column.is_required), "NOT NULL"),
+        (any(|column| column.has_default), "defaults, sequences and generated columns"),
+        (selection.iter().any(|selected| !selected.links.is_empty()), "ON DELETE"),
+    ];
+    let rules: Vec<&str> = rules.into_iter().filter(|(is_used, _)| *is_used).map(|(_, rule)| rule).collect();
+    let rules = (!rules.is_empty()).then(|| format!("not applied to later writes: {}", rules.join("; ")));
+    let skipped = (!skipped.is_empty())
+        .then(|| format!("not imported, because they are not tables: {}", skipped.join(", ")));
+    rules.into_iter().chain(skipped).collect()
+}

@@ -1,0 +1,164 @@
+//! Connects to the server of a `postgres://` URL, with libpq's defaults for TLS. No message quotes the URL.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use annals_edn::{Code, Error};
+use percent_encoding::percent_decode_str;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls_platform_verifier::BuilderVerifierExt;
+use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::{Client, Config};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use super::failed;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The parameters of a URL that the driver does not know.
+#[derive(Default)]
+struct Tls {
+    mode: Option<String>,
+    root: Option<String>,
+}
+
+/// Returns the client, and the name of the database with its host.
+pub(super) async fn open(url: &str) -> Result<(Client, String), Error> {
+    let (mut config, tls) = parse(url)?;
+    config.ssl_mode(match tls.mode.as_deref() {
+        Some("disable") => SslMode::Disable,
+        None | Some("allow" | "prefer") => SslMode::Prefer,
+        Some("require" | "verify-ca" | "verify-full") => SslMode::Require,
+        Some(_) => return Err(invalid("has an unknown sslmode")),
+    });
+    let host = match config.get_hosts().first() {
+        Some(Host::Tcp(name)) => name.clone(),
+        _ => "a local socket".to_owned(),
+    };
+    let name = format!("{} on {host}", config.get_dbname().or(config.get_user()).unwrap_or("PostgreSQL"));
+    let timeout = config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
+    let connected =
+        tokio::time::timeout(timeout, config.connect(MakeRustlsConnect::new(tls.config()?))).await;
+    let late = |_| {
+        Error::new(Code::Unreachable, format!("PostgreSQL did not respond within {} s", timeout.as_secs()))
+    };
+    let (client, connection) = connected.map_err(late)?.map_err(failed)?;
+    tokio::spawn(connection);
+    Ok((client, name))
+}
+
+/// Parses a URL, and completes it from the variables that psql reads.
+fn parse(url: &str) -> Result<(Config, Tls), Error> {
+    // With an unescaped '@', a part of the password would be taken for a name, and appear in messages.
+    let (credentials, rest) = url.split_at(url.find('@').unwrap_or(0));
+    if rest.matches('@').count() > 1 || credentials.contains("password=") {
+        return Err(invalid("has an '@' that is not escaped"));
+    }
+    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (mut tls, mut known) = (Tls::default(), Vec::new());
+    for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+        let decoded = |value| Some(percent_decode_str(value).decode_utf8_lossy().into_owned());
+        match parameter.split_once('=') {
+            Some(("sslmode", value)) => tls.mode = decoded(value),
+            Some(("sslrootcert", value)) => tls.root = decoded(value),
+            _ => known.push(parameter),
+        }
+    }
+    let url = format!("{credentials}{address}?{}", known.join("&"));
+    let mut config: Config =
+        url.parse().map_err(|_| invalid("is not valid, or has an unsupported parameter"))?;
+    let variable = |name: &str, is_unset: bool| std::env::var(name).ok().filter(|_| is_unset);
+    if let Some(user) = variable("PGUSER", config.get_user().is_none()) {
+        config.user(user);
+    }
+    if let Some(password) = variable("PGPASSWORD", config.get_password().is_none()) {
+        config.password(password);
+    }
+    if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
+        config.host(variable("PGHOST", true).unwrap_or_else(|| "localhost".to_owned()));
+    }
+    if let Some(port) = variable("PGPORT", config.get_ports().is_empty()).and_then(|port| port.parse().ok()) {
+        config.port(port);
+    }
+    tls.mode = tls.mode.or_else(|| variable("PGSSLMODE", true));
+    tls.root = tls.root.or_else(|| variable("PGSSLROOTCERT", true));
+    config.application_name("annals import");
+    Ok((config, tls))
+}
+
+fn invalid(why: &str) -> Error {
+    Error::new(Code::InvalidArgument, format!("the PostgreSQL URL {why}")).hint(
+        "write postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full, and set PGPASSWORD or percent-encode the password",
+    )
+}
+
+impl Tls {
+    fn config(&self) -> Result<ClientConfig, Error> {
+        let unusable = |error: &dyn std::fmt::Display| {
+            Error::new(Code::Config, format!("the root certificates for PostgreSQL cannot be used: {error}"))
+        };
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let unverified = Arc::new(Unverified(provider.signature_verification_algorithms));
+        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let builder = builder.map_err(|error| unusable(&error))?;
+        let builder = match (self.root.as_deref(), self.mode.as_deref()) {
+            (Some("system"), _) | (None, Some("verify-ca" | "verify-full")) => {
+                builder.with_platform_verifier().map_err(|error| unusable(&error))?
+            }
+            (Some(path), _) => {
+                let mut roots = RootCertStore::empty();
+                for certificate in CertificateDer::pem_file_iter(path).map_err(|error| unusable(&error))? {
+                    roots
+                        .add(certificate.map_err(|error| unusable(&error))?)
+                        .map_err(|error| unusable(&error))?;
+                }
+                builder.with_root_certificates(roots)
+            }
+            (None, _) => builder.dangerous().with_custom_certificate_verifier(unverified),
+        };
+        Ok(builder.with_no_client_auth())
+    }
+}
+
+/// Accepts any certificate, as libpq does unless the URL asks for verification.
+#[derive(Debug)]
+struct Unverified(WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for Unverified {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.0)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}

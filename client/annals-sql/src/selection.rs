@@ -1,0 +1,148 @@
+//! The tables and columns to import, and the queries that read them.
+
+use std::collections::{HashMap, HashSet};
+
+use annals_edn::suggest::nearest;
+use annals_edn::{Code, Error};
+use annals_files::Type;
+
+use crate::catalog::{Catalog, Table, quoted};
+use crate::value::{Form, Scalar};
+
+/// What the user selects.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// The tables to import; all if empty.
+    pub tables: Vec<String>,
+    /// The tables, and the columns as `table.column`, to omit.
+    pub excluded: Vec<String>,
+    /// The type for a `table.column`.
+    pub types: Vec<(String, Type)>,
+}
+
+/// A table to import.
+pub(crate) struct Selected {
+    pub table: Table,
+    pub links: Vec<Link>,
+    /// Returns its rows in order: the columns, then for each link the position of the target, counted from 1.
+    pub query: String,
+}
+
+/// A foreign key to a selected table.
+pub(crate) struct Link {
+    pub columns: Vec<usize>,
+    /// An index into the selected tables.
+    pub target: usize,
+}
+
+/// # Errors
+/// `INVALID_ARGUMENT` if an option names nothing, or no table is left.
+pub(crate) fn select(catalog: Catalog, options: &Options) -> Result<Vec<Selected>, Error> {
+    check_names(&catalog.tables, options)?;
+    let is_selected = |table: &Table| {
+        let label = table.label();
+        (options.tables.is_empty() || options.tables.contains(&label)) && !options.excluded.contains(&label)
+    };
+    let mut tables: Vec<Table> = catalog.tables.into_iter().filter(is_selected).collect();
+    tables.iter_mut().try_for_each(|table| apply_to_columns(table, options))?;
+    tables.retain(|table| !table.columns.is_empty());
+    if tables.is_empty() {
+        return Err(Error::new(Code::InvalidArgument, "there is no table to import"));
+    }
+    let positions: HashMap<String, usize> = tables.iter().map(Table::label).zip(0..).collect();
+    let queries: Vec<_> =
+        tables.iter().map(|table| join(table, &tables, &positions, catalog.key_prefix)).collect();
+    let selected = tables.into_iter().zip(queries).map(|(mut table, (links, query, omitted))| {
+        table.omitted.extend(omitted);
+        Selected { table, links, query }
+    });
+    Ok(selected.collect())
+}
+
+fn check_names(tables: &[Table], options: &Options) -> Result<(), Error> {
+    let labels: Vec<String> = tables.iter().map(Table::label).collect();
+    let columns = tables
+        .iter()
+        .flat_map(|table| table.columns.iter().map(|column| format!("{}.{}", table.label(), column.name)));
+    let columns: Vec<String> = columns.collect();
+    let check = |flag: &str, name: &String, known: &[String], what: &str| {
+        if known.contains(name) {
+            return Ok(());
+        }
+        let error = Error::new(Code::InvalidArgument, format!("{flag} {name}: there is no such {what}"));
+        Err(match nearest(name, known.iter().map(String::as_str)) {
+            Some(near) => error.hint(format!("did you mean {near}?")),
+            None => error.hint("--dry-run without this option lists the tables and their columns"),
+        })
+    };
+    let both = [&labels[..], &columns[..]].concat();
+    options.tables.iter().try_for_each(|name| check("--table", name, &labels, "table"))?;
+    options.excluded.iter().try_for_each(|name| check("--exclude", name, &both, "table or TABLE.COLUMN"))?;
+    options.types.iter().try_for_each(|(name, _)| check("--type", name, &columns, "TABLE.COLUMN"))
+}
+
+fn apply_to_columns(table: &mut Table, options: &Options) -> Result<(), Error> {
+    let label = table.label();
+    table.columns.retain(|column| !options.excluded.contains(&format!("{label}.{}", column.name)));
+    for column in &mut table.columns {
+        let name = format!("{label}.{}", column.name);
+        let Some((_, chosen)) = options.types.iter().find(|(column, _)| *column == name) else { continue };
+        let scalar = Scalar::of(chosen).ok_or_else(|| {
+            Error::new(Code::InvalidArgument, format!("--type {name}: a SQL column cannot become a {chosen}"))
+                .hint("use string, boolean, long, double, bigdec, instant, uuid or bytes")
+        })?;
+        let is_array = column.forms[0].is_array && scalar != Scalar::Any;
+        column.forms = vec![Form { scalar, is_array, parses_text: true }];
+    }
+    Ok(())
+}
+
+/// The links of a table, its query, and the foreign keys that cannot become references.
+fn join(
+    table: &Table,
+    tables: &[Table],
+    positions: &HashMap<String, usize>,
+    key_prefix: &str,
+) -> (Vec<Link>, String, Vec<String>) {
+    let order =
+        |table: &Table| table.order.iter().map(|term| format!("t.{term}")).collect::<Vec<_>>().join(", ");
+    let (mut links, mut omitted, mut joins, mut seen) =
+        (Vec::new(), Vec::new(), String::new(), HashSet::new());
+    let mut outputs: Vec<String> =
+        table.columns.iter().map(|it| format!("t.{}{}", quoted(&it.name), it.cast)).collect();
+    for key in table.foreign_keys.iter().filter(|key| seen.insert((&key.columns, &key.target))) {
+        let Some(columns) = table.positions(&key.columns) else { continue };
+        let Some(&target) = positions.get(&key.target).filter(|_| !key.target_columns.is_empty()) else {
+            let why = if positions.contains_key(&key.target) {
+                "which has no such key"
+            } else {
+                "which is not imported"
+            };
+            omitted.push(format!("the reference from {} to {}, {why}", key.columns.join(", "), key.target));
+            continue;
+        };
+        let alias = format!("r{}", links.len());
+        let keys =
+            key.target_columns.iter().enumerate().map(|(at, name)| format!(", t.{} AS k{at}", quoted(name)));
+        let equal = key
+            .columns
+            .iter()
+            .enumerate()
+            .map(|(at, name)| format!("{alias}.k{at} = {key_prefix}t.{}", quoted(name)));
+        joins.push_str(&format!(
+            " LEFT JOIN (SELECT row_number() OVER (ORDER BY {}) AS n{} FROM {} AS t) AS {alias} ON {}",
+            order(&tables[target]),
+            keys.collect::<String>(),
+            tables[target].from,
+            equal.collect::<Vec<_>>().join(" AND ")
+        ));
+        outputs.push(format!("{alias}.n"));
+        links.push(Link { columns, target });
+    }
+    (
+        links,
+        format!("SELECT {} FROM {} AS t{joins} ORDER BY {}", outputs.join(", "), table.from, order(table)),
+        omitted,
+    )
+}

@@ -1,0 +1,231 @@
+//! A SQLite file. A column can have values of any storage class, so its declared type only suggests a form.
+
+use std::path::Path;
+use std::time::Duration;
+
+use annals_edn::{Code, Error};
+use rusqlite::types::ValueRef;
+use rusqlite::{Connection, ErrorCode, OpenFlags};
+
+use crate::catalog::{Catalog, Column, ForeignKey, Index, IndexKind, Rows, Source, Table, quoted};
+use crate::value::{Cell, Form, Scalar};
+
+/// How long to wait for a writer of the file.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A read transaction on a file.
+pub(crate) struct Sqlite(Connection);
+
+impl Sqlite {
+    pub fn open(path: &Path) -> Result<Sqlite, Error> {
+        // A relative name could be taken for a URI.
+        let path = Path::new(".").join(path);
+        let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let connection = Connection::open_with_flags(path, flags).map_err(failed)?;
+        connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
+        connection
+            .execute_batch("PRAGMA trusted_schema = OFF; PRAGMA automatic_index = ON; BEGIN")
+            .map_err(failed)?;
+        Ok(Sqlite(connection))
+    }
+
+    fn table(&mut self, name: &str, has_rowid: bool) -> Result<Table, Error> {
+        let mut table = Table { name: name.to_owned(), from: quoted(name), ..Table::default() };
+        let (literal, mut key) = (literal(name), Vec::new());
+        let query = format!(
+            "SELECT name, type, \"notnull\", dflt_value IS NOT NULL OR hidden > 0, pk FROM pragma_table_xinfo({literal})"
+        );
+        for row in self.strings(&query)? {
+            key.extend(row[4].parse::<u32>().ok().filter(|at| *at > 0).map(|at| (at, row[0].clone())));
+            let (is_required, has_default) = (row[2] == "1", row[3] == "1");
+            let (name, declared) = (row[0].clone(), row[1].clone());
+            let caveat = declared.to_uppercase().contains("JSON").then_some("JSON is stored as a string");
+            let forms = forms(&declared);
+            table.columns.push(Column {
+                name,
+                declared,
+                forms,
+                is_required,
+                has_default,
+                caveat,
+                ..Column::default()
+            });
+        }
+        key.sort();
+        let key: Vec<String> = key.into_iter().map(|(_, name)| name).collect();
+        let is_free =
+            |alias: &&str| table.columns.iter().all(|column| !column.name.eq_ignore_ascii_case(alias));
+        table.order = match ["rowid", "_rowid_", "oid"].into_iter().find(is_free).filter(|_| has_rowid) {
+            Some(rowid) => vec![rowid.to_owned()],
+            None if has_rowid => table.columns.iter().map(|column| exact_order(&column.name)).collect(),
+            None => key.iter().map(|name| exact_order(name)).collect(),
+        };
+        table.indexes.extend((!key.is_empty()).then_some(Index { kind: IndexKind::Primary, columns: key }));
+        self.add_indexes(&mut table)?;
+        self.add_omitted(&mut table)?;
+        Ok(table)
+    }
+
+    fn add_indexes(&mut self, table: &mut Table) -> Result<(), Error> {
+        let query = format!(
+            "SELECT name, \"unique\", partial FROM pragma_index_list({}) ORDER BY name",
+            literal(&table.name)
+        );
+        for index in self.strings(&query)? {
+            let query = format!(
+                "SELECT name, cid, coll FROM pragma_index_xinfo({}) WHERE key ORDER BY seqno",
+                literal(&index[0])
+            );
+            let (parts, is_unique, is_partial) = (self.strings(&query)?, index[1] == "1", index[2] == "1");
+            let columns: Vec<String> = parts.iter().map(|part| part[0].clone()).collect();
+            if parts.iter().any(|part| part[1].starts_with('-')) {
+                table.omitted.push(format!("the index {} on an expression", index[0]));
+                continue;
+            }
+            if is_unique && is_partial {
+                table.omitted.push(format!("the uniqueness of the partial index {}", index[0]));
+            } else if is_unique && parts.iter().any(|part| !part[2].eq_ignore_ascii_case("binary")) {
+                table.omitted.push(format!("the collation of the key ({})", columns.join(", ")));
+            }
+            let kind = if is_unique && !is_partial { IndexKind::Unique } else { IndexKind::Plain };
+            table.indexes.push(Index { kind, columns });
+        }
+        Ok(())
+    }
+
+    /// SQLite has no catalog of check constraints, only the statement that created the table.
+    fn add_omitted(&mut self, table: &mut Table) -> Result<(), Error> {
+        let query = format!(
+            "SELECT type, name, sql FROM sqlite_schema WHERE tbl_name = {} COLLATE NOCASE ORDER BY name",
+            literal(&table.name)
+        );
+        for row in self.strings(&query)? {
+            let statement = row[2].to_uppercase();
+            let mut checks = statement.match_indices("CHECK").filter(|(at, word)| {
+                let is_word = !statement[..*at].ends_with(|c: char| c.is_alphanumeric() || c == '_');
+                is_word && statement[at + word.len()..].trim_start().starts_with('(')
+            });
+            match row[0].as_str() {
+                "trigger" => table.omitted.push(format!("the trigger {}", row[1])),
+                "table" if checks.next().is_some() => table.omitted.push("its check constraints".to_owned()),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Names are spelled as in the tables, because SQLite ignores their case.
+    fn foreign_keys(&mut self, table: &Table, tables: &[Table]) -> Result<Vec<ForeignKey>, Error> {
+        let query = format!(
+            "SELECT id, \"table\", \"from\", \"to\" FROM pragma_foreign_key_list({}) ORDER BY id DESC, seq",
+            literal(&table.name)
+        );
+        let spelled = |table: &Table, name: &String| {
+            let column = table.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name));
+            column.map_or(name, |column| &column.name).clone()
+        };
+        let key = |parts: &[Vec<String>]| {
+            let target = tables.iter().find(|table| table.name.eq_ignore_ascii_case(&parts[0][1]));
+            let columns: Vec<String> = parts.iter().map(|part| spelled(table, &part[2])).collect();
+            let target_columns = target.and_then(|target| {
+                let named: Vec<String> = parts.iter().map(|part| spelled(target, &part[3])).collect();
+                let named = if parts[0][3].is_empty() { target.primary_key()?.to_vec() } else { named };
+                let covers = |index: &Index| index.columns.iter().all(|column| named.contains(column));
+                let is_key =
+                    target.indexes.iter().any(|index| index.kind != IndexKind::Plain && covers(index));
+                (is_key && named.len() == columns.len() && target.positions(&named).is_some())
+                    .then_some(named)
+            });
+            let target = target.map_or(&parts[0][1], |target| &target.name).clone();
+            ForeignKey { columns, target, target_columns: target_columns.unwrap_or_default() }
+        };
+        Ok(self.strings(&query)?.chunk_by(|one, other| one[0] == other[0]).map(key).collect())
+    }
+}
+
+impl Source for Sqlite {
+    fn catalog(&mut self) -> Result<Catalog, Error> {
+        // A unary plus removes the affinity of a column, so that of the referenced one applies.
+        let mut catalog = Catalog { key_prefix: "+", ..Catalog::default() };
+        // The first read of a table starts the snapshot.
+        self.strings("SELECT count(*) FROM sqlite_schema")?;
+        let query = "SELECT name, type, wr FROM pragma_table_list
+                     WHERE schema = 'main' AND type <> 'shadow' AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY name";
+        for row in self.strings(query)? {
+            match row[1].as_str() {
+                "table" => catalog.tables.push(self.table(&row[0], row[2] == "0")?),
+                _ => catalog.skipped.push(row[0].clone()),
+            }
+        }
+        for at in 0..catalog.tables.len() {
+            catalog.tables[at].foreign_keys = self.foreign_keys(&catalog.tables[at], &catalog.tables)?;
+        }
+        Ok(catalog)
+    }
+
+    fn scan(&mut self, query: &str, each: Rows<'_>) -> Result<(), Error> {
+        let mut statement = self.0.prepare(query).map_err(failed)?;
+        let width = statement.column_count();
+        let mut rows = statement.query([]).map_err(failed)?;
+        while let Some(row) = rows.next().map_err(failed)? {
+            let cells = (0..width).map(|at| row.get_ref(at).map(cell));
+            each(&cells.collect::<Result<Vec<_>, _>>().map_err(failed)?)?;
+        }
+        Ok(())
+    }
+}
+
+fn cell(value: ValueRef<'_>) -> Cell<'_> {
+    match value {
+        ValueRef::Null => Cell::Null,
+        ValueRef::Integer(n) => Cell::Integer(n),
+        ValueRef::Real(x) => Cell::Real(x),
+        ValueRef::Text(bytes) => str::from_utf8(bytes).map_or(Cell::Blob(bytes), Cell::Text),
+        ValueRef::Blob(bytes) => Cell::Blob(bytes),
+    }
+}
+
+/// The form that the declared type suggests, followed by those of the storage classes.
+fn forms(declared: &str) -> Vec<Form> {
+    let declared = declared.to_uppercase();
+    let has = |words: &[&str]| words.iter().any(|word| declared.contains(word));
+    let suggested = match () {
+        () if has(&["BOOL"]) => Scalar::Boolean,
+        () if has(&["DATE", "TIMESTAMP"]) => Scalar::Instant,
+        () if has(&["UUID", "GUID"]) => Scalar::Uuid,
+        () if has(&["DEC", "NUMERIC", "MONEY"]) => Scalar::Bigdec,
+        () if has(&["INT"]) => Scalar::Long,
+        () if has(&["REAL", "FLOA", "DOUB"]) => Scalar::Double,
+        () if has(&["BLOB", "BINARY"]) => Scalar::Bytes,
+        () => Scalar::Text,
+    };
+    let classes = [Scalar::Long, Scalar::Double, Scalar::Text, Scalar::Bytes, Scalar::Any];
+    let scalars = [suggested].into_iter().chain(classes.into_iter().filter(|class| *class != suggested));
+    scalars.map(|scalar| Form { scalar, is_array: false, parses_text: false }).collect()
+}
+
+fn exact_order(column: &str) -> String {
+    format!("{} COLLATE BINARY", quoted(column))
+}
+
+fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+fn failed(error: rusqlite::Error) -> Error {
+    let (code, hint) = match error.sqlite_error_code() {
+        Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => (
+            Code::Overloaded,
+            "stop the program that writes to it, or import a copy made with sqlite3's .backup",
+        ),
+        Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly) => (
+            Code::FileNotFound,
+            "SQLite may need to create a -shm file next to it; copy it to a writable directory",
+        ),
+        Some(ErrorCode::DiskFull) => {
+            (Code::DiskFull, "set SQLITE_TMPDIR to a directory with room for the largest key")
+        }
+        _ => (Code::InvalidArgument, "check the file with: sqlite3 FILE 'PRAGMA integrity_check'"),
+    };
+    Error::new(code, format!("SQLite: {error}")).hint(hint)
+}

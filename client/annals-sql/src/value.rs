@@ -1,0 +1,237 @@
+//! The cells of a source, and their conversion to values.
+
+use std::fmt::Write;
+
+use annals_edn::{Edn, Node};
+use annals_files::Type;
+use annals_files::spelling::array::elements;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
+/// The maximum number of digits of a bigdec.
+const MAX_DIGITS: usize = 1024;
+/// The length of `2026-12-31`.
+const DATE_BYTES: usize = 10;
+
+/// One value of a row. PostgreSQL sends all of them as text.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Cell<'a> {
+    Null,
+    Integer(i64),
+    Real(f64),
+    Text(&'a str),
+    Blob(&'a [u8]),
+}
+
+impl Cell<'_> {
+    /// The cell as a string. With `is_literal`, cells of different storage classes have different strings.
+    pub fn text(self, is_literal: bool) -> String {
+        match self {
+            Cell::Null => String::new(),
+            Cell::Integer(n) => n.to_string(),
+            Cell::Real(x) => format!("{x:?}"),
+            Cell::Text(text) if is_literal => format!("'{text}'"),
+            Cell::Text(text) => text.to_owned(),
+            Cell::Blob(bytes) => bytes.iter().fold("\\x".to_owned(), |mut hex, byte| {
+                let _ = write!(hex, "{byte:02x}");
+                hex
+            }),
+        }
+    }
+
+    pub fn integer(self) -> Option<i64> {
+        match self {
+            Cell::Integer(n) => Some(n),
+            Cell::Text(text) => text.parse().ok(),
+            _ => None,
+        }
+    }
+}
+
+/// The type that a single value becomes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scalar {
+    Boolean,
+    Long,
+    Double,
+    Bigdec,
+    Instant,
+    Uuid,
+    Bytes,
+    Text,
+    /// A string, from a cell of any storage class.
+    Any,
+}
+
+impl Scalar {
+    pub fn of(value_type: &Type) -> Option<Scalar> {
+        use Scalar::{Any, Bigdec, Boolean, Bytes, Double, Instant, Long, Uuid};
+        [Boolean, Long, Double, Bigdec, Instant, Uuid, Bytes, Any]
+            .into_iter()
+            .find(|it| it.value_type() == *value_type)
+    }
+
+    pub fn value_type(self) -> Type {
+        match self {
+            Scalar::Boolean => Type::Boolean,
+            Scalar::Long => Type::Long,
+            Scalar::Double => Type::Double,
+            Scalar::Bigdec => Type::Bigdec,
+            Scalar::Instant => Type::Instant,
+            Scalar::Uuid => Type::Uuid,
+            Scalar::Bytes => Type::Bytes,
+            Scalar::Text | Scalar::Any => Type::String,
+        }
+    }
+}
+
+/// One way to read the cells of a column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Form {
+    pub scalar: Scalar,
+    /// A cell is a PostgreSQL array, and becomes a set.
+    pub is_array: bool,
+    /// Text can be a number or bytes. In SQLite it is not, because `'007'` and `7` are different values.
+    pub parses_text: bool,
+}
+
+/// A converted cell. That of an array is a vector of distinct values.
+pub(crate) struct Converted {
+    pub value: Edn,
+    pub is_exact: bool,
+}
+
+impl Form {
+    /// Converts a cell that is not NULL. Returns `None` if it does not have this form.
+    pub fn convert(self, cell: Cell<'_>) -> Option<Converted> {
+        if let (true, Cell::Text(text)) = (self.is_array, cell) {
+            return self.set(text);
+        }
+        let value = match (self.scalar, cell) {
+            (Scalar::Text | Scalar::Any, Cell::Text(text)) => Edn::string(text),
+            (Scalar::Any, _) => {
+                return Some(Converted { value: Edn::string(cell.text(false)), is_exact: false });
+            }
+            (Scalar::Instant, Cell::Text(text)) => return instant(text),
+            (Scalar::Uuid, Cell::Text(text)) => Edn::uuid(annals_edn::reader::parse_uuid(text)?),
+            (Scalar::Boolean, Cell::Integer(1) | Cell::Text("t" | "true")) => Edn::bool(true),
+            (Scalar::Boolean, Cell::Integer(0) | Cell::Text("f" | "false")) => Edn::bool(false),
+            (Scalar::Long, Cell::Integer(n)) => Edn::long(n),
+            (Scalar::Double, Cell::Real(x)) => Edn::double(x),
+            (Scalar::Double, Cell::Integer(n)) if n.unsigned_abs() <= 1 << 53 => Edn::double(n as f64),
+            (Scalar::Bigdec, Cell::Integer(n)) => Edn::bigdec(n.into()),
+            (Scalar::Bigdec, Cell::Real(x)) => decimal(&x.to_string())?,
+            (Scalar::Bytes, Cell::Blob(blob)) => bytes(blob),
+            (_, Cell::Text(text)) if self.parses_text => self.parse(text)?,
+            _ => return None,
+        };
+        Some(Converted { value, is_exact: true })
+    }
+
+    fn parse(self, text: &str) -> Option<Edn> {
+        match self.scalar {
+            Scalar::Long => text.parse().ok().map(Edn::long),
+            Scalar::Double => text.parse().ok().map(Edn::double),
+            Scalar::Bigdec => decimal(text),
+            Scalar::Bytes => {
+                let digit = |byte: &u8| char::from(*byte).to_digit(16);
+                let pairs = text.strip_prefix("\\x")?.as_bytes().chunks(2);
+                let blob = pairs.map(|pair| Some((digit(&pair[0])? << 4 | digit(pair.get(1)?)?) as u8));
+                blob.collect::<Option<Vec<u8>>>().map(|blob| bytes(&blob))
+            }
+            _ => None,
+        }
+    }
+
+    /// A set does not keep the order of two or more elements.
+    fn set(self, text: &str) -> Option<Converted> {
+        let (element, elements) = (Form { is_array: false, ..self }, elements(text)?);
+        let (mut values, mut seen, mut is_exact) =
+            (Vec::new(), std::collections::HashSet::new(), elements.len() < 2);
+        for text in elements {
+            let converted = element.convert(Cell::Text(&text?))?;
+            is_exact &= converted.is_exact;
+            if seen.insert(canonical(&converted.value).unwrap_or_else(|| converted.value.clone())) {
+                values.push(converted.value);
+            }
+        }
+        Some(Converted { value: Edn::vector(values), is_exact })
+    }
+}
+
+/// One representative of the numbers that a database takes for the same value. `None` for other types.
+pub(crate) fn canonical(value: &Edn) -> Option<Edn> {
+    match &value.node {
+        Node::Double(x) => Some(Edn::double(if x.is_nan() { f64::NAN } else { x + 0.0 })),
+        Node::BigDec(x) => Some(Edn::bigdec(x.normalized())),
+        _ => None,
+    }
+}
+
+fn decimal(text: &str) -> Option<Edn> {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    let is_plain =
+        digits.len() <= MAX_DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    is_plain.then(|| text.parse().ok().map(Edn::bigdec)).flatten()
+}
+
+fn bytes(blob: &[u8]) -> Edn {
+    Edn::tagged("bytes", Edn::string(BASE64_STANDARD.encode(blob)))
+}
+
+/// Reads `2026-12-31`, optionally followed by a time and an offset. Without an offset, it is in UTC.
+fn instant(text: &str) -> Option<Converted> {
+    let (date, rest) = text.split_at_checked(DATE_BYTES).filter(|(date, _)| date.as_bytes()[7] == b'-')?;
+    let (time, offset) = rest.split_at(rest.find(['+', '-', 'Z']).unwrap_or(rest.len()));
+    let time = if rest.is_empty() { "00:00" } else { time.strip_prefix([' ', 'T'])? };
+    let minutes = if offset.len() == "+00".len() { ":00" } else { "" };
+    let millis = annals_edn::instant::parse(&[date, "T", time, offset, minutes].concat()).ok()?;
+    let is_exact =
+        time.split_once('.').is_none_or(|(_, fraction)| fraction.bytes().skip(3).all(|digit| digit == b'0'));
+    Some(Converted { value: Edn::instant(millis), is_exact })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn convert(scalar: Scalar, is_array: bool, text: &str) -> Option<(String, bool)> {
+        let converted = Form { scalar, is_array, parses_text: true }.convert(Cell::Text(text))?;
+        Some((converted.value.to_string(), converted.is_exact))
+    }
+
+    #[test]
+    fn a_cell_is_converted_exactly_or_marked_or_rejected() {
+        let cases = [
+            (Scalar::Instant, "2026-12-31", Some(("#inst \"2026-12-31T00:00:00.000-00:00\"", true))),
+            (
+                Scalar::Instant,
+                "2026-12-31 01:02:03.4+01",
+                Some(("#inst \"2026-12-31T00:02:03.400-00:00\"", true)),
+            ),
+            (
+                Scalar::Instant,
+                "1960-01-01T00:00:00.0019Z",
+                Some(("#inst \"1960-01-01T00:00:00.001-00:00\"", false)),
+            ),
+            (Scalar::Instant, "0044-03-15 BC", None),
+            (Scalar::Instant, "infinity", None),
+            (Scalar::Instant, "2026-02-30", None),
+            (Scalar::Bigdec, "-1.50", Some(("-1.50M", true))),
+            (Scalar::Bigdec, "NaN", None),
+            (Scalar::Double, "-Infinity", Some(("##-Inf", true))),
+            (Scalar::Bytes, "\\x00ff", Some(("#bytes \"AP8=\"", true))),
+            (Scalar::Bytes, "\\x0", None),
+        ];
+        for (scalar, text, expected) in cases {
+            assert_eq!(
+                convert(scalar, false, text),
+                expected.map(|(value, exact)| (value.to_owned(), exact)),
+                "{text}"
+            );
+        }
+        assert_eq!(convert(Scalar::Bigdec, true, "{1.5,2,1.50}"), Some(("[1.5M 2M]".to_owned(), false)));
+        assert_eq!(convert(Scalar::Long, true, "{1,NULL}"), None);
+        assert_eq!(convert(Scalar::Long, true, "{{1},{2}}"), None);
+    }
+}

@@ -1,0 +1,353 @@
+//! Imports a SQL database: shows its plan, declares its schema, sends its rows, and compares the result with the source.
+//!
+//! Rows get explicit entity ids from a *range* of partition 0. A transaction with an id derived from the number of the
+//! range claims it for one digest of the source. A later run with the same digest finds that claim, and skips the batches
+//! that are committed. With another digest it gets another range, and stops if its attributes have values already.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, StreamOptions, TransactStream, TxId};
+use annals_edn::{Code, Edn, Error};
+use annals_sql::{Attribute, Batch, Checksum, Import, Location, Options, Plan};
+use annals_wire::v1;
+use comfy_table::Table;
+use comfy_table::presets::NOTHING;
+use tokio::sync::mpsc;
+
+use super::file::id_of_parts;
+use super::location::Database;
+use crate::args::ImportArguments;
+use crate::export::idents::resolve;
+use crate::failure::prefixed;
+use crate::output::progress::Progress;
+use crate::output::{confirm, line, note};
+use crate::schema::migration::current;
+
+/// The ranges are in the upper half of partition 0, far from the ids that applications choose.
+const FIRST_ID: i64 = 1 << 41;
+const RANGE_IDS: i64 = 1 << 33;
+const RANGES: i64 = 256;
+/// The maximum number of batches that are converted but not yet sent.
+const AHEAD: usize = 4;
+/// How long to wait for the next outcome, retries included.
+const TIMEOUT: Duration = Duration::from_secs(600);
+/// The number of definitions in one transaction.
+const DEFINITIONS: usize = 2000;
+
+/// One import into one database.
+struct Run<'a> {
+    client: &'a Client,
+    database: &'a str,
+    digest: String,
+    range: i64,
+    batch_rows: u32,
+}
+
+/// Returns the number of datoms that were committed.
+pub async fn run(client: &Client, arguments: &ImportArguments, source: Database) -> Result<u64, Error> {
+    let (started, database) = (Instant::now(), arguments.database.as_str());
+    let exists = exists(client, database).await?;
+    let import = survey(arguments, source).await?;
+    let report = |text: String| {
+        line(text).map_err(|error| Error::new(Code::Storage, format!("standard output: {error}")))
+    };
+    if arguments.dry_run {
+        report(describe(&import))?;
+    } else {
+        note(describe(&import));
+    }
+    let mut run = Run { client, database, digest: import.digest(), range: 0, batch_rows: arguments.batch };
+    let is_resumed = exists && run.find_range().await?;
+    if is_resumed && run.is_committed(run.id("verified")).await? {
+        return report(format!("{database} has these rows from an earlier import; nothing is written"))
+            .map(|()| 0);
+    }
+    if exists && !is_resumed {
+        run.check_unused(import.plan()).await?;
+    }
+    if arguments.dry_run {
+        return report("nothing is written".to_owned()).map(|()| 0);
+    }
+    let (rows, tables) = (import.rows(), import.plan().tables.len());
+    if !arguments.yes && !is_resumed {
+        let create = if exists { String::new() } else { format!("create the database {database} and ") };
+        confirm(&format!("{create}import {rows} rows"), "specify --yes to confirm, or --dry-run to preview")?;
+    }
+    if !exists {
+        client.create_database(database, v1::DatabaseOptions::default(), true).await?;
+    }
+    run.claim().await?;
+    run.declare(import.plan()).await?;
+    let committed = if is_resumed { run.committed_batches().await? } else { 0 };
+    let (import, checksums, datoms) = run.load(import, committed).await?;
+    run.verify(&import, &checksums).await?;
+    client.transact_as(database, "[]", run.id("verified"), DEFAULT_TIMEOUT).await?;
+    let seconds = started.elapsed().as_secs_f64();
+    report(format!(
+        "{rows} rows of {tables} tables in {seconds:.1} s; counts and checksums match the source"
+    ))?;
+    Ok(datoms)
+}
+
+/// # Errors
+/// The database is schema-on-read. It allocates ids in partition 0, where they could meet those of the import.
+async fn exists(client: &Client, database: &str) -> Result<bool, Error> {
+    match client.sync(database, None, DEFAULT_TIMEOUT).await {
+        Err(error) if error.code() == Code::DbNotFound => return Ok(false),
+        synced => synced?,
+    };
+    let info = client.databases_of_peers().await?.into_iter().find(|info| info.name == database);
+    if info
+        .and_then(|info| info.options)
+        .is_some_and(|it| it.schema_flexibility() == v1::SchemaFlexibility::Read)
+    {
+        let message =
+            format!("{database} is a schema-on-read database, which a SQL database cannot be imported into");
+        return Err(Error::new(Code::InvalidArgument, message).hint("import into a new database"));
+    }
+    Ok(true)
+}
+
+async fn survey(arguments: &ImportArguments, source: Database) -> Result<Import, Error> {
+    let location = match source {
+        Database::Sqlite(path) => Location::Sqlite(path),
+        Database::Postgres(url) => Location::Postgres(url, tokio::runtime::Handle::current()),
+    };
+    let mut options = Options::default();
+    options.tables.clone_from(&arguments.tables);
+    options.excluded.clone_from(&arguments.excluded);
+    options.types.clone_from(&arguments.types);
+    let progress = Progress::start(None, "{msg} {pos} rows{pace}", "examining".to_owned());
+    let (bar, mut rows) = (progress.clone(), 0_u64);
+    let mut counted = move || {
+        rows += 1;
+        if rows.is_multiple_of(1000) {
+            bar.set_position(rows);
+        }
+    };
+    joined(tokio::task::spawn_blocking(move || Import::survey(&location, &options, &mut counted)).await)
+}
+
+fn joined<T>(outcome: Result<Result<T, Error>, tokio::task::JoinError>) -> Result<T, Error> {
+    outcome.map_err(|error| Error::new(Code::Internal, error.to_string()))?
+}
+
+fn describe(import: &Import) -> String {
+    let (plan, mut table) = (import.plan(), Table::new());
+    table.load_style(NOTHING).set_header(["table", "rows", "column", "attribute", "type"]);
+    for of_table in &plan.tables {
+        let mut start = [of_table.name.clone(), of_table.rows.to_string()];
+        for attribute in &of_table.attributes {
+            let rest = [attribute.columns.clone(), attribute.ident.to_string(), attribute.summary()];
+            table.add_row(std::mem::take(&mut start).into_iter().chain(rest));
+        }
+    }
+    let warnings: String = plan.warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect();
+    format!(
+        "{}: {} tables, {} rows\n{}{warnings}",
+        import.name(),
+        plan.tables.len(),
+        import.rows(),
+        table.trim_fmt()
+    )
+}
+
+fn attributes(plan: &Plan) -> impl Iterator<Item = &Attribute> {
+    plan.tables.iter().flat_map(|table| &table.attributes)
+}
+
+impl Run<'_> {
+    fn id(&self, part: &str) -> TxId {
+        id_of_parts(&[b"annals sql import 1", &self.range.to_le_bytes(), part.as_bytes()])
+    }
+
+    fn batch_id(&self, number: u64) -> TxId {
+        self.id(&format!("batch {number} of {} rows", self.batch_rows))
+    }
+
+    fn ids(&self) -> Range<i64> {
+        FIRST_ID + self.range * RANGE_IDS..FIRST_ID + (self.range + 1) * RANGE_IDS
+    }
+
+    async fn is_committed(&self, id: TxId) -> Result<bool, Error> {
+        Ok(self.client.transaction_status(self.database, id).await?.is_some())
+    }
+
+    /// Fails with `TX_ID_REUSED` if the range belongs to another digest.
+    async fn claim(&self) -> Result<(), Error> {
+        let tx_data = format!("[[:db/add \"annals.tx\" :db/doc \"SQL import {}\"]]", self.digest);
+        self.client.transact_as(self.database, &tx_data, self.id("claim"), DEFAULT_TIMEOUT).await.map(drop)
+    }
+
+    /// Selects the range of an earlier run and returns true, or else the first free one. Writes nothing.
+    async fn find_range(&mut self) -> Result<bool, Error> {
+        for range in 0..RANGES {
+            self.range = range;
+            if !self.is_committed(self.id("claim")).await? {
+                return Ok(false);
+            }
+            match self.claim().await {
+                Err(error) if error.code() == Code::TransactionIdReused => {}
+                replayed => return replayed.map(|()| true),
+            }
+        }
+        let message = format!("{} has had {RANGES} SQL imports, which is the maximum", self.database);
+        Err(Error::new(Code::InvalidArgument, message).hint("import into a new database"))
+    }
+
+    /// The rows must neither duplicate existing entities nor overwrite them.
+    async fn check_unused(&self, plan: &Plan) -> Result<(), Error> {
+        let reader = current(self.client, self.database).await?;
+        let idents: Vec<_> = attributes(plan).map(|attribute| attribute.ident.clone()).collect();
+        let installed = reader.rows("[:find ?a :where [_ :db.install/attribute ?a]]", &[]).await?;
+        for found in resolve(&reader, &idents).await? {
+            if installed.iter().any(|row| row[0].as_long() == Some(found.entity))
+                && !reader
+                    .rows(&format!("[:find ?e :where [?e {}] :limit 1]", found.name), &[])
+                    .await?
+                    .is_empty()
+            {
+                let cause = if self.range > 0 {
+                    ", and the source or the options differ from every earlier import"
+                } else {
+                    ""
+                };
+                let message = format!("{} already has values of {}{cause}", self.database, found.name);
+                return Err(Error::new(Code::InvalidArgument, message).hint(
+                    "import into a new database, or select other tables with --table; an import can be resumed only \
+                     while its source does not change",
+                ));
+            }
+        }
+        let mut read = reader.read.clone();
+        read.options.limit = Some(1);
+        let start = [self.ids().start.to_string()];
+        let mut datoms = self
+            .client
+            .datoms(self.database, v1::IndexKind::Eavt, v1::DatomsMode::Seek, &start, &read)
+            .await?;
+        match datoms.next().await?.and_then(|datom| datom[0].as_long()).filter(|id| self.ids().contains(id)) {
+            Some(id) => Err(Error::new(
+                Code::InvalidArgument,
+                format!("the import needs the entity id {id}, which is in use"),
+            )
+            .hint("import into a new database")),
+            None => Ok(()),
+        }
+    }
+
+    /// A resumed run leaves the schema as it is, even if it has been changed since.
+    async fn declare(&self, plan: &Plan) -> Result<(), Error> {
+        let declarations = |is_composite: bool| {
+            let attributes =
+                attributes(plan).filter(move |attribute| attribute.is_composite() == is_composite);
+            attributes
+                .map(|it| Edn::vector(vec![Edn::keyword("db/declare"), it.definition()]))
+                .collect::<Vec<_>>()
+        };
+        let specs = plan.tables.iter().filter_map(|table| table.spec.clone()).collect();
+        let stages = [declarations(false), declarations(true), specs];
+        for (number, forms) in stages.iter().flat_map(|forms| forms.chunks(DEFINITIONS)).enumerate() {
+            let id = self.id(&format!("schema {number}"));
+            if !self.is_committed(id).await? {
+                let tx_data = Edn::vector(forms.to_vec()).to_string();
+                self.client
+                    .transact_as(self.database, &tx_data, id, DEFAULT_TIMEOUT)
+                    .await
+                    .map_err(Error::without_span)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Batches are committed in order, so this is a search for the first one that is not.
+    async fn committed_batches(&self) -> Result<u64, Error> {
+        let (mut count, mut step) = (0, 1 << 40);
+        while step > 0 {
+            if self.is_committed(self.batch_id(count + step - 1)).await? {
+                count += step;
+            }
+            step /= 2;
+        }
+        Ok(count)
+    }
+
+    /// Sends all but the first `committed` batches. Returns the checksums of the source and the number of datoms.
+    async fn load(&self, mut import: Import, committed: u64) -> Result<(Import, Vec<Checksum>, u64), Error> {
+        let (converted, mut batches) = mpsc::channel::<Batch>(AHEAD);
+        let bar = Progress::start(
+            Some(import.rows()),
+            "{msg} {wide_bar} {pos}/{len} rows{pace}",
+            "importing".to_owned(),
+        );
+        let (base, batch_rows) = (self.ids().start, self.batch_rows.into());
+        let reader = tokio::task::spawn_blocking(move || {
+            let mut send = |batch| {
+                converted
+                    .blocking_send(batch)
+                    .map_err(|_| Error::new(Code::Cancelled, "the import has stopped"))
+            };
+            import.read(base, batch_rows, &mut send).map(|checksums| (import, checksums))
+        });
+        let mut stream =
+            self.client.transact_stream(self.database, StreamOptions { datoms: false, timeout: TIMEOUT });
+        let (mut number, mut datoms) = (0, 0);
+        while let Some(batch) = batches.recv().await {
+            while stream.is_full() {
+                datoms += outcome(&mut stream).await?.unwrap_or_default();
+            }
+            if number >= committed {
+                stream.send(self.batch_id(number), batch.tx_data).await?;
+            }
+            number += 1;
+            bar.inc(batch.rows);
+        }
+        while let Some(count) = outcome(&mut stream).await? {
+            datoms += count;
+        }
+        stream.close().await;
+        joined(reader.await).map(|(import, checksums)| (import, checksums, datoms))
+    }
+
+    /// Reads every imported value back.
+    async fn verify(&self, import: &Import, checksums: &[Checksum]) -> Result<(), Error> {
+        let total = checksums.iter().map(|checksum| checksum.count).sum();
+        let bar =
+            Progress::start(Some(total), "{msg} {wide_bar} {pos}/{len} values{pace}", "verifying".to_owned());
+        let (reader, ids) = (current(self.client, self.database).await?, self.ids());
+        for (attribute, expected) in
+            attributes(import.plan()).zip(checksums).filter(|(it, _)| !it.is_composite())
+        {
+            let (mut facts, mut found) = (reader.scan(Some(&attribute.ident)).await?, Checksum::default());
+            while let Some((entity, _, value)) = facts.next().await? {
+                if ids.contains(&entity) {
+                    found.add(entity, &value);
+                }
+            }
+            if found != *expected {
+                let message = format!(
+                    "{} differs from the source: it has {} values where the source has {}, and another checksum",
+                    attribute.ident, found.count, expected.count
+                );
+                return Err(Error::new(Code::DataLoss, message)
+                    .hint("something has changed the imported entities; import into a database that nothing else writes to"));
+            }
+            bar.inc(found.count);
+        }
+        Ok(())
+    }
+}
+
+/// The number of datoms of the oldest transaction in flight, if there is one.
+async fn outcome(stream: &mut TransactStream) -> Result<Option<u64>, Error> {
+    match stream.next().await? {
+        None => Ok(None),
+        Some((_, Outcome::Committed(report))) => Ok(Some(report.datom_count)),
+        Some((_, Outcome::Refused(error))) => Err(match error.detail("attribute") {
+            Some(attribute) => prefixed(attribute, &error),
+            None => error.without_span(),
+        }),
+        Some((_, Outcome::NotApplied)) => Err(Error::new(Code::Internal, "a transaction was not applied")),
+    }
+}

@@ -1,0 +1,235 @@
+//! Converts a Parquet file to NDJSON whose keys state the type of each column, as in `"price:bigdec"`.
+
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use annals_edn::{Code, Edn, Error};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bigdecimal::BigDecimal;
+use bigdecimal::num_bigint::BigInt;
+use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical};
+use parquet::errors::ParquetError;
+use parquet::file::reader::{FileReader, SerializedFileReader};
+use parquet::record::{Field, Row};
+use parquet::schema::types::Type;
+use serde_json::{Map, Value};
+
+use super::{Unpacked, check_size};
+
+const DAY_MS: i64 = 86_400_000;
+const SECOND_NS: i64 = 1_000_000_000;
+
+/// How a column is converted.
+struct Column {
+    name: String,
+    /// The name with its type.
+    key: String,
+    shape: Shape,
+    /// The members of a struct, or of the structs in a list.
+    members: Vec<Column>,
+}
+
+/// What the row reader does not tell about a value.
+#[derive(Clone, Copy, PartialEq)]
+enum Shape {
+    Plain,
+    Uuid,
+    TimestampNanos,
+    TimeNanos,
+    /// A map or a list of lists, which becomes JSON in a string.
+    Json,
+}
+
+/// Replaces the content of a Parquet file.
+pub fn convert(file: &mut Unpacked) -> Result<(), Error> {
+    let bytes = bytes::Bytes::from(std::mem::take(&mut file.bytes));
+    // The library panics on some corrupt files, and on types that it does not implement.
+    let hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(|_| {}));
+    let outcome = catch_unwind(AssertUnwindSafe(|| rows(bytes, file)));
+    std::panic::set_hook(hook);
+    file.path.set_extension("ndjson");
+    outcome.unwrap_or_else(|panic| {
+        let why = panic.downcast_ref::<String>().map_or("it is corrupt", String::as_str);
+        Err(unreadable(why.lines().next().unwrap_or_default()))
+    })
+}
+
+fn rows(bytes: bytes::Bytes, file: &mut Unpacked) -> Result<(), Error> {
+    let failed = |error: ParquetError| unreadable(&error.to_string());
+    let reader = SerializedFileReader::new(bytes).map_err(failed)?;
+    let (columns, mut notes) = (columns(reader.metadata().file_metadata().schema())?, BTreeSet::new());
+    for row in reader.get_row_iter(None).map_err(failed)? {
+        file.bytes
+            .extend(object(&row.map_err(failed)?, &columns, &mut notes).to_string().bytes().chain([b'\n']));
+        check_size(file.bytes.len())?;
+    }
+    file.notes.extend(notes.into_iter().map(|(column, loss)| format!("the column {column:?} {loss}")));
+    Ok(())
+}
+
+fn unreadable(why: &str) -> Error {
+    Error::new(Code::InvalidArgument, format!("the Parquet file cannot be read: {why}"))
+        .hint("copy it again, or rewrite it with Snappy, Zstandard, gzip or LZ4 compression")
+}
+
+fn columns(group: &Type) -> Result<Vec<Column>, Error> {
+    group.get_fields().iter().map(|field| column(field)).collect()
+}
+
+fn column(field: &Type) -> Result<Column, Error> {
+    let name = field.name().to_owned();
+    let is_repeated = |field: &Type| field.get_basic_info().repetition() == Repetition::REPEATED;
+    let converted = |field: &Type| field.get_basic_info().converted_type();
+    let (mut element, is_list) = (field, converted(field) == ConvertedType::LIST);
+    if is_list {
+        element = &field.get_fields()[0];
+        // Files of older writers have no group around the element.
+        if element.is_group() && element.get_fields().len() == 1 && element.name() != "array" {
+            element = &element.get_fields()[0];
+        }
+    }
+    let many = if is_list || is_repeated(field) { ":many" } else { "" };
+    let (key, shape, members) = match converted(element) {
+        ConvertedType::LIST | ConvertedType::MAP | ConvertedType::MAP_KEY_VALUE => {
+            (format!("{name}:string"), Shape::Json, Vec::new())
+        }
+        ConvertedType::INTERVAL => {
+            let error = Error::new(
+                Code::InvalidArgument,
+                format!("the column {name:?} has the type INTERVAL, which cannot be imported"),
+            );
+            return Err(error.hint("rewrite the file with that column as text or a number"));
+        }
+        _ if element.is_group() => (name.clone(), Shape::Plain, columns(element)?),
+        _ => {
+            let (value_type, shape) = leaf(element);
+            (format!("{name}:{value_type}{many}"), shape, Vec::new())
+        }
+    };
+    Ok(Column { name, key, shape, members })
+}
+
+fn leaf(field: &Type) -> (&'static str, Shape) {
+    use ConvertedType as C;
+    let info = field.get_basic_info();
+    let value_type = match (info.logical_type_ref(), info.converted_type(), field.get_physical_type()) {
+        (Some(LogicalType::Uuid), ..) => return ("uuid", Shape::Uuid),
+        (Some(LogicalType::Timestamp(it)), ..) if it.unit == TimeUnit::NANOS => {
+            return ("instant", Shape::TimestampNanos);
+        }
+        (Some(LogicalType::Time(it)), ..) if it.unit == TimeUnit::NANOS => {
+            return ("string", Shape::TimeNanos);
+        }
+        (Some(LogicalType::Float16), ..) | (.., Physical::FLOAT | Physical::DOUBLE) => "double",
+        (_, C::DATE | C::TIMESTAMP_MILLIS | C::TIMESTAMP_MICROS, _) | (.., Physical::INT96) => "instant",
+        (_, C::UTF8 | C::ENUM | C::JSON | C::TIME_MILLIS | C::TIME_MICROS, _) => "string",
+        (_, C::DECIMAL, _) => "bigdec",
+        (_, C::UINT_64, _) => "bigint",
+        (.., Physical::BOOLEAN) => "boolean",
+        (.., Physical::INT32 | Physical::INT64) => "long",
+        _ => "bytes",
+    };
+    (value_type, Shape::Plain)
+}
+
+/// What each column loses.
+type Notes<'a> = BTreeSet<(&'a str, &'static str)>;
+
+fn object<'a>(row: &Row, columns: &'a [Column], notes: &mut Notes<'a>) -> Value {
+    let fields = row.get_column_iter().zip(columns).filter(|((_, field), _)| **field != Field::Null);
+    let entries = fields.map(|((_, field), column)| {
+        let value = value(field, column, notes);
+        if column.shape != Shape::Json {
+            return (column.key.clone(), value);
+        }
+        notes.insert((&column.name, "is stored as JSON in a string"));
+        (column.key.clone(), value.to_string().into())
+    });
+    Value::Object(entries.collect())
+}
+
+fn value<'a>(field: &Field, column: &'a Column, notes: &mut Notes<'a>) -> Value {
+    match (field, column.shape) {
+        (Field::Null, _) => Value::Null,
+        (Field::Group(row), Shape::Json) => row
+            .get_column_iter()
+            .map(|(name, field)| (name.clone(), value(field, column, notes)))
+            .collect::<Map<_, _>>()
+            .into(),
+        (Field::Group(row), _) => object(row, &column.members, notes),
+        (Field::ListInternal(list), _) => {
+            list.elements().iter().map(|item| value(item, column, notes)).collect()
+        }
+        (Field::MapInternal(map), _) => {
+            let entries = map.entries().iter().map(|(key, item)| {
+                let key = value(key, column, notes);
+                (key.as_str().map_or_else(|| key.to_string(), str::to_owned), value(item, column, notes))
+            });
+            entries.collect::<Map<_, _>>().into()
+        }
+        (Field::Bytes(bytes), Shape::Uuid) if let Ok(bits) = bytes.data().try_into() => {
+            untagged(&Edn::uuid(u128::from_be_bytes(bits))).into()
+        }
+        (Field::Long(nanos), Shape::TimestampNanos) => {
+            instant(nanos.div_euclid(1_000_000), nanos.rem_euclid(1_000_000))
+        }
+        (Field::Long(nanos), Shape::TimeNanos) => time(*nanos),
+        _ => scalar(field),
+    }
+}
+
+fn scalar(field: &Field) -> Value {
+    match field {
+        Field::Bool(value) => (*value).into(),
+        Field::Str(text) => text.as_str().into(),
+        Field::Bytes(bytes) => BASE64_STANDARD.encode(bytes.data()).into(),
+        Field::Decimal(it) => {
+            decimal(&BigDecimal::new(BigInt::from_signed_bytes_be(it.data()), it.scale().into()))
+        }
+        Field::Float16(x) => double(x.to_f64()),
+        // The shortest decimal that identifies the float, which is what its writer displays.
+        Field::Float(x) => double(x.to_string().parse().unwrap_or(f64::NAN)),
+        Field::Double(x) => double(*x),
+        Field::Date(days) => instant(i64::from(*days) * DAY_MS, 0),
+        Field::TimestampMillis(millis) => instant(*millis, 0),
+        Field::TimestampMicros(micros) => instant(micros.div_euclid(1000), micros.rem_euclid(1000) * 1000),
+        Field::TimeMillis(millis) => time(i64::from(*millis) * 1_000_000),
+        Field::TimeMicros(micros) => time(micros.saturating_mul(1000)),
+        integer => integer.to_string().parse().unwrap_or_default(),
+    }
+}
+
+/// With an exponent, `1.500` cannot be taken for 1,500, and keeps its scale.
+fn decimal(value: &BigDecimal) -> Value {
+    let (digits, scale) = value.as_bigint_and_scale();
+    format!("{digits}e{}", -scale).into()
+}
+
+fn double(x: f64) -> Value {
+    match x {
+        f64::INFINITY => "Infinity".into(),
+        f64::NEG_INFINITY => "-Infinity".into(),
+        _ if x.is_nan() => "NaN".into(),
+        _ => x.into(),
+    }
+}
+
+/// It keeps the digits below a millisecond, so that the plan reports their loss.
+fn instant(millis: i64, nanos: i64) -> Value {
+    let text = untagged(&Edn::instant(millis));
+    let below = if nanos == 0 { String::new() } else { format!("{nanos:06}") };
+    format!("{}{below}Z", text.trim_end_matches("-00:00")).into()
+}
+
+fn time(nanos: i64) -> Value {
+    let (seconds, fraction) = (nanos / SECOND_NS, format!(".{:09}", nanos % SECOND_NS));
+    let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
+    format!("{:02}:{:02}:{:02}{fraction}", seconds / 3600, seconds / 60 % 60, seconds % 60).into()
+}
+
+/// The text in the quotes of a tagged literal.
+fn untagged(literal: &Edn) -> String {
+    literal.to_string().split('"').nth(1).unwrap_or_default().to_owned()
+}

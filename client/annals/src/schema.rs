@@ -1,0 +1,18 @@
+//! The implementation of `annals schema`: a schema as a file, its differences from a database, and the transactions that
+//! remove them.
+//!
+//! Both a [`file`] and an [`installed`] schema are [`definition`]s by name. [`changes`] pairs them up and lists what
+//! differs. [`steps`] derives the next transaction from that. [`migration`] repeats this until nothing is left, so it needs
+//! no record of its progress. It first does so speculatively, which finds invalid definitions, and [`blockers`] the data
+//! that violates a new constraint, before anything is written. [`backfill`] gives existing entities their composites, and
+//! [`types`] generates code.
+
+pub mod backfill;
+pub mod blockers;
+pub mod changes;
+pub mod definition;
+pub mod file;
+pub mod installed;
+pub mod migration;
+pub mod steps;
+pub mod types;

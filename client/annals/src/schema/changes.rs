@@ -1,0 +1,209 @@
+//! Pairs the definitions of a file with those of a database, and describes their differences.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use annals_edn::{Edn, Keyword};
+
+use super::definition::{
+    Definition, Definitions, FUNCTION, MEMBERS, NO_HISTORY, PARTITION, PROPERTIES, RENAMED_FROM, VALUE_TYPE,
+};
+use super::file::body;
+use super::installed::Installed;
+
+/// The properties that cannot change once an attribute exists.
+const FIXED: [&str; 5] = [VALUE_TYPE, "db/tupleType", "db/tupleTypes", MEMBERS, "db/fulltext"];
+
+/// A schema file, and what the user allows in order to apply it.
+pub struct Wanted {
+    pub definitions: Definitions,
+    /// The former names that may be given to other entities.
+    pub reusable: Vec<Keyword>,
+    /// Whether `:db/noHistory` may be set on existing attributes.
+    pub may_drop_history: bool,
+}
+
+/// The definitions of a file and of a database, in pairs.
+pub struct Pairs<'a> {
+    pub wanted: &'a Wanted,
+    pub installed: &'a Installed,
+    /// By the ident in the file.
+    existing: BTreeMap<&'a Keyword, &'a Definition>,
+    /// The ident in the file for each current ident that has one.
+    targets: HashMap<&'a Keyword, &'a Keyword>,
+}
+
+impl<'a> Pairs<'a> {
+    pub fn of(wanted: &'a Wanted, installed: &'a Installed) -> Pairs<'a> {
+        let mut pairs = Pairs { wanted, installed, existing: BTreeMap::new(), targets: HashMap::new() };
+        // A definition is renamed if no entity has its name, or that one is being renamed itself.
+        while let Some((want, have)) =
+            wanted.definitions.values().find_map(|want| Some((want, pairs.source(want)?)))
+        {
+            pairs.pair(want, have);
+        }
+        for want in wanted.definitions.values() {
+            if let Some(have) = pairs.namesake(want).filter(|_| pairs.existing(want).is_none()) {
+                pairs.pair(want, have);
+            }
+        }
+        pairs
+    }
+
+    fn pair(&mut self, want: &'a Definition, have: &'a Definition) {
+        self.existing.insert(&want.ident, have);
+        self.targets.insert(&have.ident, &want.ident);
+    }
+
+    fn is_free(&self, have: &Definition) -> bool {
+        !self.targets.contains_key(&have.ident)
+    }
+
+    fn namesake(&self, want: &Definition) -> Option<&'a Definition> {
+        self.installed.definitions.get(&want.ident).filter(|have| self.is_free(have))
+    }
+
+    /// The entity that must be renamed to become `want`. One that has moved on to another name of the file is not.
+    fn source(&self, want: &Definition) -> Option<&'a Definition> {
+        if want.renamed_from.is_empty() || self.existing(want).is_some() || self.namesake(want).is_some() {
+            return None;
+        }
+        let mut former = want.renamed_from.iter().filter_map(|name| self.installed.definitions.get(name));
+        former.find(|have| self.is_free(have))
+    }
+
+    /// The entity of the database that `want` defines, unless it is new.
+    pub fn existing(&self, want: &Definition) -> Option<&'a Definition> {
+        self.existing.get(&want.ident).copied()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&'a Definition, Option<&'a Definition>)> {
+        self.wanted.definitions.values().map(|want| (want, self.existing(want)))
+    }
+
+    /// The definitions that only the database has.
+    pub fn extra(&self) -> impl Iterator<Item = &'a Definition> {
+        self.installed.definitions.values().filter(|have| self.is_free(have))
+    }
+
+    /// Whether a property differs. The members of a composite are compared as attributes, whatever their names.
+    pub fn differs(&self, want: &Definition, have: &Definition, property: &str) -> bool {
+        if property != MEMBERS {
+            return want.get(property) != have.get(property);
+        }
+        let renamed = |name: &'_ Keyword| self.targets.get(name).copied().unwrap_or(name).clone();
+        let members = have.items(MEMBERS).iter().filter_map(Edn::as_keyword).map(renamed);
+        !members.eq(want.items(MEMBERS).iter().filter_map(Edn::as_keyword).cloned())
+    }
+
+    /// What applying the file changes: the renames, then the additions, then the altered properties.
+    pub fn changes(&self) -> Vec<String> {
+        let (mut renamed, mut added, mut altered) = (Vec::new(), Vec::new(), Vec::new());
+        for (want, have) in self.iter() {
+            let Some(have) = have else {
+                added.push(format!("+ {} {}{}", want.kind(), want.ident, summary(want)));
+                continue;
+            };
+            if have.ident != want.ident {
+                renamed.push(format!("~ rename {} to {}", have.ident, want.ident));
+            }
+            let differing = PROPERTIES.iter().filter(|(property, _)| self.differs(want, have, property));
+            altered.extend(differing.map(|(property, _)| alteration(want, have, property)));
+        }
+        [renamed, added, altered].concat()
+    }
+
+    /// The changes that are impossible or that the user has not allowed, each with a way out.
+    pub fn problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (want, have) in self.iter() {
+            problems.extend(self.name_problem(want, have));
+            problems.extend(have.and_then(|have| self.property_problem(want, have)));
+        }
+        problems
+    }
+
+    fn name_problem(&self, want: &Definition, have: Option<&Definition>) -> Option<String> {
+        let name = &want.ident;
+        let is_other = |other: &&Definition| have.is_none_or(|have| have.ident != other.ident);
+        let former =
+            || want.renamed_from.iter().filter_map(|name| self.installed.resolve(name)).filter(is_other);
+        if let Some(other) = former().find(|other| self.is_free(other)) {
+            let now = &other.ident;
+            return Some(match have {
+                Some(have) => format!(
+                    "{now} cannot be renamed to {name}, because that is {}, another entity; correct :{RENAMED_FROM}",
+                    have.ident
+                ),
+                None => format!("a former name of {name} now means {now}; add that to its :{RENAMED_FROM}"),
+            });
+        }
+        let holder = self.installed.resolve(name).filter(is_other)?;
+        let holder = self.targets.get(&holder.ident).copied().unwrap_or(&holder.ident);
+        (!self.wanted.reusable.contains(name)).then(|| {
+            format!(
+                "{name} is a former name of {holder}, and clients may still use it for that; update the file, or give \
+                 the name away with --reuse-name {name}"
+            )
+        })
+    }
+
+    fn property_problem(&self, want: &Definition, have: &Definition) -> Option<String> {
+        let name = &want.ident;
+        if want.is_attribute() != have.is_attribute() || want.has(PARTITION) != have.has(PARTITION) {
+            let (from, to) = (have.kind(), want.kind());
+            return Some(format!("{name} cannot change from {from} to {to}; use another name"));
+        }
+        if let Some(property) = FIXED.iter().find(|property| self.differs(want, have, property)) {
+            return Some(format!(
+                "the :{property} of {name} cannot change; add another attribute and copy the values, as \
+                 docs/schema-changes.md shows"
+            ));
+        }
+        (want.has(NO_HISTORY) && !have.has(NO_HISTORY) && !self.wanted.may_drop_history)
+            .then(|| format!(":{NO_HISTORY} discards the history of {name}; allow that with --drop-history"))
+    }
+
+    /// The former names that the file gives to exactly one definition, and that the database does not know yet.
+    pub fn missing_former_names(&self) -> HashSet<&'a Keyword> {
+        let mut counts = HashMap::<&Keyword, usize>::new();
+        for name in self.wanted.definitions.values().flat_map(|want| &want.renamed_from) {
+            *counts.entry(name).or_default() += 1;
+        }
+        let is_unused =
+            |name| !self.wanted.definitions.contains_key(name) && self.installed.resolve(name).is_none();
+        counts
+            .into_iter()
+            .filter(|(name, count)| *count == 1 && is_unused(*name))
+            .map(|(name, _)| name)
+            .collect()
+    }
+}
+
+/// The main properties of a new attribute: `: string, many, unique identity`.
+fn summary(definition: &Definition) -> String {
+    let Some(attribute) = definition.attribute() else { return String::new() };
+    let value_type = definition.get(MEMBERS).map_or_else(|| attribute.value_type.to_string(), Edn::to_string);
+    let flags =
+        definition.properties().filter_map(|(property, value)| match (property, value.as_keyword()) {
+            ("db/cardinality", _) => attribute.many.then(|| "many".to_owned()),
+            ("db/unique", Some(unique)) => Some(format!("unique {}", unique.name())),
+            _ => value.as_bool().map(|_| property.trim_start_matches("db/").to_owned()),
+        });
+    format!(": {}", [value_type].into_iter().chain(flags).collect::<Vec<_>>().join(", "))
+}
+
+fn alteration(want: &Definition, have: &Definition, property: &str) -> String {
+    let start = format!("~ {} :{property}", want.ident);
+    match (have.get(property), want.get(property)) {
+        (from, to) if property == FUNCTION => {
+            let lines = |sign: char, form: Option<&Edn>| -> String {
+                let text = form.map(|form| body(form, 0)).unwrap_or_default();
+                text.lines().map(|line| format!("\n    {sign} {line}")).collect()
+            };
+            format!("{start}{}{}", lines('-', from), lines('+', to))
+        }
+        (Some(from), Some(to)) => format!("{start} {to}, was {from}"),
+        (Some(from), None) => format!("{start} removed, was {from}"),
+        (None, to) => format!("{start} {}", to.map(Edn::to_string).unwrap_or_default()),
+    }
+}

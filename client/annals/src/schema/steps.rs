@@ -1,0 +1,119 @@
+//! Derives the next transaction that brings a database closer to a schema file.
+
+use std::collections::BTreeMap;
+
+use annals_edn::{Edn, Keyword};
+
+use super::changes::Pairs;
+use super::definition::{
+    ALWAYS, ATTRIBUTE_PREDICATES, CARDINALITY, Definition, ENTITY_PREDICATES, FUNCTION, INDEX, MEMBERS,
+    PARTITION, PROPERTIES, REQUIRED, Shape, UNIQUE,
+};
+
+/// The size from which the rest of a phase is left to the next transaction.
+const MAX_STEP_BYTES: usize = 512 << 10;
+
+/// The kinds of steps, in order. Each needs the ones before it to be committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    /// Renames to names that are free.
+    Rename,
+    /// New entities other than composites, and the changes that cannot conflict with data.
+    Define,
+    /// Cardinality one, which the members of a composite must have.
+    Narrow,
+    Composites,
+    /// Function bodies, which are validated against the attributes.
+    Functions,
+    /// Uniqueness, predicates and specs. Composites are backfilled before this phase.
+    Constraints,
+}
+
+/// One transaction.
+#[derive(Debug, PartialEq)]
+pub struct Step {
+    pub phase: Phase,
+    pub tx_data: String,
+}
+
+/// The forms of each phase.
+#[derive(Default)]
+struct Forms(BTreeMap<Phase, Vec<String>>);
+
+impl Forms {
+    fn push(&mut self, phase: Phase, form: String) {
+        self.0.entry(phase).or_default().push(form);
+    }
+}
+
+/// The next step, or `None` if the file is applied. The pairs have no problems.
+pub fn next(pairs: &Pairs<'_>) -> Option<Step> {
+    let (mut forms, missing) = (Forms::default(), pairs.missing_former_names());
+    for (want, have) in pairs.iter() {
+        // Only a rename makes a former name resolve, so an entity takes each of them in turn.
+        let name = want.renamed_from.iter().find(|name| missing.contains(name)).unwrap_or(&want.ident);
+        let Some(have) = have else {
+            create(want, name, &mut forms);
+            continue;
+        };
+        let id = pairs.installed.ids[&have.ident];
+        // In a chain of renames, the name becomes free in an earlier step.
+        if have.ident != want.ident && !pairs.installed.definitions.contains_key(name) {
+            forms.push(Phase::Rename, format!("[:db/add {id} :db/ident {name}]"));
+        }
+        for (property, shape) in
+            PROPERTIES.into_iter().filter(|(property, _)| pairs.differs(want, have, property))
+        {
+            alter(id, (property, shape), want, have, &mut forms);
+        }
+        // Uniqueness of existing values needs an index, which can go again afterward.
+        if want.has(UNIQUE) && !have.has(UNIQUE) && !have.has(INDEX) && !want.has(INDEX) {
+            forms.push(Phase::Define, format!("[:db/add {id} :{INDEX} true]"));
+        }
+    }
+    let (phase, forms) = forms.0.pop_first()?;
+    let mut tx_data = String::from("[");
+    for form in forms {
+        if tx_data.len() < MAX_STEP_BYTES {
+            tx_data.extend([&form, "\n"]);
+        }
+    }
+    Some(Step { phase, tx_data: tx_data + "]" })
+}
+
+/// Creates an entity under `name`, without the properties that belong to later phases.
+fn create(want: &Definition, name: &Keyword, forms: &mut Forms) {
+    let is_composite = want.has(MEMBERS);
+    let mut map = format!("{{:db/ident {name}");
+    for (property, value) in want.properties() {
+        let is_later =
+            matches!(property, FUNCTION | ATTRIBUTE_PREDICATES | REQUIRED | ENTITY_PREDICATES | ALWAYS);
+        if is_composite && property == UNIQUE && !want.has(INDEX) {
+            map.push_str(&format!(" :{INDEX} true"));
+        } else if !(is_later || is_composite && property == UNIQUE) {
+            map.push_str(&format!(" :{property} {value}"));
+        }
+    }
+    forms.push(if is_composite { Phase::Composites } else { Phase::Define }, map + "}");
+}
+
+fn alter(id: i64, (property, shape): (&str, Shape), want: &Definition, have: &Definition, forms: &mut Forms) {
+    let add = |value: &Edn| format!("[:db/add {id} :{property} {value}]");
+    if matches!(shape, Shape::Names | Shape::Symbols) {
+        let (wanted, had) = (want.items(property), have.items(property));
+        let gone = had.iter().filter(|item| !wanted.contains(item));
+        // One string, so that a constraint is never missing between two transactions.
+        let changes = gone.map(|item| format!("[:db/retract {id} :{property} {item}]"));
+        let changes = changes.chain(wanted.iter().filter(|item| !had.contains(item)).map(add));
+        return forms.push(Phase::Constraints, changes.collect());
+    }
+    let phase = match (property, want.has(property)) {
+        (FUNCTION, true) => Phase::Functions,
+        (UNIQUE, true) | (FUNCTION, false) => Phase::Constraints,
+        (INDEX, false) if want.has(UNIQUE) => Phase::Constraints,
+        (CARDINALITY, _) if !want.is_many() => Phase::Narrow,
+        (PARTITION | MEMBERS, _) => return,
+        _ => Phase::Define,
+    };
+    forms.push(phase, want.get(property).map_or_else(|| format!("[:db/retract {id} :{property}]"), add));
+}
