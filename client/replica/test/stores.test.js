@@ -79,7 +79,7 @@ test("IndexedDB: a tab reads what is new, everything after a snapshot, and is fe
   await second.acquire();
   assert.deepEqual(await read(first), [true, true, [4], [3]]);
   assert.equal(await first.write(change(true, [5], [3])), false);
-  await assert.rejects(second.append([entry(6), entry(3)]), { name: "ConstraintError" });
+  await assert.rejects(second.append([entry(6), entry(3)]), ({ cause }) => cause.name === "ConstraintError");
   assert.deepEqual(numbers(await second.read(true)), [[4], [3]]);
 });
 
