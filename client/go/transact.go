@@ -63,6 +63,31 @@ func (db *Database) TransactWithID(ctx context.Context, id uuid.UUID, forms ...a
 	return db.commit(db.call(ctx, transactMethod, transactionTexts(data)), id, data)
 }
 
+// Declare installs the attributes and enumerated values whose current or former names do not exist yet. Unlike a
+// transaction of the same maps, it never undoes a schema change, so it is safe at startup. It fails with
+// [InvalidAlterAttribute] if an attribute differs.
+func (db *Database) Declare(ctx context.Context, definitions ...Entity) error {
+	// A composite needs its members to exist, so composites come second.
+	var plain, composites []any
+	for _, definition := range definitions {
+		form := []any{Keyword("db/declare"), definition}
+		if definition["db/tupleAttrs"] != nil {
+			composites = append(composites, form)
+		} else {
+			plain = append(plain, form)
+		}
+	}
+	for _, forms := range [][]any{plain, composites} {
+		if len(forms) == 0 {
+			continue
+		}
+		if _, err := db.Transact(ctx, forms...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (db *Database) commit(call *call, id uuid.UUID, data *pb.TransactionData) (*Report, error) {
 	request := &pb.TransactRequest{Database: db.name, TxId: id[:], Data: data, OmitDatoms: db.omitDatoms, AnswerBytes: maxMessageBytes}
 	var response pb.TransactResponse

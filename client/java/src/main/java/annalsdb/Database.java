@@ -161,6 +161,24 @@ public final class Database implements DatabaseReader {
         return commit(id, Encoder.transaction(forms));
     }
 
+    /**
+     * Installs the attributes and enumerated values whose current or former names do not exist yet. Unlike a
+     * transaction of the same maps, it never undoes a schema change, so it is safe at startup. It fails with
+     * {@code INVALID_ALTER_ATTRIBUTE} if an attribute differs.
+     */
+    public void declare(List<? extends Map<?, ?>> definitions) {
+        // A composite needs its members to exist, so composites come second.
+        var plain = new ArrayList<List<?>>();
+        var composites = new ArrayList<List<?>>();
+        for (var definition : definitions) {
+            boolean isComposite = definition.keySet().stream()
+                .anyMatch(key -> "db/tupleAttrs".equals(key) || Annals.kw("db/tupleAttrs").equals(key));
+            (isComposite ? composites : plain).add(List.of(Annals.kw("db/declare"), definition));
+        }
+        if (!plain.isEmpty()) transact(plain);
+        if (!composites.isEmpty()) transact(composites);
+    }
+
     /** As {@link #runTransaction(TxFunction, Duration)}, with the timeout of this handle. */
     public <T, E extends Exception> T runTransaction(TxFunction<T, E> function) throws E {
         return runTransaction(function, timeout);
