@@ -21,11 +21,12 @@ from annalsdb._errors import (
     Unsupported,
 )
 from annalsdb._follow import Transaction
-from annalsdb._forms import add, attribute, cas, lookup, patch, retract, retract_entity
+from annalsdb._forms import add, attribute, call, cas, lookup, patch, retract, retract_entity
 from annalsdb._freshness import ReadLevel
 from annalsdb._live import LiveSession, Subscription
 from annalsdb._live_async import AsyncLiveSession, AsyncSubscription
 from annalsdb._results import Datom, LogEntry, Report
+from annalsdb._schema import Schema
 from annalsdb._session import ConnectionState
 from annalsdb._snapshots import Fact, ScopeSnapshot, Snapshot
 from annalsdb._sync import Client, Database, Rows, Tx, View, connect
@@ -35,7 +36,8 @@ __all__ = [
     "AnnalsError", "AsyncClient", "AsyncDatabase", "AsyncLiveSession", "AsyncRows", "AsyncSubscription", "AsyncTx",
     "AsyncView", "BigInt", "Busy", "Char", "Client", "Conflict", "ConnectionState", "Database", "Datom", "Edn",
     "Entity", "Entries", "Fact", "Fault", "Forbidden", "Grant", "Identity", "Incorrect", "Interrupted", "Keyword",
-    "LiveSession", "LogEntry", "NotFound", "Position", "ReadLevel", "Report", "Rows", "ScopeSnapshot", "Snapshot",
-    "Subscription", "Symbol", "Tagged", "Transaction", "Tx", "TxData", "Unavailable", "Unsupported", "Uri", "View",
-    "add", "attribute", "cas", "connect", "connect_async", "kw", "lookup", "patch", "retract", "retract_entity",
+    "LiveSession", "LogEntry", "NotFound", "Position", "ReadLevel", "Report", "Rows", "Schema", "ScopeSnapshot",
+    "Snapshot", "Subscription", "Symbol", "Tagged", "Transaction", "Tx", "TxData", "Unavailable", "Unsupported", "Uri",
+    "View", "add", "attribute", "call", "cas", "connect", "connect_async", "kw", "lookup", "patch", "retract",
+    "retract_entity",
 ]  # fmt: skip

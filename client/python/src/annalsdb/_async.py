@@ -11,11 +11,12 @@ from collections.abc import (
     Callable,
     Coroutine,
     Iterable,
+    Mapping,
     Sequence,
 )
 from contextlib import aclosing
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from uuid import UUID
 
 import grpc
@@ -24,12 +25,14 @@ from annalsdb import _encode, _pipeline, _profile, _results, _session
 from annalsdb._access import Identity
 from annalsdb._calls import Call, ListDatabases, whoami
 from annalsdb._follow import Follow, Transaction
+from annalsdb._forms import declarations
 from annalsdb._freshness import ReadLevel, Seen, checked_level
 from annalsdb._live_async import AsyncLiveSession, AsyncSubscription, drive
 from annalsdb._pool import Attempts, Pool, record_statuses
 from annalsdb._profile import FilePath
 from annalsdb._requests import Handle, Index, Point, Reader, Source
 from annalsdb._results import Datom, LogEntry, Report, Shape
+from annalsdb._schema import F, Forms, Schema
 from annalsdb._serializable import Retries, TxRead, TxState
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import Snapshot
@@ -197,7 +200,7 @@ class AsyncView(Handle):
         return (_AsyncTxView if source.tx else AsyncView)(self._pool, source)
 
 
-class AsyncDatabase(AsyncView):
+class AsyncDatabase(AsyncView, Generic[F]):
     """A database: a view of its present state that also commits transactions."""
 
     @property
@@ -205,18 +208,31 @@ class AsyncDatabase(AsyncView):
         """Lets any client read what this one has written or read so far, with `at_least`. Empty before that."""
         return self._source.read_token()
 
-    def at_least(self, token: str | None) -> AsyncDatabase:
+    def at_least(self, token: str | None) -> AsyncDatabase[F]:
         """Returns a handle whose reads include the basis of a `read_token`, such as one from a cookie.
 
         `None` and the empty string are no constraint. A malformed token raises `Incorrect`.
         """
         return AsyncDatabase(self._pool, self._source.at_least(token))
 
-    def with_read_level(self, level: ReadLevel) -> AsyncDatabase:
+    def with_read_level(self, level: ReadLevel) -> AsyncDatabase[F]:
         """Returns a handle that reads at `"session"`, `"linearizable"` or a maximum staleness (a `timedelta`)."""
         return AsyncDatabase(self._pool, self._source.with_level(level))
 
-    async def run_transaction(self, function: Callable[[AsyncTx], Awaitable[T]], timeout: float | None = None) -> T:
+    def typed(self, schema: type[Schema[U]]) -> AsyncDatabase[U]:
+        """Returns a handle whose transactions a type checker checks against the `Schema` of `annals schema types`."""
+        return AsyncDatabase(self._pool, self._source)
+
+    async def declare(self, definitions: Iterable[Mapping[str, Any]], *, timeout: float | None = None) -> None:
+        """Installs the attributes and enumerated values whose current or former names do not exist yet.
+
+        Unlike a transaction of the same maps, it never undoes a schema change, so it is safe at startup. It raises
+        `Incorrect` if an attribute differs.
+        """
+        for forms in declarations(definitions):
+            await self.transact(forms, timeout=timeout)
+
+    async def run_transaction(self, function: Callable[[AsyncTx[F]], Awaitable[T]], timeout: float | None = None) -> T:
         """Runs `function` as a serializable transaction, and returns its result.
 
         After a conflict it runs again, so it should have no other effects. No run starts after `timeout` seconds; the
@@ -236,16 +252,16 @@ class AsyncDatabase(AsyncView):
                     raise
             await asyncio.sleep(pause)
 
-    async def transact(self, data: TxData, *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
+    async def transact(self, data: Forms[F], *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
         """Commits a transaction once, however often it has to be retried.
 
         Pass your own `tx_id` to extend that guarantee across calls or restarts of your program.
         """
-        return await _run(self._pool, self._source.transact(data, tx_id, timeout))
+        return await _run(self._pool, self._source.transact(cast(TxData, data), tx_id, timeout))
 
     async def pipeline(
         self,
-        transactions: Iterable[TxData] | AsyncIterable[TxData],
+        transactions: Iterable[Forms[F]] | AsyncIterable[Forms[F]],
         *,
         on_report: Callable[[Report], object] | None = None,
         timeout: float | None = None,
@@ -266,12 +282,14 @@ class AsyncDatabase(AsyncView):
                     if isawaitable(delivered := deliver(report)):
                         await delivered
 
-        await _pipeline.run_async(pipeline, transactions, commit_window)
+        await _pipeline.run_async(
+            pipeline, cast("Iterable[TxData] | AsyncIterable[TxData]", transactions), commit_window
+        )
         return reports
 
     def live(
         self, min_interval: float = 0, *, on_state: Callable[[ConnectionState], object] | None = None
-    ) -> AsyncLiveSession:
+    ) -> AsyncLiveSession[F]:
         """Opens a live session, whose updates are at least `min_interval` seconds apart.
 
         `on_state` is called whenever `AsyncLiveSession.state` changes. It must not block.
@@ -307,7 +325,7 @@ class _AsyncTxView(AsyncView):
         return AsyncView(self._pool, self._source.pinned()).entity(entity, timeout=timeout)
 
 
-class AsyncTx(_AsyncTxView):
+class AsyncTx(_AsyncTxView, Generic[F]):
     """A transaction of `AsyncDatabase.run_transaction`: one snapshot and its own writes, until the function returns."""
 
     def __init__(self, pool: Pool, source: Source, state: TxState) -> None:
@@ -319,9 +337,9 @@ class AsyncTx(_AsyncTxView):
         """The report of the commit, with the final ids. `None` before the commit, or if nothing was written."""
         return self._state.report
 
-    def transact(self, data: TxData) -> None:
+    def transact(self, data: Forms[F]) -> None:
         """Buffers a write, which later reads see. The next read or the commit validates it. Do not await it."""
-        self._state.write(data)
+        self._state.write(cast(TxData, data))
 
     def preview(self, *, timeout: float | None = None) -> Coroutine[Any, Any, Report]:
         """Returns one report of the writes so far. The ids of new entities are valid only in this transaction."""

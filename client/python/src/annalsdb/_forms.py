@@ -1,6 +1,6 @@
 """Builders of transaction data."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import date, datetime
 from decimal import Decimal
 from typing import Any, Literal
@@ -33,7 +33,7 @@ def attribute(
     many: bool = False,
     unique: Literal["identity", "value"] | None = None,
     index: bool = False,
-    component: bool = False,
+    component: bool | None = None,
     doc: str | None = None,
 ) -> dict[str, Any]:
     """Declares an attribute.
@@ -45,7 +45,6 @@ def attribute(
         "db/tupleTypes": [_type(slot) for slot in value_type] if isinstance(value_type, tuple) else None,
         "db/unique": unique and Keyword(f"db.unique/{unique}"),
         "db/index": index,
-        "db/isComponent": component,
         "db/doc": doc,
     }
     return {
@@ -53,6 +52,7 @@ def attribute(
         "db/valueType": _type(tuple if isinstance(value_type, tuple) else value_type),
         "db/cardinality": Keyword("db.cardinality/many" if many else "db.cardinality/one"),
         **{key: value for key, value in optional.items() if value},
+        **({} if component is None else {"db/isComponent": bool(component)}),
     }
 
 
@@ -82,6 +82,22 @@ def patch(entity: Entity, values: Mapping[str, Any]) -> list[Any]:
     The transaction raises `NotFound` if the entity does not exist.
     """
     return [Keyword("db/patch"), entity_form(entity), values]
+
+
+def call(function: str, *args: Any) -> list[Any]:
+    """Calls a stored transaction function."""
+    return [Keyword(function), *args]
+
+
+def declarations(definitions: Iterable[Mapping[str, Any]]) -> list[list[Any]]:
+    """Returns the transactions of `declare`. A composite needs its members to exist, so composites come second."""
+    plain: list[Any] = []
+    composites: list[Any] = []
+    for definition in definitions:
+        if not isinstance(definition, Mapping):
+            raise TypeError("declare takes a list of maps, such as the results of attribute(...)")
+        (composites if "db/tupleAttrs" in definition else plain).append([Keyword("db/declare"), definition])
+    return [forms for forms in (plain, composites) if forms]
 
 
 def lookup(attribute: str, value: Any) -> tuple[Keyword, Any]:

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, cast
 
 import grpc
 
@@ -19,6 +19,7 @@ from annalsdb._pool import MAX_TIMEOUT_SECONDS, SILENCE_S, Attempts, Pool
 from annalsdb._proto import live_pb2
 from annalsdb._requests import Source
 from annalsdb._results import Report
+from annalsdb._schema import F, Forms
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import ScopeSnapshot, Snapshot
 from annalsdb._values import Entity, TxData
@@ -29,7 +30,7 @@ T = TypeVar("T")
 _MAX_UNSHARED_SESSIONS = 32
 
 
-class LiveSession:
+class LiveSession(Generic[F]):
     """One stream that carries subscriptions and transactions, and reconnects automatically.
 
     Create one with `Database.live`, and close it when you are done. Threads can share it.
@@ -41,7 +42,7 @@ class LiveSession:
         pool.sessions.add(session)
         in_background(self._run, "annals-live")
 
-    def __enter__(self) -> LiveSession:
+    def __enter__(self) -> LiveSession[F]:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -79,13 +80,13 @@ class LiveSession:
         timeout = self._pool.timeout if timeout is None else timeout
         return _wait(self._session, lambda: self._session.poll_current(entries, signal), signal, timeout)
 
-    def transact(self, data: TxData, *, timeout: float | None = None) -> Report:
+    def transact(self, data: Forms[F], *, timeout: float | None = None) -> Report:
         """Commits a transaction once, and returns when the subscriptions include it. The report has no datoms.
 
         Up to 256 transactions of different threads are in flight at once, and more wait.
         """
         signal = threading.Event()
-        write = self._session.transact(data, signal)
+        write = self._session.transact(cast(TxData, data), signal)
         try:
             signal.wait(min(self._pool.timeout if timeout is None else timeout, MAX_TIMEOUT_SECONDS))
         finally:

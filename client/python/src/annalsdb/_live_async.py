@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, cast
 
 import grpc
 
@@ -16,6 +16,7 @@ from annalsdb._errors import AnnalsError
 from annalsdb._pool import SILENCE_S, Attempts, Pool, record_statuses
 from annalsdb._proto import live_pb2
 from annalsdb._results import Report
+from annalsdb._schema import F, Forms
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import ScopeSnapshot, Snapshot
 from annalsdb._values import Entity, TxData
@@ -23,7 +24,7 @@ from annalsdb._values import Entity, TxData
 T = TypeVar("T")
 
 
-class AsyncLiveSession:
+class AsyncLiveSession(Generic[F]):
     """One stream that carries subscriptions and transactions, and reconnects automatically.
 
     Create one with `AsyncDatabase.live`, and close it when you are done. Tasks can share it.
@@ -36,7 +37,7 @@ class AsyncLiveSession:
         session.start_stream, session.on_close = self._start_stream, self._task.cancel
         pool.sessions.add(session)
 
-    async def __aenter__(self) -> AsyncLiveSession:
+    async def __aenter__(self) -> AsyncLiveSession[F]:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -75,13 +76,13 @@ class AsyncLiveSession:
         timeout = self._pool.timeout if timeout is None else timeout
         return await _wait(self._session, lambda: self._session.poll_current(entries, signal), signal, timeout)
 
-    async def transact(self, data: TxData, *, timeout: float | None = None) -> Report:
+    async def transact(self, data: Forms[F], *, timeout: float | None = None) -> Report:
         """Commits a transaction once, and returns when the subscriptions include it. The report has no datoms.
 
         Up to 256 transactions of different tasks are in flight at once, and more wait.
         """
         signal = asyncio.Event()
-        write = self._session.transact(data, signal)
+        write = self._session.transact(cast(TxData, data), signal)
         try:
             await _is_set(signal, self._pool.timeout if timeout is None else timeout)
         finally:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from inspect import iscoroutine
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from uuid import UUID
 
 import grpc
@@ -17,6 +17,7 @@ from annalsdb import _encode, _profile, _results, _session
 from annalsdb._access import Identity
 from annalsdb._calls import Call, ListDatabases, whoami
 from annalsdb._follow import Follow, Transaction
+from annalsdb._forms import declarations
 from annalsdb._freshness import ReadLevel, Seen, checked_level
 from annalsdb._live import Driver, LiveSession, Subscription, subscribe
 from annalsdb._pipeline import Feed, in_background
@@ -24,6 +25,7 @@ from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
 from annalsdb._requests import Handle, Index, Point, Reader, Source
 from annalsdb._results import Datom, LogEntry, Report, Shape
+from annalsdb._schema import F, Forms, Schema
 from annalsdb._serializable import Retries, TxRead, TxState
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import Snapshot
@@ -191,7 +193,7 @@ class View(Handle):
         return Rows(self._pool, self._source.log(start, end, timeout), _results.named(LogEntry._make))
 
 
-class Database(View):
+class Database(View, Generic[F]):
     """A database: a view of its present state that also commits transactions."""
 
     @property
@@ -199,18 +201,31 @@ class Database(View):
         """Lets any client read what this one has written or read so far, with `at_least`. Empty before that."""
         return self._source.read_token()
 
-    def at_least(self, token: str | None) -> Database:
+    def at_least(self, token: str | None) -> Database[F]:
         """Returns a handle whose reads include the basis of a `read_token`, such as one from a cookie.
 
         `None` and the empty string are no constraint. A malformed token raises `Incorrect`.
         """
         return Database(self._pool, self._source.at_least(token))
 
-    def with_read_level(self, level: ReadLevel) -> Database:
+    def with_read_level(self, level: ReadLevel) -> Database[F]:
         """Returns a handle that reads at `"session"`, `"linearizable"` or a maximum staleness (a `timedelta`)."""
         return Database(self._pool, self._source.with_level(level))
 
-    def run_transaction(self, function: Callable[[Tx], T], timeout: float | None = None) -> T:
+    def typed(self, schema: type[Schema[U]]) -> Database[U]:
+        """Returns a handle whose transactions a type checker checks against the `Schema` of `annals schema types`."""
+        return Database(self._pool, self._source)
+
+    def declare(self, definitions: Iterable[Mapping[str, Any]], *, timeout: float | None = None) -> None:
+        """Installs the attributes and enumerated values whose current or former names do not exist yet.
+
+        Unlike a transaction of the same maps, it never undoes a schema change, so it is safe at startup. It raises
+        `Incorrect` if an attribute differs.
+        """
+        for forms in declarations(definitions):
+            self.transact(forms, timeout=timeout)
+
+    def run_transaction(self, function: Callable[[Tx[F]], T], timeout: float | None = None) -> T:
         """Runs `function` as a serializable transaction, and returns its result.
 
         After a conflict it runs again, so it should have no other effects. No run starts after `timeout` seconds; the
@@ -233,16 +248,16 @@ class Database(View):
                     raise
             time.sleep(pause)
 
-    def transact(self, data: TxData, *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
+    def transact(self, data: Forms[F], *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
         """Commits a transaction once, however often it has to be retried.
 
         Pass your own `tx_id` to extend that guarantee across calls or restarts of your program.
         """
-        return _run(self._pool, self._source.transact(data, tx_id, timeout))
+        return _run(self._pool, self._source.transact(cast(TxData, data), tx_id, timeout))
 
     def pipeline(
         self,
-        transactions: Iterable[TxData],
+        transactions: Iterable[Forms[F]],
         *,
         on_report: Callable[[Report], object] | None = None,
         timeout: float | None = None,
@@ -261,7 +276,8 @@ class Database(View):
             for report in _drive(self._pool, pipeline):
                 deliver(report)
 
-        read, commit = partial(feed.read, transactions), partial(feed.commit, commit_window)
+        source = cast("Iterable[TxData]", transactions)
+        read, commit = partial(feed.read, source), partial(feed.commit, commit_window)
         try:
             if on_report:
                 reading = in_background(read)
@@ -281,7 +297,7 @@ class Database(View):
 
     def live(
         self, min_interval: float = 0, *, on_state: Callable[[ConnectionState], object] | None = None
-    ) -> LiveSession:
+    ) -> LiveSession[F]:
         """Opens a live session, whose updates are at least `min_interval` seconds apart.
 
         `on_state` is called whenever `LiveSession.state` changes. It must not block.
@@ -300,7 +316,7 @@ class Database(View):
         return _run(self._pool, self._source.sync(t, timeout))
 
 
-class Tx(View):
+class Tx(View, Generic[F]):
     """A transaction of `Database.run_transaction`: one snapshot and its own writes, until the function returns."""
 
     def __init__(self, pool: Pool, source: Source, state: TxState) -> None:
@@ -312,9 +328,9 @@ class Tx(View):
         """The report of the commit, with the final ids. `None` before the commit, or if nothing was written."""
         return self._state.report
 
-    def transact(self, data: TxData) -> None:
+    def transact(self, data: Forms[F]) -> None:
         """Buffers a write, which later reads see. The next read or the commit validates it."""
-        self._state.write(data)
+        self._state.write(cast(TxData, data))
 
     def preview(self, *, timeout: float | None = None) -> Report:
         """Returns one report of the writes so far. The ids of new entities are valid only in this transaction."""
