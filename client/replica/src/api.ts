@@ -2,6 +2,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import type { AccessKey, AnnalsError, Report, RowsSnapshot, Subscription, WebSocketClass } from "annalsdb/browser";
 import type { Entity, EntityId, EntityMap, TxData, Uuid, Value } from "annalsdb/browser";
+import type { Checked, Exact, Schema, Untyped } from "annalsdb/browser";
 import type { Store } from "./stores/store.js";
 
 /** The settings of a replica. */
@@ -88,8 +89,11 @@ export interface View extends Reader {
   subscribePull<T = EntityMap>(pattern: string, entities: readonly Entity[]): LocalSubscription<T | null>;
 }
 
-/** A partial copy of a database: its schema, the scopes that it holds, and the pending transactions on top. */
-export interface Replica extends View, AsyncDisposable {
+/**
+ * A partial copy of a database: its schema, the scopes that it holds, and the pending transactions on top. `S` is the
+ * `Schema` that `annals schema types` generates.
+ */
+export interface Replica<S extends Schema = Untyped> extends View, AsyncDisposable {
   /** The current state. It is a new object after each change. */
   readonly status: Status;
   /** Calls `listener` after each change of `status`, of `pending()` or of a scope's state. Returns a function that stops it. */
@@ -103,11 +107,11 @@ export interface Replica extends View, AsyncDisposable {
    * Applies a transaction locally, stores it, and commits it exactly once, in order, when the server is reachable. Throws
    * if it is malformed or the queue has 10,000 transactions.
    */
-  transact(data: TxData, options?: TransactOptions): Transaction;
+  transact<D>(data: Checked<S, D>, options?: TransactOptions): Transaction;
   /** Returns a key for an entity that stays the same when its provisional id is replaced, while this replica is open. */
   key(id: EntityId): string;
   /** Returns the draft with this name, which need not exist yet. */
-  draft(name: string): Draft;
+  draft(name: string): Draft<S>;
   /** Returns the confirmed data at one of `bases()`. Reading at any other basis throws `BASIS_COLLECTED`. */
   asOf(t: number): Reader;
   /** Returns the bases in the history window, ascending. The last is the current one. */
@@ -237,14 +241,14 @@ export interface Conflict {
 }
 
 /** Shared work in progress. Its reads see the database with its edits. The database needs `DRAFT_SCHEMA`. */
-export interface Draft extends View {
+export interface Draft<S extends Schema = Untyped> extends View {
   readonly name: string;
   /** Holds the scope of this draft. Alternatively, hold any scope that finds its entity, with `DRAFT_PATTERN`. */
   scope(): Scope;
   /** Creates the draft. Its entity also gets `attributes`, such as its team. */
-  create(attributes?: EntityMap): Transaction;
+  create<D>(attributes?: Exact<S, S["map"], D>): Transaction;
   /** Adds the effects of a transaction to the draft. */
-  transact(data: TxData): Transaction;
+  transact<D>(data: Checked<S, D>): Transaction;
   /** Returns its edits. */
   diff(): Edit[];
   /** Commits its edits as one transaction, and removes it. That fails if a base value or the draft has changed. */

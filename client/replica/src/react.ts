@@ -4,7 +4,8 @@
  * a replica, all results are `loading` and empty.
  * @module
  */
-import { AnnalsError, type Entity, type EntityMap, type TxData, type Value } from "annalsdb/browser";
+import { AnnalsError } from "annalsdb/browser";
+import type { Checked, Entity, EntityMap, Schema, TxData, Untyped, Value } from "annalsdb/browser";
 import { keyOf } from "annalsdb/internal";
 import {
   createContext, createElement, useCallback, useContext, useEffect, useLayoutEffect, useMemo, useState, useSyncExternalStore,
@@ -37,13 +38,13 @@ export function DraftProvider({ name, children }: { name: string | undefined; ch
 }
 
 /** Returns the replica of the nearest provider. Throws `NOT_READY` if that has none yet. */
-export function useReplica(): Replica {
-  return opened(useOptionalReplica(), "call useOptionalReplica in a component that renders without one");
+export function useReplica<S extends Schema = Untyped>(): Replica<S> {
+  return opened(useOptionalReplica<S>(), "call useOptionalReplica in a component that renders without one");
 }
 
 /** Returns the replica of the nearest provider, or `undefined` if that has none yet. */
-export function useOptionalReplica(): Replica | undefined {
-  const replica = useContext(ReplicaContext);
+export function useOptionalReplica<S extends Schema = Untyped>(): Replica<S> | undefined {
+  const replica = useContext(ReplicaContext) as unknown as Replica<S> | null | undefined;
   if (replica !== undefined) return replica ?? undefined;
   throw new Error("the hooks of annalsdb-replica/react must be used inside a <ReplicaProvider replica={...}>");
 }
@@ -94,16 +95,16 @@ export function useDiff(name: string | Skip): Local<readonly Edit[]> {
  * Returns `replica.transact`, which throws `NOT_READY` while the provider has no replica. Below a {@link DraftProvider}, it
  * adds to the draft, which is checked only when committed.
  */
-export function useTransact(): (data: TxData, options?: TransactOptions) => Transaction {
+export function useTransact<S extends Schema = Untyped>(): <D>(data: Checked<S, D>, options?: TransactOptions) => Transaction {
   const [replica, draft] = [useOptionalReplica(), useContext(DraftContext)];
   return useCallback(
-    (data, options) => opened(replica, "disable editing until it is open")
-      .transact(data, draft === undefined ? options : { draft, strong: options?.strong }),
+    (data: unknown, options?: TransactOptions) => opened(replica, "disable editing until it is open")
+      .transact(data as TxData, draft === undefined ? options : { draft, strong: options?.strong }),
     [replica, draft],
   );
 }
 
-function opened(replica: Replica | undefined, hint: string): Replica {
+function opened<R>(replica: R | undefined, hint: string): R {
   if (replica) return replica;
   throw new AnnalsError("unavailable", "NOT_READY", "the ReplicaProvider has no replica yet", { hint });
 }

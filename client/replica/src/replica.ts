@@ -1,5 +1,5 @@
 /** The application's handle to a replica. */
-import { AnnalsError, Edn, type EntityId, type TxData, type Value } from "annalsdb/browser";
+import { AnnalsError, Edn, type EntityId, type Schema, type TxData, type Untyped, type Value } from "annalsdb/browser";
 import { asyncDispose, decode } from "annalsdb/internal";
 import type { LiveScope } from "annalsdb/internal/annals/v1/live_pb.js";
 import type { Draft, Inspection, PendingWrite, Reader, Rejection, Replica, ReplicaOptions, Scope, Status } from "./api.js";
@@ -16,7 +16,7 @@ import { memoryStore } from "./stores/memory.js";
 import { LocalReader, LocalView } from "./views.js";
 
 /** Opens a replica with the data and the pending transactions in its store. It does not wait for the server. */
-export async function openReplica(options: ReplicaOptions): Promise<Replica> {
+export async function openReplica<S extends Schema = Untyped>(options: ReplicaOptions): Promise<Replica<S>> {
   const settings = settingsOf(options);
   const { store = globalThis.indexedDB ? indexedDbStore() : memoryStore() } = options;
   const rethrow = (error: unknown) => Promise.reject(storageError(error));
@@ -27,7 +27,7 @@ export async function openReplica(options: ReplicaOptions): Promise<Replica> {
     const [module, open, contents] = await Promise.all([compile(options.wasm), opening, reading, joining]);
     const driver = new Driver(settings, open, module, await Instance.of(module));
     driver.start(contents, open.sharedAs);
-    return new LocalReplica(driver);
+    return new LocalReplica(driver) as unknown as Replica<S>;
   } catch (error) {
     await opening.then((open) => open.close()).catch(() => {});
     settings.organizations.close();

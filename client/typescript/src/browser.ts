@@ -7,6 +7,7 @@ import { AnnalsError } from "./errors.js";
 import { LiveSession, type LiveOptions } from "./live/session.js";
 import { LiveStream } from "./live/stream.js";
 import { WebSocketCarrier, socketUrl, type WebSocketClass } from "./live/websocket.js";
+import type { Schema, Untyped } from "./schema.js";
 
 export * from "./portable.js";
 export type { WebSocketClass };
@@ -28,12 +29,12 @@ export interface BrowserOptions extends LiveOptions {
 }
 
 /** Returns a live session. It connects on first use, so it is safe to create when a module is loaded. */
-export function connect(options: BrowserOptions): LiveSession {
+export function connect<S extends Schema = Untyped>(options: BrowserOptions): LiveSession<S> {
   const { database, token, minIntervalMs, timeoutMs = 60_000 } = options;
   if (typeof database !== "string" || !database) {
     throw new AnnalsError("incorrect", "CONFIG", "the database is missing", { hint: "pass its name as database" });
   }
   const credential = token === undefined ? token : bearer(token, "token");
   const carrier = new WebSocketCarrier(socketUrl(options.url), options.WebSocket, credential, typeof token === "function");
-  return new LiveSession(new LiveStream(carrier, { database, minIntervalMs, timeoutMs }));
+  return new LiveSession<S>(new LiveStream(carrier, { database, minIntervalMs, timeoutMs }));
 }

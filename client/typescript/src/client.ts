@@ -8,6 +8,7 @@ import { AccessService, type WhoAmIResponse } from "./generated/annals/v1/access
 import * as pb from "./generated/annals/v1/database_pb.js";
 import { Pool, run, type Call, type CallOptions } from "./pool.js";
 import { findProfile, type Profile } from "./profile.js";
+import type { Schema, Untyped } from "./schema.js";
 
 /** How to connect. Options override `$ANNALS_ENDPOINTS` and the like, which override the profile file. */
 export interface ConnectOptions extends Partial<Profile> {
@@ -58,12 +59,12 @@ export class Client implements AsyncDisposable {
   }
 
   /** Returns a handle to a database, without checking that it exists. */
-  database(name: string): Database {
-    return new Database(this.#pool, { bases: this.#bases }, { name }, { readLevel: this.#readLevel });
+  database<S extends Schema = Untyped>(name: string): Database<S> {
+    return new Database<S>(this.#pool, { bases: this.#bases }, { name }, { readLevel: this.#readLevel });
   }
 
   /** Creates a database. */
-  async createDatabase(name: string, options: CreateOptions = {}): Promise<Database> {
+  async createDatabase<S extends Schema = Untyped>(name: string, options: CreateOptions = {}): Promise<Database<S>> {
     const { ifNotExists, keepHistory, schemaOnRead } = options;
     const schemaFlexibility = schemaOnRead ? pb.SchemaFlexibility.READ : pb.SchemaFlexibility.WRITE;
     // A retry may find that an attempt whose response was lost has created it.
@@ -72,7 +73,7 @@ export class Client implements AsyncDisposable {
       requests: () => [{ name, ifNotExists: ifNotExists || call.inDoubt, options: { schemaFlexibility, keepHistory } }],
     };
     const { database: created } = await run<pb.CreateDatabaseResponse>(this.#pool, call, options);
-    const database = this.database(name);
+    const database = this.database<S>(name);
     if (created) database.note(created.incarnation, created.t);
     this.#changed = name;
     return database;

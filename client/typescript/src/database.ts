@@ -4,6 +4,7 @@ import { isDroppedState, retryConflicts, unsupportedByServer } from "./attempt.j
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
 import { AnnalsError, unknownOutcome } from "./errors.js";
+import { declarations } from "./forms.js";
 import { LATEST, covering, formatToken, parseToken } from "./freshness.js";
 import type { TransactionDataSchema } from "./generated/annals/v1/common_pb.js";
 import { DatabaseService, type SyncResponse } from "./generated/annals/v1/database_pb.js";
@@ -18,13 +19,14 @@ import type { Subscription } from "./live/subscription.js";
 import { windows } from "./pipeline.js";
 import { MESSAGE_BYTES, run, type Call } from "./pool.js";
 import { isTransient } from "./retry.js";
+import type { Checked, Exact, Forms, Schema, Untyped } from "./schema.js";
 import { SerializableTransaction } from "./serializable.js";
 import { newTxId, report, type Report } from "./transactions.js";
-import type { Input, TxData, Uuid, Value } from "./values.js";
+import type { EntityMap, Input, InputObject, TxData, Uuid, Value } from "./values.js";
 import { View } from "./view.js";
 
-/** A database: a view of its present state that also commits transactions. */
-export class Database extends View {
+/** A database: a view of its present state that also commits transactions. `S` is a generated `Schema`. */
+export class Database<S extends Schema = Untyped> extends View {
   /** A token for {@link atLeast} that covers all that this client has written or read here. It is empty before that. */
   get readToken(): string {
     const seen = this.context.bases.get(this.name);
@@ -37,17 +39,25 @@ export class Database extends View {
    * Returns a handle whose reads include all that a read token of any client covers. The token may be untrusted: an empty
    * or absent one has no effect, and a malformed one throws `INVALID_ARGUMENT`.
    */
-  atLeast(readToken: string | null | undefined): Database {
+  atLeast(readToken: string | null | undefined): Database<S> {
     const token = covering(this.context.token, parseToken(readToken));
-    return new Database(this.pool, { ...this.context, token }, { name: this.name }, this.options);
+    return new Database<S>(this.pool, { ...this.context, token }, { name: this.name }, this.options);
   }
 
   /**
    * Commits a transaction once, however often it has to be retried. Pass your own `txId` to extend that guarantee across
    * calls or restarts of your program.
    */
-  async transact(data: TxData, options: { txId?: Uuid } = {}): Promise<Report> {
-    return this.#transact(encode.transaction(data), options.txId ? encode.uuidBytes(options.txId) : newTxId());
+  async transact<D>(data: Checked<S, D>, options: { txId?: Uuid } = {}): Promise<Report> {
+    return this.#transact(encode.transaction(data as TxData), options.txId ? encode.uuidBytes(options.txId) : newTxId());
+  }
+
+  /**
+   * Installs the attributes and enumerated values whose current or former names do not exist yet. Unlike a transaction of
+   * the same maps, it never undoes a schema change, so it is safe at startup. It throws if an attribute differs.
+   */
+  async declare(definitions: readonly (EntityMap | InputObject)[]): Promise<void> {
+    for (const forms of declarations(definitions)) await this.#transact(encode.transaction(forms), newTxId());
   }
 
   /**
@@ -57,10 +67,13 @@ export class Database extends View {
    * No attempt starts after `timeoutMs`, and the last `TX_CONFLICT` is thrown instead. It defaults to the timeout of this
    * handle, which each read and the commit have in any case.
    */
-  runTransaction<T>(body: (tx: SerializableTransaction) => T | PromiseLike<T>, options: { timeoutMs?: number } = {}): Promise<T> {
+  runTransaction<T>(
+    body: (tx: SerializableTransaction<S>) => T | PromiseLike<T>,
+    options: { timeoutMs?: number } = {},
+  ): Promise<T> {
     const { pool, context, name } = this;
     return retryConflicts(
-      (attempt) => body(new SerializableTransaction(pool, { ...context, attempt }, { name }, this.options)),
+      (attempt) => body(new SerializableTransaction<S>(pool, { ...context, attempt }, { name }, this.options)),
       (state) => this.#transact({ data: { case: "transaction", value: state } }, newTxId()),
       options.timeoutMs ?? this.options.timeoutMs ?? pool.timeoutMs,
       this.options.signal,
@@ -74,14 +87,14 @@ export class Database extends View {
    *
    * It stops at the first failure. Earlier transactions stay committed; `AnnalsError.committed` is their number.
    */
-  async pipeline(
-    transactions: Iterable<TxData> | AsyncIterable<TxData>,
+  async pipeline<D>(
+    transactions: Exact<S, Iterable<Forms<S>> | AsyncIterable<Forms<S>>, D>,
     options: { onReport?: (report: Report) => unknown } = {},
   ): Promise<Report[]> {
     const reports: Report[] = [];
     const { onReport = (report) => reports.push(report) } = options;
     let committed = 0;
-    for await (const window of windows(transactions, this.options.signal)) {
+    for await (const window of windows(transactions as Iterable<TxData> | AsyncIterable<TxData>, this.options.signal)) {
       for await (const report of this.#commit(window, committed)) {
         committed++;
         await onReport(report);
@@ -99,7 +112,7 @@ export class Database extends View {
   }
 
   /** Returns a live session: one stream for any number of subscriptions and transactions. It connects on first use. */
-  live(options: LiveOptions = {}): LiveSession {
+  live(options: LiveOptions = {}): LiveSession<S> {
     const { signal, timeoutMs = this.pool.timeoutMs } = this.options;
     const stream = new LiveStream(new GrpcCarrier(this.pool), {
       database: this.name,
@@ -116,7 +129,7 @@ export class Database extends View {
       signal?.removeEventListener("abort", abort);
     });
     if (signal?.aborted) abort();
-    return new LiveSession(stream);
+    return new LiveSession<S>(stream);
   }
 
   /** Subscribes to a query in a live session of its own, which ends with the subscription. */

@@ -57,6 +57,18 @@ export function patch(entity: Entity, attributes: EntityMap | InputObject): Valu
   return [kw("db/patch"), entityForm(entity), attributes];
 }
 
+/** Calls a stored transaction function. */
+export function call(name: string | Keyword, ...args: Input[]): Value[] {
+  return [kw(name), ...args];
+}
+
+/** Returns the transactions of `declare`. A composite needs its members to exist, so composites come second. */
+export function declarations(definitions: readonly (EntityMap | InputObject)[]): Value[][][] {
+  const [plain, composites]: Value[][][] = [[], []];
+  for (const definition of definitions) (definition["db/tupleAttrs"] ? composites : plain).push([kw("db/declare"), definition]);
+  return [plain, composites].filter((forms) => forms.length);
+}
+
 /** Returns a lookup ref for use as a value or a query argument, where a plain pair would be a tuple. */
 export function lookup(attribute: string | Keyword, value: Value): [Keyword, Value] {
   return [kw(attribute), value];

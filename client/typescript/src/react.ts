@@ -10,6 +10,7 @@ import type { ScopeSnapshot } from "./live/results/scope.js";
 import type { LiveSession } from "./live/session.js";
 import type { ConnectionState } from "./live/stream.js";
 import type { Subscription } from "./live/subscription.js";
+import type { Schema, Untyped } from "./schema.js";
 import type { Entity, EntityMap, Input, Value } from "./values.js";
 
 /**
@@ -36,10 +37,10 @@ export function LiveProvider({ session, children }: { session: LiveSession; chil
 }
 
 /** Returns the session of the nearest provider, for example to call `transact`. */
-export function useSession(): LiveSession {
+export function useSession<S extends Schema = Untyped>(): LiveSession<S> {
   const session = useContext(SessionContext);
   if (!session) throw new Error("the hooks of annalsdb/react must be used inside a <LiveProvider session={...}>");
-  return session;
+  return session as unknown as LiveSession<S>;
 }
 
 /** Returns the state of the session's connection. */

@@ -3,6 +3,7 @@ import type { Attempt } from "./attempt.js";
 import * as encode from "./encode.js";
 import { AnnalsError } from "./errors.js";
 import { QueryService, type SpeculateResponse } from "./generated/annals/v1/query_pb.js";
+import type { Checked, Schema, Untyped } from "./schema.js";
 import { uncommittedReport, type Report } from "./transactions.js";
 import type { TxData } from "./values.js";
 import { View, type Context } from "./view.js";
@@ -11,7 +12,7 @@ import { View, type Context } from "./view.js";
  * One snapshot of a database, plus the writes made through this object. Reads run one at a time, and a failed read aborts
  * the transaction. `explain` and `speculate` are not supported. After the function has ended, only `report` is usable.
  */
-export class SerializableTransaction extends View {
+export class SerializableTransaction<S extends Schema = Untyped> extends View {
   /** @internal */
   declare protected readonly context: Context & { attempt: Attempt };
 
@@ -21,8 +22,8 @@ export class SerializableTransaction extends View {
   }
 
   /** Buffers a write, which later reads see. The server validates it with the next read or the commit. */
-  transact(data: TxData): void {
-    this.context.attempt.write(encode.transaction(data));
+  transact<D>(data: Checked<S, D>): void {
+    this.context.attempt.write(encode.transaction(data as TxData));
   }
 
   /** Returns one report of all writes so far. The ids of new entities are valid only within this transaction. */

@@ -2,8 +2,10 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { dispose } from "../dispose.js";
 import * as encode from "../encode.js";
+import { declarations } from "../forms.js";
+import type { Checked, Schema, Untyped } from "../schema.js";
 import { newTxId, type Report } from "../transactions.js";
-import type { Entity, EntityMap, Input, TxData, Uuid, Value } from "../values.js";
+import type { Entity, EntityMap, Input, InputObject, TxData, Uuid, Value } from "../values.js";
 import type { Model } from "./results/model.js";
 import { Result } from "./results/result.js";
 import { RowsModel, type RowsSnapshot } from "./results/rows.js";
@@ -25,7 +27,7 @@ export interface LiveOptions {
  * subscriptions before any consumer runs. The session connects on first use, and reconnects until it is closed or gets an
  * error that cannot be retried.
  */
-export class LiveSession implements Disposable {
+export class LiveSession<S extends Schema = Untyped> implements Disposable {
   readonly #stream: LiveStream;
 
   /** @internal */
@@ -75,8 +77,16 @@ export class LiveSession implements Disposable {
    * Commits a transaction once, across reconnections, and resolves when the subscriptions show its effect. Transactions
    * are committed in the order of the calls. At most 256 are in flight, and further ones wait.
    */
-  async transact(data: TxData, options: { txId?: Uuid } = {}): Promise<Report> {
-    return this.#stream.transact(data, options.txId ? encode.uuidBytes(options.txId) : newTxId());
+  async transact<D>(data: Checked<S, D>, options: { txId?: Uuid } = {}): Promise<Report> {
+    return this.#stream.transact(data as TxData, options.txId ? encode.uuidBytes(options.txId) : newTxId());
+  }
+
+  /**
+   * Installs the attributes and enumerated values whose current or former names do not exist yet. Unlike a transaction of
+   * the same maps, it never undoes a schema change, so it is safe at startup. It throws if an attribute differs.
+   */
+  async declare(definitions: readonly (EntityMap | InputObject)[]): Promise<void> {
+    for (const forms of declarations(definitions)) await this.#stream.transact(forms, newTxId());
   }
 
   /** Ends all subscriptions. Transactions in flight fail with `UNKNOWN_OUTCOME`. */
@@ -88,7 +98,7 @@ export class LiveSession implements Disposable {
     this.close();
   }
 
-  #add<Item, S>(subject: Subject, model: Model<Item, S>): Subscription<S> {
+  #add<Item, T>(subject: Subject, model: Model<Item, T>): Subscription<T> {
     const result = new Result(model, subject.value);
     return new Subscription(result, this.#stream.subscribe(subject, result));
   }
