@@ -2,10 +2,12 @@
 import { execFileSync, spawn } from "node:child_process";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { Edn, connect } from "annalsdb";
+import { fileURLToPath } from "node:url";
+import { connect } from "annalsdb";
 import { DRAFT_SCHEMA } from "annalsdb-replica";
 import { AUDIENCE, ISSUER, keySet } from "./issuer.js";
 
+const SCHEMA = fileURLToPath(new URL("schema.edn", import.meta.url));
 const ANNALS = process.env.ANNALS ?? "annals";
 // Variables such as ANNALS_ENDPOINTS must not redirect the demo to another cluster.
 for (const name of Object.keys(process.env)) if (name.startsWith("ANNALS_")) delete process.env[name];
@@ -49,9 +51,10 @@ export async function startAnnals(data) {
 async function setUp(profile) {
   const client = await connect({ profile });
   const isNew = !(await client.listDatabases()).includes("board");
+  /** @type {import("annalsdb").Database<import("../src/schema").Schema>} */
   const db = await client.createDatabase("board", { ifNotExists: true });
   await db.transact(DRAFT_SCHEMA);
-  await db.transact(new Edn(await readFile(new URL("schema.edn", import.meta.url), "utf8")));
+  execFileSync(ANNALS, ["schema", "apply", "board", SCHEMA, "--yes", "--profile", profile], { stdio: "pipe" });
   if (isNew) {
     await db.transact(TASKS.map(([team, column, title, owner], at) => ({
       "item/team": team, "item/title": title, "task/column": column, "task/owner": owner, "task/created": new Date(at),

@@ -1,10 +1,11 @@
 // The columns and their cards. The same code shows the main board and a draft.
-import { add, retract, retractEntity, type EntityId } from "annalsdb-replica";
+import type { EntityId } from "annalsdb-replica";
 import { usePull, useQuery, useReplica, useTransact } from "annalsdb-replica/react";
 import { memo } from "react";
 import { Title } from "./Title";
 import { ACCOUNTS, COLUMNS, COLUMN_TASKS, TASK, type ColumnRow, type Task } from "./model";
 import { AddField, Avatar, IconButton } from "./parts";
+import { add, retract, retractEntity, type Schema } from "./schema";
 
 const ORDER = Object.keys(COLUMNS);
 
@@ -13,7 +14,7 @@ export function Board({ team }: { team: string }) {
 }
 
 function Column({ team, column }: { team: string; column: string }) {
-  const [replica, transact] = [useReplica(), useTransact()];
+  const [replica, transact] = [useReplica(), useTransact<Schema>()];
   const tasks = useQuery<ColumnRow>(COLUMN_TASKS, column).data;
   const create = (title: string) =>
     transact([{ "item/team": team, "item/title": title, "task/column": column, "task/created": new Date() }]);
@@ -28,7 +29,7 @@ function Column({ team, column }: { team: string; column: string }) {
 }
 
 const Card = memo(function Card({ id, team }: { id: EntityId; team: string }) {
-  const transact = useTransact();
+  const transact = useTransact<Schema>();
   const { data: task, pending } = usePull<Task>(TASK, id);
   if (!task) return null;
   const { "item/title": title, "task/owner": owner } = task;

@@ -3,6 +3,7 @@ import type { Edit, Value } from "annalsdb-replica";
 import { useDiff, usePull, useReplica } from "annalsdb-replica/react";
 import { COLUMNS, TASK, type DraftRow, type Task } from "./model";
 import { AddField, Icon } from "./parts";
+import type { Schema } from "./schema";
 
 interface TabsProps {
   team: string;
@@ -12,7 +13,7 @@ interface TabsProps {
 }
 
 export function DraftTabs({ team, drafts, selected, onSelect }: TabsProps) {
-  const replica = useReplica();
+  const replica = useReplica<Schema>();
   function create(title: string) {
     // Names are unique in the whole database, so they are not left to users.
     const name = crypto.randomUUID();

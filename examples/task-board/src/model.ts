@@ -1,6 +1,7 @@
 // The accounts, the columns and the queries. The attributes are in server/schema.edn.
 import type { EntityId } from "annalsdb-replica";
 import accounts from "../accounts.json";
+import type { ItemEntity, TaskEntity } from "./schema";
 
 export type Account = (typeof accounts)[number];
 export const ACCOUNTS: Account[] = accounts;
@@ -16,7 +17,7 @@ export const COLUMN_TASKS = `[:find ?created ?task :in $ ?column
 export type ColumnRow = [created: Date, task: EntityId];
 
 export const TASK = "[:item/title :task/column :task/owner]";
-export type Task = { "item/title": string; "task/column": string; "task/owner"?: string };
+export type Task = Required<Pick<ItemEntity, "item/title"> & Pick<TaskEntity, "task/column">> & Pick<TaskEntity, "task/owner">;
 
 export const DRAFTS = "[:find ?title ?name :keys title name :where [?draft :draft/name ?name] [?draft :item/title ?title]]";
 export type DraftRow = { title: string; name: string };
