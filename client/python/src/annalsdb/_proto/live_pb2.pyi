@@ -188,14 +188,16 @@ class Splice(_message.Message):
     def __init__(self, at: _Optional[int] = ..., removed: _Optional[int] = ..., inserted: _Optional[int] = ...) -> None: ...
 
 class LiveOutcome(_message.Message):
-    __slots__ = ("tx_id", "committed", "rejected")
+    __slots__ = ("tx_id", "committed", "rejected", "fingerprint")
     TX_ID_FIELD_NUMBER: _ClassVar[int]
     COMMITTED_FIELD_NUMBER: _ClassVar[int]
     REJECTED_FIELD_NUMBER: _ClassVar[int]
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     tx_id: bytes
     committed: _common_pb2.TransactionReport
     rejected: bytes
-    def __init__(self, tx_id: _Optional[bytes] = ..., committed: _Optional[_Union[_common_pb2.TransactionReport, _Mapping]] = ..., rejected: _Optional[bytes] = ...) -> None: ...
+    fingerprint: bytes
+    def __init__(self, tx_id: _Optional[bytes] = ..., committed: _Optional[_Union[_common_pb2.TransactionReport, _Mapping]] = ..., rejected: _Optional[bytes] = ..., fingerprint: _Optional[bytes] = ...) -> None: ...
 
 class FollowRequest(_message.Message):
     __slots__ = ("database", "after_t", "row_format")
