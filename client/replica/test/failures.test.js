@@ -151,7 +151,8 @@ test("a narrower policy removes data, and a lost role removes all of it from the
   const replica = await loaded(t, db, { token, store: fileStore(path) });
   const grant = ["access", "grant", "create", "key:ana", "--replace", "--principal", "key:ana", "--role", "writer"];
   await annals(...grant, "--database", db.name, "--read-policy", '(task/of? ?e "red")');
-  await until(replica, () => titles(replica).length === 1);
+  // The data can change without a change of the status.
+  await until(replica.subscribe(TITLES), () => titles(replica).length === 1);
   await assert.rejects(replica.transact([task("forbidden", "blue")]).committed, { code: "POLICY_DENIED" });
   await annals(...grant, "--database", "another");
   await until(replica, () => replica.status.error?.code === "ROLE_MISSING");

@@ -79,7 +79,8 @@ test("IndexedDB: a tab reads what is new, everything after a snapshot, and is fe
   await second.acquire();
   assert.deepEqual(await read(first), [true, true, [4], [3]]);
   assert.equal(await first.write(change(true, [5], [3])), false);
-  await assert.rejects(second.append([entry(6), entry(3)]), { name: "ConstraintError" });
+  const { stored, cause } = await second.append([entry(6), entry(3)]).catch((error) => error);
+  assert.deepEqual([stored, cause.name], [[entry(3).id], "ConstraintError"]);
   assert.deepEqual(numbers(await second.read(true)), [[4], [3]]);
 });
 
