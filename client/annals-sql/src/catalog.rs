@@ -15,6 +15,12 @@ pub(crate) trait Source: Send {
     /// Runs a query, and streams its rows.
     fn scan(&mut self, query: &str, rows: Rows<'_>) -> Result<(), Error>;
 
+    /// Makes the rows of `query` available for a join by the columns `k0`, `k1` and so on, with these `COLLATE` clauses.
+    /// Returns them as an item of a `FROM` clause.
+    fn joinable(&mut self, query: &str, _collations: &[&str]) -> Result<String, Error> {
+        Ok(format!("({query})"))
+    }
+
     /// Runs a query with a small result. NULL is the empty string.
     fn strings(&mut self, query: &str) -> Result<Vec<Vec<String>>, Error> {
         let mut all = Vec::new();
@@ -31,8 +37,6 @@ pub(crate) struct Catalog {
     pub tables: Vec<Table>,
     /// The views and other relations that are not imported.
     pub skipped: Vec<String>,
-    /// What precedes a foreign key column, so that it is compared as the constraint does.
-    pub key_prefix: &'static str,
 }
 
 #[derive(Default)]
@@ -55,7 +59,7 @@ pub(crate) struct Table {
 impl Table {
     /// The name that the user sees and specifies.
     pub fn label(&self) -> String {
-        self.schema.as_ref().map_or_else(|| self.name.clone(), |schema| format!("{schema}.{}", self.name))
+        label(self.schema.as_deref(), &self.name)
     }
 
     /// The positions of columns, or `None` if one of them is missing.
@@ -103,6 +107,23 @@ pub(crate) struct ForeignKey {
     pub target: String,
     /// A key of the target, or nothing if the constraint does not name one.
     pub target_columns: Vec<String>,
+    /// For each column, how the constraint compares it.
+    pub comparisons: Vec<Comparison>,
+}
+
+/// The SQL between a referenced column and a column that refers to it.
+pub(crate) struct Comparison {
+    /// A `COLLATE` clause, or nothing.
+    pub collation: String,
+    pub operator: String,
+    /// What precedes, separates and follows them to test that they are spelled alike, unless equality implies that.
+    pub identity: Option<[&'static str; 3]>,
+}
+
+/// Distinct tables have distinct labels.
+pub(crate) fn label(schema: Option<&str>, name: &str) -> String {
+    let part = |name: &str| if name.contains(['.', '"']) { quoted(name) } else { name.to_owned() };
+    schema.into_iter().chain([name]).map(part).collect::<Vec<_>>().join(".")
 }
 
 /// An identifier in a query.

@@ -87,12 +87,15 @@ impl Import {
         };
         let mut catalog = source.catalog()?;
         let skipped = Some(std::mem::take(&mut catalog.skipped)).filter(|_| options.tables.is_empty());
-        let (selection, mut digest) = (select(catalog, options)?, blake3::Hasher::new());
+        let (selection, mut digest) = (select(&mut *source, catalog, options)?, blake3::Hasher::new());
         // This checks the permissions, and takes the locks that keep a table from being truncated or altered.
         selection.iter().try_for_each(|it| source.strings(&format!("{} LIMIT 0", it.query)).map(drop))?;
         let surveys =
             selection.iter().map(|selected| Survey::of(&mut *source, selected, &mut digest, counted));
         let surveys = surveys.collect::<Result<Vec<_>, _>>()?;
+        if !options.has_raised_limits {
+            selection.iter().zip(&surveys).try_for_each(|(selected, survey)| check_size(selected, survey))?;
+        }
         let plan = mapping::plan(&selection, &surveys, &skipped.unwrap_or_default());
         for attribute in plan.tables.iter().flat_map(|table| &table.attributes) {
             digest.update(format!("{} {}\0", attribute.ident, attribute.summary()).as_bytes());
@@ -164,6 +167,17 @@ impl Import {
     }
 }
 
+fn check_size(Selected { table, .. }: &Selected, survey: &Survey) -> Result<(), Error> {
+    let Some(at) = survey.oversized else { return Ok(()) };
+    let name = format!("{}.{}", table.label(), table.columns[at].name);
+    let message = format!(
+        "{name} has a value above 1 MiB, or a row above 2.5 MiB, which exceeds the default limits of a server"
+    );
+    Err(Error::new(Code::ValueOutOfRange, message).hint(format!(
+        "specify --exclude {name}, or raise the transactor's [limits] and specify --large-values"
+    )))
+}
+
 fn changed(table: &TablePlan) -> Error {
     Error::new(
         Code::Internal,
@@ -188,7 +202,7 @@ impl Writer<'_> {
     fn row(&mut self, cells: &[Cell<'_>]) -> Option<()> {
         let (own, targets) = cells.split_at(self.selected.table.columns.len());
         let target =
-            |link: usize| Some(self.bases[self.selected.links[link].target] + targets[link].integer()?);
+            |link: usize| Some(self.bases[self.selected.links[link].target] + targets[link].integer()?.abs());
         self.id += 1;
         let (entity, text) = (self.plan.owner.map_or(Some(self.id), target)?, &mut self.batch.tx_data);
         let _ = write!(text, "{}{{:db/id {entity}", if text.is_empty() { '[' } else { '\n' });

@@ -200,7 +200,9 @@ pub(crate) fn plan(selection: &[Selected], surveys: &[Survey], skipped: &[String
         let (owner, other) = if links[0].columns == [0] { (0, 1) } else { (1, 0) };
         let target = &selection[links[other].target].table;
         let (stem, whole) = (reference_name(&table.columns[1].name, target), word(&table.name, "table"));
-        let ident = names.ident(&namespaces[links[owner].target], &[&stem, &whole]);
+        // Prisma calls the columns A and B.
+        let candidates = if stem.len() == 1 { [&whole, &whole] } else { [&stem, &whole] };
+        let ident = names.ident(&namespaces[links[owner].target], &candidates.map(String::as_str));
         let columns = format!("{}, {}", table.columns[0].name, table.columns[1].name);
         let attribute = Attribute::new(ident, columns, Origin::Link(other, target.label()));
         plan.tables[at].attributes.push(Attribute { is_many: true, doc: table.comment.clone(), ..attribute });
@@ -220,5 +222,5 @@ fn is_join_table(Selected { table, links, .. }: &Selected, survey: &Survey) -> b
         && keys.peek().is_some()
         && keys.all(|key| key.columns.len() == 2 && table.positions(&key.columns).is_some())
         && survey.columns.iter().all(|values| values.nulls == 0)
-        && survey.orphans == [0, 0]
+        && (0..2).all(|link| survey.is_lossless(link))
 }

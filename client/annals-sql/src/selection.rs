@@ -6,7 +6,7 @@ use annals_edn::suggest::nearest;
 use annals_edn::{Code, Error};
 use annals_files::Type;
 
-use crate::catalog::{Catalog, Table, quoted};
+use crate::catalog::{Catalog, ForeignKey, Source, Table, quoted};
 use crate::value::{Form, Scalar};
 
 /// What the user selects.
@@ -19,6 +19,8 @@ pub struct Options {
     pub excluded: Vec<String>,
     /// The type for a `table.column`.
     pub types: Vec<(String, Type)>,
+    /// The server accepts larger values and transactions than by default.
+    pub has_raised_limits: bool,
 }
 
 /// A table to import.
@@ -26,6 +28,7 @@ pub(crate) struct Selected {
     pub table: Table,
     pub links: Vec<Link>,
     /// Returns its rows in order: the columns, then for each link the position of the target, counted from 1.
+    /// It is negative if the key only compares equal to that of the target, as `Ann` does to `ann`.
     pub query: String,
 }
 
@@ -38,7 +41,11 @@ pub(crate) struct Link {
 
 /// # Errors
 /// `INVALID_ARGUMENT` if an option names nothing, or no table is left.
-pub(crate) fn select(catalog: Catalog, options: &Options) -> Result<Vec<Selected>, Error> {
+pub(crate) fn select(
+    source: &mut dyn Source,
+    catalog: Catalog,
+    options: &Options,
+) -> Result<Vec<Selected>, Error> {
     check_names(&catalog.tables, options)?;
     let is_selected = |table: &Table| {
         let label = table.label();
@@ -52,7 +59,7 @@ pub(crate) fn select(catalog: Catalog, options: &Options) -> Result<Vec<Selected
     }
     let positions: HashMap<String, usize> = tables.iter().map(Table::label).zip(0..).collect();
     let queries: Vec<_> =
-        tables.iter().map(|table| join(table, &tables, &positions, catalog.key_prefix)).collect();
+        tables.iter().map(|table| join(source, table, &tables, &positions)).collect::<Result<_, _>>()?;
     let selected = tables.into_iter().zip(queries).map(|(mut table, (links, query, omitted))| {
         table.omitted.extend(omitted);
         Selected { table, links, query }
@@ -93,20 +100,20 @@ fn apply_to_columns(table: &mut Table, options: &Options) -> Result<(), Error> {
                 .hint("use string, boolean, long, double, bigdec, instant, uuid or bytes")
         })?;
         let is_array = column.forms[0].is_array && scalar != Scalar::Any;
-        column.forms = vec![Form { scalar, is_array, parses_text: true }];
+        let counts = [Scalar::Seconds, Scalar::Millis].into_iter().filter(|_| scalar == Scalar::Instant);
+        let form = |scalar| Form { scalar, is_array, parses_text: true, is_chosen: true };
+        column.forms = [scalar].into_iter().chain(counts).map(form).collect();
     }
     Ok(())
 }
 
 /// The links of a table, its query, and the foreign keys that cannot become references.
 fn join(
+    source: &mut dyn Source,
     table: &Table,
     tables: &[Table],
     positions: &HashMap<String, usize>,
-    key_prefix: &str,
-) -> (Vec<Link>, String, Vec<String>) {
-    let order =
-        |table: &Table| table.order.iter().map(|term| format!("t.{term}")).collect::<Vec<_>>().join(", ");
+) -> Result<(Vec<Link>, String, Vec<String>), Error> {
     let (mut links, mut omitted, mut joins, mut seen) =
         (Vec::new(), Vec::new(), String::new(), HashSet::new());
     let mut outputs: Vec<String> =
@@ -115,34 +122,59 @@ fn join(
         let Some(columns) = table.positions(&key.columns) else { continue };
         let Some(&target) = positions.get(&key.target).filter(|_| !key.target_columns.is_empty()) else {
             let why = if positions.contains_key(&key.target) {
-                "which has no such key"
+                "has no such key"
             } else {
-                "which is not imported"
+                "is not among the tables"
             };
-            omitted.push(format!("the reference from {} to {}, {why}", key.columns.join(", "), key.target));
+            omitted.push(format!(
+                "the reference from {} to {}, which {why}",
+                key.columns.join(", "),
+                key.target
+            ));
             continue;
         };
-        let alias = format!("r{}", links.len());
-        let keys =
-            key.target_columns.iter().enumerate().map(|(at, name)| format!(", t.{} AS k{at}", quoted(name)));
-        let equal = key
-            .columns
-            .iter()
-            .enumerate()
-            .map(|(at, name)| format!("{alias}.k{at} = {key_prefix}t.{}", quoted(name)));
-        joins.push_str(&format!(
-            " LEFT JOIN (SELECT row_number() OVER (ORDER BY {}) AS n{} FROM {} AS t) AS {alias} ON {}",
-            order(&tables[target]),
-            keys.collect::<String>(),
-            tables[target].from,
-            equal.collect::<Vec<_>>().join(" AND ")
-        ));
-        outputs.push(format!("{alias}.n"));
+        let (output, join) = position(source, key, &tables[target], &format!("r{}", links.len()))?;
+        outputs.push(output);
+        joins.push_str(&join);
         links.push(Link { columns, target });
     }
-    (
-        links,
-        format!("SELECT {} FROM {} AS t{joins} ORDER BY {}", outputs.join(", "), table.from, order(table)),
-        omitted,
-    )
+    let query =
+        format!("SELECT {} FROM {} AS t{joins} ORDER BY {}", outputs.join(", "), table.from, order(table));
+    Ok((links, query, omitted))
+}
+
+/// The expression for the position of the row that `key` refers to, and the join that it needs.
+fn position(
+    source: &mut dyn Source,
+    key: &ForeignKey,
+    target: &Table,
+    alias: &str,
+) -> Result<(String, String), Error> {
+    let keys =
+        key.target_columns.iter().enumerate().map(|(at, name)| format!(", t.{} AS k{at}", quoted(name)));
+    let numbered = format!(
+        "SELECT row_number() OVER (ORDER BY {}) AS n{} FROM {} AS t",
+        order(target),
+        keys.collect::<String>(),
+        target.from
+    );
+    let collations: Vec<&str> =
+        key.comparisons.iter().map(|comparison| comparison.collation.as_str()).collect();
+    let equal = key.columns.iter().zip(&key.comparisons).enumerate().map(|(at, (name, comparison))| {
+        format!("{alias}.k{at} {} {} t.{}", comparison.collation, comparison.operator, quoted(name))
+    });
+    let (numbered, equal) =
+        (source.joinable(&numbered, &collations)?, equal.collect::<Vec<_>>().join(" AND "));
+    let output = match key.comparisons[0].identity {
+        Some([before, between, after]) => format!(
+            "CASE WHEN {before}{alias}.k0{between}t.{}{after} THEN {alias}.n ELSE -{alias}.n END",
+            quoted(&key.columns[0])
+        ),
+        None => format!("{alias}.n"),
+    };
+    Ok((output, format!(" LEFT JOIN {numbered} AS {alias} ON {equal}")))
+}
+
+fn order(table: &Table) -> String {
+    table.order.iter().map(|term| format!("t.{term}")).collect::<Vec<_>>().join(", ")
 }

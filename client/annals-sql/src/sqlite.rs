@@ -1,5 +1,6 @@
 //! A SQLite file. A column can have values of any storage class, so its declared type only suggests a form.
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -7,14 +8,20 @@ use annals_edn::{Code, Error};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 
-use crate::catalog::{Catalog, Column, ForeignKey, Index, IndexKind, Rows, Source, Table, quoted};
+use crate::catalog::{
+    Catalog, Column, Comparison, ForeignKey, Index, IndexKind, Rows, Source, Table, quoted,
+};
 use crate::value::{Cell, Form, Scalar};
 
 /// How long to wait for a writer of the file.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A read transaction on a file.
-pub(crate) struct Sqlite(Connection);
+pub(crate) struct Sqlite {
+    connection: Connection,
+    /// The temporary table for each query.
+    temporary: HashMap<String, String>,
+}
 
 impl Sqlite {
     pub fn open(path: &Path) -> Result<Sqlite, Error> {
@@ -23,14 +30,13 @@ impl Sqlite {
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection = Connection::open_with_flags(path, flags).map_err(failed)?;
         connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
-        connection
-            .execute_batch("PRAGMA trusted_schema = OFF; PRAGMA automatic_index = ON; BEGIN")
-            .map_err(failed)?;
-        Ok(Sqlite(connection))
+        connection.execute_batch("PRAGMA trusted_schema = OFF; BEGIN").map_err(failed)?;
+        Ok(Sqlite { connection, temporary: HashMap::new() })
     }
 
     fn table(&mut self, name: &str, has_rowid: bool) -> Result<Table, Error> {
-        let mut table = Table { name: name.to_owned(), from: quoted(name), ..Table::default() };
+        let mut table =
+            Table { name: name.to_owned(), from: format!("main.{}", quoted(name)), ..Table::default() };
         let (literal, mut key) = (literal(name), Vec::new());
         let query = format!(
             "SELECT name, type, \"notnull\", dflt_value IS NOT NULL OR hidden > 0, pk FROM pragma_table_xinfo({literal})"
@@ -79,7 +85,8 @@ impl Sqlite {
             let (parts, is_unique, is_partial) = (self.strings(&query)?, index[1] == "1", index[2] == "1");
             let columns: Vec<String> = parts.iter().map(|part| part[0].clone()).collect();
             if parts.iter().any(|part| part[1].starts_with('-')) {
-                table.omitted.push(format!("the index {} on an expression", index[0]));
+                let unique = if is_unique { "uniqueness of the " } else { "" };
+                table.omitted.push(format!("the {unique}index {} on an expression", index[0]));
                 continue;
             }
             if is_unique && is_partial {
@@ -124,6 +131,7 @@ impl Sqlite {
             let column = table.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name));
             column.map_or(name, |column| &column.name).clone()
         };
+        let rows = self.strings(&query)?;
         let key = |parts: &[Vec<String>]| {
             let target = tables.iter().find(|table| table.name.eq_ignore_ascii_case(&parts[0][1]));
             let columns: Vec<String> = parts.iter().map(|part| spelled(table, &part[2])).collect();
@@ -136,17 +144,30 @@ impl Sqlite {
                 (is_key && named.len() == columns.len() && target.positions(&named).is_some())
                     .then_some(named)
             });
-            let target = target.map_or(&parts[0][1], |target| &target.name).clone();
-            ForeignKey { columns, target, target_columns: target_columns.unwrap_or_default() }
+            let target_columns = target_columns.unwrap_or_default();
+            let comparisons = target
+                .into_iter()
+                .flat_map(|target| target_columns.iter().map(|name| self.comparison(target, name)));
+            let comparisons = comparisons.collect::<Result<_, _>>()?;
+            let target = target.map_or_else(|| parts[0][1].clone(), Table::label);
+            Ok(ForeignKey { columns, target, target_columns, comparisons })
         };
-        Ok(self.strings(&query)?.chunk_by(|one, other| one[0] == other[0]).map(key).collect())
+        rows.chunk_by(|one, other| one[0] == other[0]).map(key).collect()
+    }
+
+    /// A unary plus removes the affinity of a column. That of the referenced one then applies, as in the constraint.
+    fn comparison(&self, target: &Table, column: &str) -> Result<Comparison, Error> {
+        let metadata =
+            self.connection.column_metadata(Some("main"), target.name.as_str(), column).map_err(failed)?;
+        let collation = metadata.1.map(|name| format!("COLLATE {}", quoted(&name.to_string_lossy())));
+        let identity = Some(["+", " COLLATE BINARY = +", ""]);
+        Ok(Comparison { collation: collation.unwrap_or_default(), operator: "= +".to_owned(), identity })
     }
 }
 
 impl Source for Sqlite {
     fn catalog(&mut self) -> Result<Catalog, Error> {
-        // A unary plus removes the affinity of a column, so that of the referenced one applies.
-        let mut catalog = Catalog { key_prefix: "+", ..Catalog::default() };
+        let mut catalog = Catalog::default();
         // The first read of a table starts the snapshot.
         self.strings("SELECT count(*) FROM sqlite_schema")?;
         let query = "SELECT name, type, wr FROM pragma_table_list
@@ -163,8 +184,23 @@ impl Source for Sqlite {
         Ok(catalog)
     }
 
+    /// With outdated statistics, SQLite would scan a subquery once for each row.
+    fn joinable(&mut self, query: &str, collations: &[&str]) -> Result<String, Error> {
+        if let Some(table) = self.temporary.get(query) {
+            return Ok(table.clone());
+        }
+        let name = format!("annals_keys_{}", self.temporary.len());
+        let keys: String =
+            collations.iter().enumerate().map(|(at, collation)| format!("k{at} {collation}, ")).collect();
+        let script = format!(
+            "CREATE TEMP TABLE {name} AS {query}; CREATE INDEX temp.{name}_index ON {name} ({keys}n)"
+        );
+        self.connection.execute_batch(&script).map_err(failed)?;
+        Ok(self.temporary.entry(query.to_owned()).or_insert(format!("temp.{name}")).clone())
+    }
+
     fn scan(&mut self, query: &str, each: Rows<'_>) -> Result<(), Error> {
-        let mut statement = self.0.prepare(query).map_err(failed)?;
+        let mut statement = self.connection.prepare(query).map_err(failed)?;
         let width = statement.column_count();
         let mut rows = statement.query([]).map_err(failed)?;
         while let Some(row) = rows.next().map_err(failed)? {
@@ -201,7 +237,7 @@ fn forms(declared: &str) -> Vec<Form> {
     };
     let classes = [Scalar::Long, Scalar::Double, Scalar::Text, Scalar::Bytes, Scalar::Any];
     let scalars = [suggested].into_iter().chain(classes.into_iter().filter(|class| *class != suggested));
-    scalars.map(|scalar| Form { scalar, is_array: false, parses_text: false }).collect()
+    scalars.map(|scalar| Form { scalar, is_array: false, parses_text: false, is_chosen: false }).collect()
 }
 
 fn exact_order(column: &str) -> String {

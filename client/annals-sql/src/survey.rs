@@ -1,13 +1,18 @@
 //! The first pass over a table: the form of each column, what that loses, and which keys have no target.
 
-use annals_edn::{Code, Error};
+use annals_edn::{Code, Edn, Error};
 
 use crate::catalog::{Column, IndexKind, Source, quoted};
 use crate::selection::Selected;
-use crate::value::{Cell, Form, Scalar};
+use crate::value::{Cell, Converted, Form, Scalar};
 
 /// The default limit of a server for a string or bytes.
-pub(crate) const MAX_VALUE_BYTES: usize = 1 << 20;
+const MAX_VALUE_BYTES: usize = 1 << 20;
+/// What the default limit of a transaction leaves for the last row of a batch, and what it counts for each value.
+const MAX_ROW_BYTES: usize = 5 << 19;
+const DATOM_BYTES: usize = 24;
+/// Only a row with more text than this is measured.
+const LONG_ROW_BYTES: usize = 128 << 10;
 /// The amount of input that is hashed at a time, which is much faster than hashing each cell.
 const HASHED_BYTES: usize = 64 << 10;
 /// The maximum length of a value in a message.
@@ -21,6 +26,10 @@ pub(crate) struct Survey {
     pub columns: Vec<Values>,
     /// For each link, the rows whose key has no target.
     pub orphans: Vec<u64>,
+    /// For each link, whether a key is spelled differently than that of its target.
+    pub has_respelled_keys: Vec<bool>,
+    /// A column whose value makes a row exceed the default limits of a server.
+    pub oversized: Option<usize>,
     /// The unique keys with rows that are equal if NULL is equal to NULL.
     pub keys_with_duplicates: Vec<Vec<String>>,
 }
@@ -32,8 +41,6 @@ pub(crate) struct Values {
     /// The first value that does not have the form which the SQL type suggests.
     pub misfit: Option<String>,
     pub nulls: u64,
-    /// The values above [`MAX_VALUE_BYTES`].
-    pub oversized: u64,
     /// The spelling of the first text, as long as a time or UUID may have several.
     spelling: Option<Vec<u8>>,
     has_spellings: bool,
@@ -52,13 +59,17 @@ impl Values {
     /// Whether distinct cells have distinct values that can be part of a key.
     pub fn can_be_key(&self) -> bool {
         let form = self.form();
-        let is_respelled = self.has_spellings && matches!(form.scalar, Scalar::Instant | Scalar::Uuid);
+        let is_respelled = match form.scalar {
+            Scalar::Instant | Scalar::Uuid | Scalar::Boolean => self.has_spellings || form.is_chosen,
+            Scalar::Any => false,
+            _ => form.is_chosen,
+        };
         self.inexact() == 0 && !form.is_array && form.scalar != Scalar::Bytes && !is_respelled
     }
 
     fn of(column: &Column) -> Values {
         let forms = column.forms.iter().map(|form| (*form, 0)).collect();
-        Values { forms, misfit: None, nulls: 0, oversized: 0, spelling: None, has_spellings: false }
+        Values { forms, misfit: None, nulls: 0, spelling: None, has_spellings: false }
     }
 
     /// Returns false if no form is left.
@@ -71,23 +82,33 @@ impl Values {
             {
                 self.add_spelling(text);
             }
-            Cell::Text(text) if first.scalar == Scalar::Bytes => {
-                self.oversized += u64::from(text.len() / 2 > MAX_VALUE_BYTES)
-            }
-            Cell::Text(text) => self.oversized += u64::from(text.len() > MAX_VALUE_BYTES),
-            Cell::Blob(bytes) => self.oversized += u64::from(bytes.len() > MAX_VALUE_BYTES),
-            Cell::Integer(_) | Cell::Real(_) => {}
+            Cell::Text(_) if first.scalar == Scalar::Boolean => self.has_spellings = !first.parses_text,
+            _ => {}
         }
         self.forms.retain_mut(|(form, inexact)| match (form.scalar, cell) {
             (_, Cell::Null) => true,
             (Scalar::Text | Scalar::Any, Cell::Text(_)) if !form.is_array => true,
-            (Scalar::Any, _) => (*inexact += 1, true).1,
+            (Scalar::Any, _) => {
+                *inexact += 1;
+                true
+            }
             _ => form.convert(cell).inspect(|converted| *inexact += u64::from(!converted.is_exact)).is_some(),
         });
         if self.misfit.is_none() && self.forms.first().is_none_or(|(form, _)| *form != first) {
             self.misfit = Some(cell.text(true).chars().take(SHOWN_CHARS).collect());
         }
         !self.forms.is_empty()
+    }
+
+    /// The size of the largest value of a cell and that of all, in the form that fits so far.
+    fn size(&self, cell: Cell<'_>) -> (usize, usize) {
+        let Some(Converted { value, .. }) = self.form().convert(cell) else { return (0, 0) };
+        let size = |value: &Edn| match value.as_tagged() {
+            Some((_, base64)) => base64.as_str().map_or(0, |text| text.trim_end_matches('=').len() * 3 / 4),
+            None => value.as_str().map_or(0, str::len),
+        };
+        let sizes = value.as_vector().unwrap_or(std::slice::from_ref(&value)).iter().map(size);
+        sizes.fold((0, 0), |(largest, total), size| (size.max(largest), total + size + DATOM_BYTES))
     }
 
     /// Two texts with the same spelling are the same time or UUID only if they are equal.
@@ -119,8 +140,15 @@ impl Survey {
         let Selected { table, links, query } = selected;
         let columns = table.columns.iter().map(Values::of).collect();
         let (orphans, mut input) = (vec![0; links.len()], Vec::new());
-        let mut survey =
-            Survey { rows: 0, empty_rows: 0, columns, orphans, keys_with_duplicates: Vec::new() };
+        let mut survey = Survey {
+            rows: 0,
+            empty_rows: 0,
+            columns,
+            orphans,
+            has_respelled_keys: vec![false; links.len()],
+            oversized: None,
+            keys_with_duplicates: Vec::new(),
+        };
         source.scan(query, &mut |cells| {
             cells.iter().for_each(|cell| encode(*cell, &mut input));
             if input.len() >= HASHED_BYTES {
@@ -152,7 +180,7 @@ impl Survey {
                 let (misfit, chosen) =
                     (values.misfit.take().unwrap_or_default(), column.forms[0].scalar.value_type());
                 let message = format!(
-                    "{}.{} has the value {misfit}, which is not a {chosen}",
+                    "{}.{} has the value {misfit}, which does not fit the type {chosen}",
                     table.label(),
                     column.name
                 );
@@ -161,11 +189,26 @@ impl Survey {
                 );
             }
         }
-        for ((orphans, link), target) in self.orphans.iter_mut().zip(links).zip(targets) {
-            *orphans +=
-                u64::from(*target == Cell::Null && link.columns.iter().all(|at| own[*at] != Cell::Null));
+        for (at, (link, target)) in links.iter().zip(targets).enumerate() {
+            let is_orphan = *target == Cell::Null && link.columns.iter().all(|at| own[*at] != Cell::Null);
+            self.orphans[at] += u64::from(is_orphan);
+            self.has_respelled_keys[at] |= target.integer().is_some_and(i64::is_negative);
+        }
+        if self.oversized.is_none()
+            && own.iter().map(|cell| cell.bytes().len()).sum::<usize>() > LONG_ROW_BYTES
+        {
+            let sizes: Vec<_> =
+                self.columns.iter().zip(own).map(|(values, cell)| values.size(*cell)).collect();
+            let is_large = sizes.iter().any(|(largest, _)| *largest > MAX_VALUE_BYTES)
+                || sizes.iter().map(|(_, total)| total).sum::<usize>() > MAX_ROW_BYTES;
+            self.oversized = (0..sizes.len()).max_by_key(|at| sizes[*at].1).filter(|_| is_large);
         }
         Ok(())
+    }
+
+    /// Whether the references of a link have all the information of its columns.
+    pub fn is_lossless(&self, link: usize) -> bool {
+        self.orphans[link] == 0 && !self.has_respelled_keys[link]
     }
 
     /// In SQL, keys with a NULL never conflict. In a composite, missing values are equal.
@@ -201,14 +244,14 @@ impl Survey {
 }
 
 fn encode(cell: Cell<'_>, out: &mut Vec<u8>) {
-    let (tag, number, bytes): (u8, u64, &[u8]) = match cell {
+    let (tag, number) = match cell {
         Cell::Null => return out.push(0),
-        Cell::Integer(n) => (1, n as u64, &[]),
-        Cell::Real(x) => (2, x.to_bits(), &[]),
-        Cell::Text(text) => (3, text.len() as u64, text.as_bytes()),
-        Cell::Blob(bytes) => (4, bytes.len() as u64, bytes),
+        Cell::Integer(n) => (1, n as u64),
+        Cell::Real(x) => (2, x.to_bits()),
+        Cell::Text(text) => (3, text.len() as u64),
+        Cell::Blob(bytes) => (4, bytes.len() as u64),
     };
     out.push(tag);
     out.extend_from_slice(&number.to_le_bytes());
-    out.extend_from_slice(bytes);
+    out.extend_from_slice(cell.bytes());
 }

@@ -10,6 +10,8 @@ use base64::prelude::BASE64_STANDARD;
 
 /// The maximum number of digits of a bigdec.
 const MAX_DIGITS: usize = 1024;
+/// As seconds, a larger number is after the year 5000. As milliseconds, a smaller one is before 1974.
+const MAX_SECONDS: u64 = 100_000_000_000;
 /// The length of `2026-12-31`.
 const DATE_BYTES: usize = 10;
 
@@ -23,7 +25,16 @@ pub(crate) enum Cell<'a> {
     Blob(&'a [u8]),
 }
 
-impl Cell<'_> {
+impl<'a> Cell<'a> {
+    /// The content of a text or blob.
+    pub fn bytes(self) -> &'a [u8] {
+        match self {
+            Cell::Text(text) => text.as_bytes(),
+            Cell::Blob(bytes) => bytes,
+            _ => &[],
+        }
+    }
+
     /// The cell as a string. With `is_literal`, cells of different storage classes have different strings.
     pub fn text(self, is_literal: bool) -> String {
         match self {
@@ -56,6 +67,10 @@ pub(crate) enum Scalar {
     Double,
     Bigdec,
     Instant,
+    /// An instant, from a number of seconds since 1970.
+    Seconds,
+    /// The same in milliseconds.
+    Millis,
     Uuid,
     Bytes,
     Text,
@@ -77,7 +92,7 @@ impl Scalar {
             Scalar::Long => Type::Long,
             Scalar::Double => Type::Double,
             Scalar::Bigdec => Type::Bigdec,
-            Scalar::Instant => Type::Instant,
+            Scalar::Instant | Scalar::Seconds | Scalar::Millis => Type::Instant,
             Scalar::Uuid => Type::Uuid,
             Scalar::Bytes => Type::Bytes,
             Scalar::Text | Scalar::Any => Type::String,
@@ -93,6 +108,8 @@ pub(crate) struct Form {
     pub is_array: bool,
     /// Text can be a number or bytes. In SQLite it is not, because `'007'` and `7` are different values.
     pub parses_text: bool,
+    /// The user has chosen the type, so distinct cells can have equal values.
+    pub is_chosen: bool,
 }
 
 /// A converted cell. That of an array is a vector of distinct values.
@@ -116,6 +133,13 @@ impl Form {
             (Scalar::Uuid, Cell::Text(text)) => Edn::uuid(annals_edn::reader::parse_uuid(text)?),
             (Scalar::Boolean, Cell::Integer(1) | Cell::Text("t" | "true")) => Edn::bool(true),
             (Scalar::Boolean, Cell::Integer(0) | Cell::Text("f" | "false")) => Edn::bool(false),
+            (Scalar::Seconds, _) => {
+                Edn::instant(cell.integer().filter(|n| n.unsigned_abs() < MAX_SECONDS)? * 1000)
+            }
+            (Scalar::Millis, _) => {
+                Edn::instant(cell.integer().filter(|n| n.unsigned_abs() < MAX_SECONDS * 1000)?)
+            }
+            (Scalar::Double, Cell::Text(text)) if self.is_chosen => return double(text),
             (Scalar::Long, Cell::Integer(n)) => Edn::long(n),
             (Scalar::Double, Cell::Real(x)) => Edn::double(x),
             (Scalar::Double, Cell::Integer(n)) if n.unsigned_abs() <= 1 << 53 => Edn::double(n as f64),
@@ -168,6 +192,17 @@ pub(crate) fn canonical(value: &Edn) -> Option<Edn> {
     }
 }
 
+/// It is exact if it prints with the same digits.
+fn double(text: &str) -> Option<Converted> {
+    let digits = |text: &str| {
+        let digits: String =
+            text.chars().take_while(|c| !matches!(c, 'e' | 'E')).filter(char::is_ascii_digit).collect();
+        digits.trim_matches('0').to_owned()
+    };
+    let x = text.parse().ok().filter(|x: &f64| x.is_finite() || digits(text).is_empty())?;
+    Some(Converted { value: Edn::double(x), is_exact: digits(&format!("{x:e}")) == digits(text) })
+}
+
 fn decimal(text: &str) -> Option<Edn> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     let is_plain =
@@ -184,6 +219,10 @@ fn instant(text: &str) -> Option<Converted> {
     let (date, rest) = text.split_at_checked(DATE_BYTES).filter(|(date, _)| date.as_bytes()[7] == b'-')?;
     let (time, offset) = rest.split_at(rest.find(['+', '-', 'Z']).unwrap_or(rest.len()));
     let time = if rest.is_empty() { "00:00" } else { time.strip_prefix([' ', 'T'])? };
+    // A leap second would become the second after it.
+    if time.get(.."23:59:60".len()).is_some_and(|time| time.ends_with("60")) {
+        return None;
+    }
     let minutes = if offset.len() == "+00".len() { ":00" } else { "" };
     let millis = annals_edn::instant::parse(&[date, "T", time, offset, minutes].concat()).ok()?;
     let is_exact =
@@ -196,7 +235,8 @@ mod tests {
     use super::*;
 
     fn convert(scalar: Scalar, is_array: bool, text: &str) -> Option<(String, bool)> {
-        let converted = Form { scalar, is_array, parses_text: true }.convert(Cell::Text(text))?;
+        let converted =
+            Form { scalar, is_array, parses_text: true, is_chosen: true }.convert(Cell::Text(text))?;
         Some((converted.value.to_string(), converted.is_exact))
     }
 
@@ -219,6 +259,11 @@ mod tests {
             (Scalar::Instant, "2026-02-30", None),
             (Scalar::Bigdec, "-1.50", Some(("-1.50M", true))),
             (Scalar::Bigdec, "NaN", None),
+            (Scalar::Instant, "2016-12-31 23:59:60", None),
+            (Scalar::Double, "9007199254740993", Some(("9007199254740992.0", false))),
+            (Scalar::Double, "1e400", None),
+            (Scalar::Seconds, "100000000000", None),
+            (Scalar::Millis, "100000000000", Some(("#inst \"1973-03-03T09:46:40.000-00:00\"", true))),
             (Scalar::Double, "-Infinity", Some(("##-Inf", true))),
             (Scalar::Bytes, "\\x00ff", Some(("#bytes \"AP8=\"", true))),
             (Scalar::Bytes, "\\x0", None),

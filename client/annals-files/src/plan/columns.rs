@@ -144,6 +144,8 @@ impl<'a> PlanBuilder<'a> {
         let is_identity = is_key && self.keys.len() == 1;
         let typing = self.typing(name, column, &header, &assigned.ident);
         let is_exported = typing.is_exported;
+        // A type in the column name does not say that distinct times may become one key.
+        let is_truncated = chosen.is_none() && column.below_millis.is_some();
         let stated = chosen.or_else(|| header.value_type.clone());
         let target = link.map(|link| link.resolve(&self.schema, known.as_ref())).transpose()?;
         let found = match &target {
@@ -183,7 +185,7 @@ impl<'a> PlanBuilder<'a> {
         let field = Field { attribute, spelling: found.spelling, inner, target };
         if (is_key || field.attribute.unique == Some(Unique::Identity))
             && may_merge_keys(&field.attribute, column)
-            && stated.as_ref() != Some(&field.attribute.value_type)
+            && (is_truncated || stated.as_ref() != Some(&field.attribute.value_type))
             && !is_exported
         {
             keys::check(self.source, &self.path, &field, known.is_none())?;

@@ -51,13 +51,13 @@ impl Mapper<'_> {
     }
 
     /// The link whose reference replaces a column. The column stays if it is the primary key, is part of another
-    /// foreign key, or has values without a target.
+    /// foreign key, or has values that differ from those of their targets.
     fn replacement(&self, column: usize) -> Option<usize> {
         let Selected { table, links, .. } = self.selected;
         let mut using = (0..links.len()).filter(|at| links[*at].columns.contains(&column));
         let only = using.next().filter(|_| using.next().is_none())?;
         let is_key = table.primary_key().and_then(|key| table.positions(key)) == Some(vec![column]);
-        (links[only].columns.len() == 1 && self.survey.orphans[only] == 0 && !is_key).then_some(only)
+        (links[only].columns.len() == 1 && self.survey.is_lossless(only) && !is_key).then_some(only)
     }
 
     fn add_reference(&mut self, at: usize, link: &Link) {

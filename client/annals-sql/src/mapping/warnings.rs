@@ -3,7 +3,7 @@
 use super::{Origin, TablePlan};
 use crate::catalog::Column;
 use crate::selection::Selected;
-use crate::survey::{MAX_VALUE_BYTES, Survey, Values};
+use crate::survey::{Survey, Values};
 use crate::value::Scalar;
 
 pub(super) fn of_table(selected: &Selected, survey: &Survey, plan: &TablePlan, warnings: &mut Vec<String>) {
@@ -32,7 +32,7 @@ fn of_column(label: &str, column: &Column, values: &Values) -> Vec<String> {
     let (form, inexact) = (values.form(), values.inexact());
     let keep = format!("--type {label}=string keeps them");
     let mut losses = Vec::from_iter(column.caveat.map(str::to_owned));
-    if let Some(misfit) = values.misfit.as_ref().filter(|_| !column.declared.is_empty()) {
+    if let Some(misfit) = values.misfit.as_ref().filter(|_| !column.declared.is_empty() && !form.is_chosen) {
         let value_type = form.scalar.value_type();
         losses.push(format!(
             "declared as {}, but imported as {value_type} because of the value {misfit}",
@@ -40,22 +40,17 @@ fn of_column(label: &str, column: &Column, values: &Values) -> Vec<String> {
         ));
     }
     losses.extend(match form.scalar {
+        Scalar::Seconds => Some("numbers are read as seconds since 1970".to_owned()),
+        Scalar::Millis => Some("numbers are read as milliseconds since 1970".to_owned()),
         _ if inexact == 0 => None,
         Scalar::Instant if form.is_array => {
             Some(format!("{inexact} arrays lose their order, repeated values or microseconds; {keep}"))
         }
         _ if form.is_array => Some(format!("{inexact} arrays lose their order and repeated values; {keep}")),
         Scalar::Instant => Some(format!("{inexact} times lose their microseconds; {keep}")),
+        Scalar::Double => Some(format!("{inexact} numbers are rounded")),
         _ => Some(format!("{inexact} numbers or blobs become strings")),
     });
-    if values.oversized > 0 {
-        losses.push(format!(
-            "{} values exceed the default limit of {} MiB and would stop the import; raise the server's [limits], or \
-             specify --exclude {label}",
-            values.oversized,
-            MAX_VALUE_BYTES >> 20
-        ));
-    }
     losses
 }
 

@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use annals_edn::Error;
 use annals_files::spelling::array::elements;
 
-use crate::catalog::{Catalog, Column, ForeignKey, Index, IndexKind, Source, Table, quoted};
+use crate::catalog::{
+    Catalog, Column, Comparison, ForeignKey, Index, IndexKind, Source, Table, label, quoted,
+};
 use crate::value::{Form, Scalar};
 
 /// A partitioned table stands for its partitions. The tables of extensions are not the user's data.
@@ -28,30 +30,39 @@ const COLUMNS: &str = "
       LEFT JOIN base eb ON eb.oid = t.typelem AND t.typcategory = 'A' AND t.typdelim = ',' LEFT JOIN pg_type e ON e.oid = eb.base
     WHERE a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attrelid, a.attnum";
 
+/// An index that only a partition has is a partial one of its table.
 const INDEXES: &str = "
-    SELECT i.indrelid, c.relname, i.indisprimary, i.indisunique, i.indpred IS NOT NULL,
-           i.indexprs IS NOT NULL OR m.amname NOT IN ('btree', 'hash'),
+    SELECT coalesce(pg_partition_root(i.indrelid)::oid, i.indrelid), c.relname, i.indisprimary AND NOT t.relispartition,
+           i.indisunique, i.indpred IS NOT NULL OR t.relispartition, i.indexprs IS NOT NULL OR m.amname NOT IN ('btree', 'hash'),
            ARRAY(SELECT a.attname FROM unnest(i.indkey) WITH ORDINALITY k (n, at)
-                 JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.n WHERE k.at <= i.indnkeyatts ORDER BY k.at)
-    FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_am m ON m.oid = c.relam
-    WHERE i.indisvalid ORDER BY c.relname";
+                 JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.n WHERE k.at <= i.indnkeyatts ORDER BY k.at),
+           to_jsonb(i) ->> 'indnullsnotdistinct'
+    FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_class t ON t.oid = i.indrelid JOIN pg_am m ON m.oid = c.relam
+    WHERE i.indisvalid AND NOT c.relispartition ORDER BY c.relname";
 
+/// One row per column. The foreign key of a partition counts for its table.
 const FOREIGN_KEYS: &str = "
-    SELECT c.conrelid, CASE n.nspname WHEN 'public' THEN '' ELSE n.nspname || '.' END || t.relname,
-           ARRAY(SELECT a.attname FROM unnest(c.conkey) WITH ORDINALITY k (n, at)
-                 JOIN pg_attribute a ON a.attrelid = c.conrelid AND a.attnum = k.n ORDER BY k.at),
-           ARRAY(SELECT a.attname FROM unnest(c.confkey) WITH ORDINALITY k (n, at)
-                 JOIN pg_attribute a ON a.attrelid = c.confrelid AND a.attnum = k.n ORDER BY k.at)
+    SELECT coalesce(pg_partition_root(c.conrelid)::oid, c.conrelid), k.at, n.nspname, t.relname, a.attname, b.attname,
+           CASE WHEN a.attcollation <> b.attcollation AND b.attcollation <> 0 THEN format('COLLATE %s.%I', l.collnamespace::regnamespace, l.collname) END,
+           format('OPERATOR(%s.%s)', o.oprnamespace::regnamespace, o.oprname),
+           o.oprnamespace <> 'pg_catalog'::regnamespace OR NOT coalesce(l.collisdeterministic, true)
     FROM pg_constraint c JOIN pg_class t ON t.oid = c.confrelid JOIN pg_namespace n ON n.oid = t.relnamespace
-    WHERE c.contype = 'f' AND c.conparentid = 0 ORDER BY c.conkey, c.conname";
+      CROSS JOIN unnest(c.conkey, c.confkey, c.conpfeqop) WITH ORDINALITY k (own, other, operator, at)
+      JOIN pg_attribute a ON a.attrelid = c.conrelid AND a.attnum = k.own
+      JOIN pg_attribute b ON b.attrelid = c.confrelid AND b.attnum = k.other
+      JOIN pg_operator o ON o.oid = k.operator LEFT JOIN pg_collation l ON l.oid = b.attcollation
+    WHERE c.contype = 'f' AND c.conparentid = 0 ORDER BY c.conkey, c.conname, c.oid, k.at";
 
 const OMITTED: &str = "
-    SELECT conrelid, 'the constraint ' || pg_get_constraintdef(oid) FROM pg_constraint WHERE contype IN ('c', 'x')
-    UNION ALL SELECT a.attrelid, 'the constraint ' || pg_get_constraintdef(c.oid) || ' of ' || a.attname
+    SELECT DISTINCT coalesce(pg_partition_root(relation)::oid, relation), what FROM (
+        SELECT conrelid, 'the constraint ' || pg_get_constraintdef(oid) FROM pg_constraint WHERE contype IN ('c', 'x') AND conrelid <> 0
+        UNION SELECT a.attrelid, 'the constraint ' || pg_get_constraintdef(c.oid) || ' of ' || a.attname
               FROM pg_constraint c JOIN pg_attribute a ON a.atttypid = c.contypid WHERE c.contype = 'c' AND NOT a.attisdropped
-    UNION ALL SELECT tgrelid, 'the trigger ' || tgname FROM pg_trigger WHERE NOT tgisinternal
-    UNION ALL SELECT polrelid, 'the row security policy ' || polname FROM pg_policy
-    ORDER BY 2";
+        UNION SELECT tgrelid, 'the trigger ' || tgname FROM pg_trigger WHERE NOT tgisinternal
+        UNION SELECT polrelid, 'the row security policy ' || polname FROM pg_policy
+        UNION SELECT inhparent, 'its inheritance by ' || c.relname || ', whose rows get attributes of their own'
+              FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid WHERE NOT c.relispartition
+    ) o (relation, what) ORDER BY 2";
 
 pub(super) fn read(source: &mut dyn Source) -> Result<Catalog, Error> {
     let (mut catalog, mut positions) = (Catalog::default(), HashMap::new());
@@ -101,8 +112,8 @@ fn add_column(table: &mut Table, row: &[String]) {
         "bytea" => Scalar::Bytes,
         _ => Scalar::Text,
     };
-    let mut forms = vec![Form { scalar, is_array, parses_text: true }];
-    forms.push(Form { scalar: Scalar::Text, is_array: false, parses_text: true });
+    let mut forms = vec![Form { scalar, is_array, parses_text: true, is_chosen: false }];
+    forms.push(Form { scalar: Scalar::Text, is_array: false, parses_text: true, is_chosen: false });
     forms.dedup();
     table.columns.push(Column {
         name: row[1].clone(),
@@ -128,7 +139,8 @@ fn add_column(table: &mut Table, row: &[String]) {
 fn add_index(table: &mut Table, row: &[String]) {
     let [is_primary, is_unique, is_partial, is_special] = [2, 3, 4, 5].map(|at| row[at] == "t");
     if is_special {
-        return table.omitted.push(format!("the index {}", row[1]));
+        let unique = if is_unique { "uniqueness of the " } else { "" };
+        return table.omitted.push(format!("the {unique}index {}", row[1]));
     }
     let columns = names(&row[6]);
     let kind = match () {
@@ -141,15 +153,23 @@ fn add_index(table: &mut Table, row: &[String]) {
     } else if is_unique && is_partial {
         table.omitted.push(format!("the uniqueness of the partial index {}", row[1]));
     }
+    if row[7] == "true" && columns.len() == 1 {
+        table.omitted.push(format!("NULLS NOT DISTINCT of the index {}", row[1]));
+    }
     table.indexes.push(Index { kind, columns });
 }
 
 fn add_foreign_key(table: &mut Table, row: &[String]) {
-    table.foreign_keys.push(ForeignKey {
-        target: row[1].clone(),
-        columns: names(&row[2]),
-        target_columns: names(&row[3]),
-    });
+    if row[1] == "1" {
+        let target = label(Some(row[2].as_str()).filter(|schema| *schema != "public"), &row[3]);
+        let (columns, target_columns, comparisons) = Default::default();
+        table.foreign_keys.push(ForeignKey { columns, target, target_columns, comparisons });
+    }
+    let Some(key) = table.foreign_keys.last_mut() else { return };
+    let identity = (row[8] == "t").then_some(["", "::text COLLATE \"C\" = ", "::text"]);
+    key.columns.push(row[4].clone());
+    key.target_columns.push(row[5].clone());
+    key.comparisons.push(Comparison { collation: row[6].clone(), operator: row[7].clone(), identity });
 }
 
 fn names(array: &str) -> Vec<String> {

@@ -59,12 +59,17 @@ fn parse(url: &str) -> Result<(Config, Tls), Error> {
         return Err(invalid("has an '@' that is not escaped"));
     }
     let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    if address.contains("password=") {
+        return Err(invalid("has parameters that do not start with '?'"));
+    }
     let (mut tls, mut known) = (Tls::default(), Vec::new());
     for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
         let decoded = |value| Some(percent_decode_str(value).decode_utf8_lossy().into_owned());
         match parameter.split_once('=') {
             Some(("sslmode", value)) => tls.mode = decoded(value),
             Some(("sslrootcert", value)) => tls.root = decoded(value),
+            // These are Prisma's.
+            Some(("schema" | "pgbouncer" | "connection_limit", _)) => {}
             _ => known.push(parameter),
         }
     }

@@ -72,6 +72,9 @@ pub struct ImportArguments {
     /// Omit this table, or this TABLE.COLUMN, of a SQL database; may be repeated
     #[arg(long = "exclude", value_name = "NAME")]
     pub excluded: Vec<String>,
+    /// Send values of a SQL database that exceed the default limits, because the server's limits are higher
+    #[arg(long)]
+    pub large_values: bool,
     /// The column or columns that identify an entity: a row with an existing value updates that entity
     #[arg(long, value_name = "COLUMN,…")]
     pub key: Option<String>,

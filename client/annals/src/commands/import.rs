@@ -160,7 +160,7 @@ fn plan(
 
 /// True if a row-level policy restricts what the caller reads in `database`. A grant without one lifts it, but the role
 /// of a certificate, which is listed without a name, does not.
-async fn has_policy(client: &Client, database: &str) -> bool {
+pub async fn has_policy(client: &Client, database: &str) -> bool {
     let grants = client.who_am_i().await.map(|caller| caller.grants).unwrap_or_default();
     let grants: Vec<_> =
         grants.iter().filter(|grant| covers(grant, database) && !grant.name.is_empty()).collect();

@@ -10,6 +10,7 @@ use futures_util::{StreamExt, stream};
 
 use crate::args::{SchemaArguments, SchemaCommand};
 use crate::commands::Outcome;
+use crate::commands::import::has_policy;
 use crate::failure::Failure;
 use crate::import::file::bytes_of;
 use crate::output::progress::Progress;
@@ -47,7 +48,22 @@ pub async fn run(connect: impl FnOnce() -> Result<Client, Error>, command: Schem
 }
 
 async fn installed(client: &Client, database: &str) -> Result<Definitions, Error> {
+    check_unrestricted(client, database).await?;
     Ok(Installed::read(&current(client, database).await?, &Definitions::new()).await?.definitions)
+}
+
+/// A policy hides the bodies of functions, and a file without them would remove them.
+async fn check_unrestricted(client: &Client, database: &str) -> Result<(), Error> {
+    if !has_policy(client, database).await {
+        return Ok(());
+    }
+    Err(Error::new(Code::PolicyDenied, format!("your policy hides parts of the schema of {database}"))
+        .hint("use a credential without a row-level policy"))
+}
+
+async fn plan(wanted: &Wanted, client: &Client, database: &str) -> Result<Plan, Error> {
+    check_unrestricted(client, database).await?;
+    Migration { client, database, wanted }.plan().await
 }
 
 fn read(path: &Path) -> Result<Definitions, Failure> {
@@ -56,7 +72,9 @@ fn read(path: &Path) -> Result<Definitions, Failure> {
         let message = format!("{} is not valid UTF-8", path.display());
         return Err(Error::new(Code::InvalidArgument, message).hint("save it as UTF-8").into());
     }
-    file::read(&text.text).map_err(|error| Failure::in_source(error, &text.text))
+    // A documentation string must not depend on the line endings of a checkout.
+    let text = text.text.replace("\r\n", "\n");
+    file::read(&text).map_err(|error| Failure::in_source(error, &text))
 }
 
 fn wanted(arguments: &SchemaArguments) -> Result<Wanted, Failure> {
@@ -137,7 +155,7 @@ async fn apply_all<'a>(
 async fn plans(wanted: &Wanted, client: &Client, arguments: &SchemaArguments) -> Result<Plans, Error> {
     let SchemaArguments { database, prefix, .. } = arguments;
     if !prefix {
-        return Ok(vec![(database.clone(), Ok(Migration { client, database, wanted }.plan().await?))]);
+        return Ok(vec![(database.clone(), Ok(plan(wanted, client, database).await?))]);
     }
     let names = client.list_databases().await?.into_iter().map(|info| info.name);
     let names: Vec<String> = names.filter(|name| name.starts_with(database)).collect();
@@ -148,7 +166,7 @@ async fn plans(wanted: &Wanted, client: &Client, arguments: &SchemaArguments) ->
     let bar =
         &Progress::start(Some(names.len() as u64), "comparing {wide_bar} {pos}/{len}{pace}", String::new());
     let plans = stream::iter(names).map(|name| async move {
-        let plan = Migration { client, database: &name, wanted }.plan().await;
+        let plan = plan(wanted, client, &name).await;
         bar.inc(1);
         (name, plan)
     });

@@ -182,7 +182,7 @@ fn names_in(members: &Edn) -> impl Iterator<Item = &Keyword> {
 }
 
 /// Adds every ident that a part of `form` could mean.
-fn collect_names(form: &Edn, names: &mut BTreeSet<Keyword>) {
+pub fn collect_names(form: &Edn, names: &mut BTreeSet<Keyword>) {
     let text = match &form.node {
         Node::Keyword(keyword) => keyword.as_str(),
         Node::Symbol(symbol) => symbol.as_str(),

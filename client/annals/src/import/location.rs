@@ -31,6 +31,9 @@ pub fn database(arguments: &ImportArguments) -> Result<Option<Database>, Error> 
     if is_connection_string(&arguments.database) {
         return Err(invalid("the first argument must be the name of the Annals database"));
     }
+    if arguments.tables.iter().chain(&arguments.excluded).any(|name| is_connection_string(name)) {
+        return Err(invalid("--table and --exclude take the name of a table"));
+    }
     let mut found = None;
     for path in &arguments.files {
         let text = path.to_string_lossy();
@@ -46,10 +49,11 @@ pub fn database(arguments: &ImportArguments) -> Result<Option<Database>, Error> 
         (Some(_), _) if arguments.files.len() > 1 => {
             Err(invalid("a SQL database must be the only source of an import"))
         }
-        (Some(_), Some(option)) => {
-            Err(Error::new(Code::InvalidArgument, format!("--{option} does not apply to a SQL database"))
-                .hint("its options are --table, --exclude, --type, --batch, --dry-run and --yes"))
-        }
+        (Some(_), Some(option)) => Err(Error::new(
+            Code::InvalidArgument,
+            format!("--{option} does not apply to a SQL database"),
+        )
+        .hint("its options are --table, --exclude, --type, --large-values, --batch, --dry-run and --yes")),
         (None, _) if !(arguments.tables.is_empty() && arguments.excluded.is_empty()) => {
             Err(invalid("--table and --exclude apply only to a SQLite or PostgreSQL database"))
         }

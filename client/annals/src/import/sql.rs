@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, StreamOptions, TransactStream, TxId};
+use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, Read, StreamOptions, TransactStream, TxId};
 use annals_edn::{Code, Edn, Error};
 use annals_sql::{Attribute, Batch, Checksum, Import, Location, Options, Plan};
 use annals_wire::v1;
@@ -94,7 +94,8 @@ pub async fn run(client: &Client, arguments: &ImportArguments, source: Database)
 /// The database is schema-on-read. It allocates ids in partition 0, where they could meet those of the import.
 async fn exists(client: &Client, database: &str) -> Result<bool, Error> {
     match client.sync(database, None, DEFAULT_TIMEOUT).await {
-        Err(error) if error.code() == Code::DbNotFound => return Ok(false),
+        // The second is a store that does not exist yet.
+        Err(error) if matches!(error.code(), Code::DbNotFound | Code::FileNotFound) => return Ok(false),
         synced => synced?,
     };
     let info = client.databases_of_peers().await?.into_iter().find(|info| info.name == database);
@@ -118,6 +119,7 @@ async fn survey(arguments: &ImportArguments, source: Database) -> Result<Import,
     options.tables.clone_from(&arguments.tables);
     options.excluded.clone_from(&arguments.excluded);
     options.types.clone_from(&arguments.types);
+    options.has_raised_limits = arguments.large_values;
     let progress = Progress::start(None, "{msg} {pos} rows{pace}", "examining".to_owned());
     let (bar, mut rows) = (progress.clone(), 0_u64);
     let mut counted = move || {
@@ -157,13 +159,17 @@ fn attributes(plan: &Plan) -> impl Iterator<Item = &Attribute> {
     plan.tables.iter().flat_map(|table| &table.attributes)
 }
 
+fn declaration(attribute: &Attribute) -> Edn {
+    Edn::vector(vec![Edn::keyword("db/declare"), attribute.definition()])
+}
+
 impl Run<'_> {
     fn id(&self, part: &str) -> TxId {
         id_of_parts(&[b"annals sql import 1", &self.range.to_le_bytes(), part.as_bytes()])
     }
 
     fn batch_id(&self, number: u64) -> TxId {
-        self.id(&format!("batch {number} of {} rows", self.batch_rows))
+        self.id(&format!("batch {number}"))
     }
 
     fn ids(&self) -> Range<i64> {
@@ -174,9 +180,10 @@ impl Run<'_> {
         Ok(self.client.transaction_status(self.database, id).await?.is_some())
     }
 
-    /// Fails with `TX_ID_REUSED` if the range belongs to another digest.
+    /// Fails with `TX_ID_REUSED` if the range belongs to another digest or batch size.
     async fn claim(&self) -> Result<(), Error> {
-        let tx_data = format!("[[:db/add \"annals.tx\" :db/doc \"SQL import {}\"]]", self.digest);
+        let doc = format!("SQL import {} in batches of {}", self.digest, self.batch_rows);
+        let tx_data = format!("[[:db/add \"annals.tx\" :db/doc \"{doc}\"]]");
         self.client.transact_as(self.database, &tx_data, self.id("claim"), DEFAULT_TIMEOUT).await.map(drop)
     }
 
@@ -201,7 +208,8 @@ impl Run<'_> {
         let reader = current(self.client, self.database).await?;
         let idents: Vec<_> = attributes(plan).map(|attribute| attribute.ident.clone()).collect();
         let installed = reader.rows("[:find ?a :where [_ :db.install/attribute ?a]]", &[]).await?;
-        for found in resolve(&reader, &idents).await? {
+        let found = resolve(&reader, &idents).await?;
+        for found in &found {
             if installed.iter().any(|row| row[0].as_long() == Some(found.entity))
                 && !reader
                     .rows(&format!("[:find ?e :where [?e {}] :limit 1]", found.name), &[])
@@ -219,6 +227,13 @@ impl Run<'_> {
                      while its source does not change",
                 ));
             }
+        }
+        // Attributes without values can still have other types.
+        let existing = attributes(plan)
+            .filter(|it| !it.is_composite() && found.iter().any(|found| found.name == it.ident));
+        for declarations in existing.map(declaration).collect::<Vec<_>>().chunks(DEFINITIONS) {
+            let with = reader.read.with.clone().and(Edn::vector(declarations.to_vec()).to_string());
+            self.client.with(self.database, &Read { with, ..Read::default() }).await?;
         }
         let mut read = reader.read.clone();
         read.options.limit = Some(1);
@@ -242,9 +257,7 @@ impl Run<'_> {
         let declarations = |is_composite: bool| {
             let attributes =
                 attributes(plan).filter(move |attribute| attribute.is_composite() == is_composite);
-            attributes
-                .map(|it| Edn::vector(vec![Edn::keyword("db/declare"), it.definition()]))
-                .collect::<Vec<_>>()
+            attributes.map(declaration).collect::<Vec<_>>()
         };
         let specs = plan.tables.iter().filter_map(|table| table.spec.clone()).collect();
         let stages = [declarations(false), declarations(true), specs];

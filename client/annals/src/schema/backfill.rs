@@ -9,6 +9,7 @@ use annals_wire::v1::{DatomsMode, IndexKind};
 
 use super::definition::{Definition, MEMBERS};
 use crate::export::reader::Reader;
+use crate::failure::prefixed;
 
 /// The maximum number of entities that are examined at a time.
 const PAGE: i64 = 5000;
@@ -52,6 +53,14 @@ pub async fn run(
                 match client.transact(database, &tx_data).await {
                     Err(error) if error.code() == Code::CasFailed => {
                         client.sync(database, None, annals_client::DEFAULT_TIMEOUT).await?;
+                    }
+                    Err(error)
+                        if matches!(error.code(), Code::AttrPred | Code::EntityPred | Code::EntityAttr) =>
+                    {
+                        let hint = "correct the entity, or first apply a file that removes this constraint";
+                        return Err(
+                            prefixed(format_args!("the backfill of {}", composite.ident), &error).hint(hint)
+                        );
                     }
                     committed => committed.map(|_| counted(count))?,
                 }

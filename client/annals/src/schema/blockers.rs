@@ -1,5 +1,7 @@
 //! Finds the entities that violate a constraint which a schema file adds.
 
+use std::collections::{HashMap, HashSet};
+
 use annals_client::Row;
 use annals_edn::{Edn, Error, Keyword};
 
@@ -13,6 +15,11 @@ use crate::export::reader::Reader;
 const SHOWN: usize = 10;
 /// The maximum length of a value that is shown.
 const VALUE_CHARS: usize = 60;
+
+/// The functions that return the identity of the writer.
+const WRITER: [&str; 2] = ["annals/principal", "annals/claim"];
+
+type Meanings<'a> = HashMap<&'a Keyword, &'a Definition>;
 
 /// A constraint, and a query for its violations: rows of one or more entities, followed by their offending values.
 pub struct Check {
@@ -40,48 +47,85 @@ pub fn of_cardinalities(pairs: &Pairs<'_>) -> Vec<Check> {
 /// The checks of the other constraints, for the database in which all definitions and functions of the file exist.
 /// `unfilled` are the existing composites that some entities lack.
 pub fn of_constraints(pairs: &Pairs<'_>, unfilled: &[Keyword]) -> Vec<Check> {
-    let is_changed = |predicate: &Edn| {
-        let name = predicate.as_symbol().map(|symbol| Keyword::new(symbol.as_str()));
-        let function = name.and_then(|name| pairs.wanted.definitions.get(&name));
-        function
-            .is_some_and(|want| pairs.existing(want).is_none_or(|have| pairs.differs(want, have, FUNCTION)))
+    let meanings = pairs.meanings();
+    let changed =
+        pairs.iter().filter(|(want, have)| want.get(FUNCTION) != have.and_then(|have| have.get(FUNCTION)));
+    let changed = with_callers(pairs, &meanings, changed.map(|(want, _)| want.ident.clone()).collect());
+    // These depend on who writes, so existing values cannot be judged by them.
+    let of_writer = with_callers(pairs, &meanings, WRITER.into_iter().map(Keyword::new).collect());
+    let is_among = |functions: &HashSet<Keyword>, item: &Edn| {
+        let name = item.as_symbol().map(|symbol| Keyword::new(symbol.as_str()));
+        name.and_then(|name| meanings.get(&name)).is_some_and(|function| functions.contains(&function.ident))
     };
     let mut checks = Vec::new();
-    for (want, have) in pairs.iter() {
-        let is_new = |property, item| have.is_none_or(|have| !have.items(property).contains(item));
-        let may_have_values = have.is_some() || want.has(MEMBERS);
+    for (want, have) in pairs.outcome() {
+        let is_new = |property, item: &Edn| have.is_none_or(|have| !have.items(property).contains(item));
+        let unchecked = |property, is_all: bool| {
+            let is_due = |item: &&Edn| is_all || is_new(property, item) || is_among(&changed, item);
+            want.items(property)
+                .iter()
+                .filter(is_due)
+                .filter(|item| !is_among(&of_writer, item))
+                .collect::<Vec<_>>()
+        };
         let is_unchecked = have.is_none_or(|have| !have.has(UNIQUE)) || unfilled.contains(&want.ident);
-        if want.has(UNIQUE) && may_have_values && is_unchecked {
+        if want.has(UNIQUE) && (have.is_some() || want.has(MEMBERS)) && is_unchecked {
             checks.push(duplicates(want));
         }
-        for predicate in want.items(ATTRIBUTE_PREDICATES).iter().filter(|_| have.is_some()) {
-            if is_new(ATTRIBUTE_PREDICATES, predicate) || is_changed(predicate) {
-                checks.push(Check {
-                    violation: format!("these values of {} do not satisfy {predicate}", want.ident),
-                    query: format!("[:find ?e ?v :where [?e {} ?v] (not [({predicate} ?v)])", want.ident),
-                });
-            }
-        }
+        checks.extend(unchecked(ATTRIBUTE_PREDICATES, false).into_iter().map(|predicate| Check {
+            violation: format!("these values of {} do not satisfy {predicate}", want.ident),
+            query: format!("[:find ?e ?v :where [?e {} ?v] {}", want.ident, fails(predicate, "?v")),
+        }));
         for trigger in want.items(ALWAYS) {
             let spec = |violation: String, clause: String| Check {
                 violation: format!("these entities with {trigger} {violation}, as {} requires", want.ident),
-                query: format!("[:find ?e :where [?e {trigger}] (not {clause})"),
+                query: format!("[:find ?e :where {} {clause}", has(trigger, &meanings)),
             };
-            let unchecked = |property| {
-                let items = want.items(property).iter();
-                items
-                    .filter(move |item| is_new(ALWAYS, trigger) || is_new(property, item) || is_changed(item))
-            };
-            checks.extend(
-                unchecked(REQUIRED).map(|name| spec(format!("do not have {name}"), format!("[?e {name}]"))),
-            );
-            checks.extend(
-                unchecked(ENTITY_PREDICATES)
-                    .map(|name| spec(format!("do not satisfy {name}"), format!("[({name} ?e)]"))),
-            );
+            for name in unchecked(REQUIRED, is_new(ALWAYS, trigger)) {
+                checks.push(spec(format!("do not have {name}"), format!("(not {})", has(name, &meanings))));
+            }
+            for name in unchecked(ENTITY_PREDICATES, is_new(ALWAYS, trigger)) {
+                checks.push(spec(format!("do not satisfy {name}"), fails(name, "?e")));
+            }
         }
     }
     checks
+}
+
+/// Adds the stored functions that call one of `functions`, directly or not.
+fn with_callers(
+    pairs: &Pairs<'_>,
+    meanings: &Meanings<'_>,
+    mut functions: HashSet<Keyword>,
+) -> HashSet<Keyword> {
+    let bodies: Vec<_> = pairs.outcome().map(|(want, _)| (&want.ident, want.names_in(FUNCTION))).collect();
+    loop {
+        let is_listed = |name: &Keyword| functions.contains(meanings.get(name).map_or(name, |it| &it.ident));
+        let callers =
+            bodies.iter().filter(|(ident, names)| !functions.contains(*ident) && names.iter().any(is_listed));
+        let callers: Vec<Keyword> = callers.map(|(ident, _)| (*ident).clone()).collect();
+        if callers.is_empty() {
+            return functions;
+        }
+        functions.extend(callers);
+    }
+}
+
+/// A predicate passes only if it returns `true`.
+fn fails(predicate: &Edn, argument: &str) -> String {
+    format!("(not-join [{argument}] [({predicate} {argument}) ?result] [(= ?result true)])")
+}
+
+/// The clause that `?e` has an attribute. It has a composite once that is backfilled.
+fn has(attribute: &Edn, meanings: &Meanings<'_>) -> String {
+    match attribute.as_keyword().and_then(|name| meanings.get(name)).filter(|it| it.has(MEMBERS)) {
+        Some(composite) => has_any(composite.items(MEMBERS)),
+        None => format!("[?e {attribute}]"),
+    }
+}
+
+fn has_any(attributes: &[Edn]) -> String {
+    format!("(or{})", attributes.iter().map(|attribute| format!(" [?e {attribute}]")).collect::<String>())
 }
 
 /// A composite is computed from its members, because it may not be backfilled yet. Missing members are equal.
@@ -90,11 +134,10 @@ fn duplicates(want: &Definition) -> Check {
     let (values, clauses) = if members.is_empty() {
         ("?v".to_owned(), format!("[?e {} ?v]", want.ident))
     } else {
-        let any: String = members.iter().map(|member| format!(" [?e {member}]")).collect();
         let slots =
             members.iter().enumerate().map(|(at, member)| format!(" [(get-else $ ?e {member} :nil) ?v{at}]"));
         let values: Vec<String> = (0..members.len()).map(|at| format!("?v{at}")).collect();
-        (values.join(" "), format!("(or{any}){}", slots.collect::<String>()))
+        (values.join(" "), has_any(members) + &slots.collect::<String>())
     };
     let groups = format!("[:find {values} (count ?e) (min {SHOWN} ?e) :where {clauses}]");
     Check {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use annals_edn::{Edn, Keyword};
 
 use super::definition::{
-    Definition, Definitions, FUNCTION, MEMBERS, NO_HISTORY, PARTITION, PROPERTIES, RENAMED_FROM, VALUE_TYPE,
+    ALWAYS, ATTRIBUTE_PREDICATES, Definition, Definitions, ENTITY_PREDICATES, FUNCTION, MEMBERS, NO_HISTORY,
+    PARTITION, PROPERTIES, RENAMED_FROM, REQUIRED, VALUE_TYPE, is_built_in,
 };
 use super::file::body;
 use super::installed::Installed;
@@ -36,10 +37,16 @@ impl<'a> Pairs<'a> {
     pub fn of(wanted: &'a Wanted, installed: &'a Installed) -> Pairs<'a> {
         let mut pairs = Pairs { wanted, installed, existing: BTreeMap::new(), targets: HashMap::new() };
         // A definition is renamed if no entity has its name, or that one is being renamed itself.
-        while let Some((want, have)) =
-            wanted.definitions.values().find_map(|want| Some((want, pairs.source(want)?)))
-        {
-            pairs.pair(want, have);
+        loop {
+            let paired = pairs.existing.len();
+            for want in wanted.definitions.values() {
+                if let Some(have) = pairs.source(want) {
+                    pairs.pair(want, have);
+                }
+            }
+            if pairs.existing.len() == paired {
+                break;
+            }
         }
         for want in wanted.definitions.values() {
             if let Some(have) = pairs.namesake(want).filter(|_| pairs.existing(want).is_none()) {
@@ -68,7 +75,13 @@ impl<'a> Pairs<'a> {
             return None;
         }
         let mut former = want.renamed_from.iter().filter_map(|name| self.installed.definitions.get(name));
-        former.find(|have| self.is_free(have))
+        former.find(|have| self.is_free(have) && !self.has_arrived(have))
+    }
+
+    /// Whether an entity has its name because of a rename that the file declares.
+    fn has_arrived(&self, have: &Definition) -> bool {
+        let declared = self.wanted.definitions.get(&have.ident).map_or(&[][..], |want| &want.renamed_from);
+        declared.iter().any(|name| have.renamed_from.contains(name))
     }
 
     /// The entity of the database that `want` defines, unless it is new.
@@ -78,6 +91,20 @@ impl<'a> Pairs<'a> {
 
     pub fn iter(&self) -> impl Iterator<Item = (&'a Definition, Option<&'a Definition>)> {
         self.wanted.definitions.values().map(|want| (want, self.existing(want)))
+    }
+
+    /// All definitions once the file is applied, with what they are now.
+    pub fn outcome(&self) -> impl Iterator<Item = (&'a Definition, Option<&'a Definition>)> {
+        self.iter().chain(self.extra().map(|have| (have, Some(have))))
+    }
+
+    /// The definition that each current and former name resolves to once the file is applied.
+    pub fn meanings(&self) -> HashMap<&'a Keyword, &'a Definition> {
+        let former = self.outcome().flat_map(|(want, have)| {
+            let had = have.into_iter().flat_map(|have| have.renamed_from.iter().chain([&have.ident]));
+            want.renamed_from.iter().chain(had).map(move |name| (name, want))
+        });
+        former.chain(self.outcome().map(|(want, _)| (&want.ident, want))).collect()
     }
 
     /// The definitions that only the database has.
@@ -119,6 +146,8 @@ impl<'a> Pairs<'a> {
             problems.extend(self.name_problem(want, have));
             problems.extend(have.and_then(|have| self.property_problem(want, have)));
         }
+        let meanings = self.meanings();
+        problems.extend(self.outcome().flat_map(|(want, have)| dangling_names(want, have, &meanings)));
         problems
     }
 
@@ -131,7 +160,8 @@ impl<'a> Pairs<'a> {
             let now = &other.ident;
             return Some(match have {
                 Some(have) => format!(
-                    "{now} cannot be renamed to {name}, because that is {}, another entity; correct :{RENAMED_FROM}",
+                    "{now} cannot be renamed to {name}, because that is {}, another entity; rename that one first, or \
+                     correct :{RENAMED_FROM}",
                     have.ident
                 ),
                 None => format!("a former name of {name} now means {now}; add that to its :{RENAMED_FROM}"),
@@ -177,6 +207,33 @@ impl<'a> Pairs<'a> {
             .map(|(name, _)| name)
             .collect()
     }
+}
+
+/// The predicates that would lose their function, and the attributes of a spec that would not exist.
+fn dangling_names(
+    want: &Definition,
+    have: Option<&Definition>,
+    meanings: &HashMap<&Keyword, &Definition>,
+) -> Vec<String> {
+    let mut problems = Vec::new();
+    for name in
+        [ATTRIBUTE_PREDICATES, ENTITY_PREDICATES].into_iter().flat_map(|property| want.names_in(property))
+    {
+        // A name without a namespace can also be that of a built-in function.
+        if name.namespace().is_some() && meanings.get(&name).is_some_and(|function| !function.has(FUNCTION)) {
+            problems.push(format!("{} has the predicate {name}, which would not be a function", want.ident));
+        }
+    }
+    for property in
+        [REQUIRED, ALWAYS].into_iter().filter(|it| have.is_none_or(|have| have.get(it) != want.get(it)))
+    {
+        let is_missing =
+            |name: &Keyword| !is_built_in(name) && !meanings.get(name).is_some_and(|it| it.is_attribute());
+        let missing = want.names_in(property).into_iter().filter(is_missing);
+        problems
+            .extend(missing.map(|name| format!("{} lists {name}, which is not an attribute", want.ident)));
+    }
+    problems
 }
 
 /// The main properties of a new attribute: `: string, many, unique identity`.

@@ -1,9 +1,11 @@
 //! The definition of an attribute, an enumerated value, an entity spec, a stored function or a partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use annals_edn::{Edn, Keyword};
 use annals_files::Attribute;
+
+use crate::export::idents::collect_names;
 
 pub const VALUE_TYPE: &str = "db/valueType";
 pub const CARDINALITY: &str = "db/cardinality";
@@ -101,6 +103,13 @@ impl Definition {
     /// The properties that it has, in the order in which they are written.
     pub fn properties(&self) -> impl Iterator<Item = (&'static str, &Edn)> {
         PROPERTIES.iter().filter_map(|(property, _)| Some((*property, self.get(property)?)))
+    }
+
+    /// The names that a property could refer to, also in a function body.
+    pub fn names_in(&self, property: &str) -> BTreeSet<Keyword> {
+        let mut names = BTreeSet::new();
+        self.get(property).into_iter().for_each(|value| collect_names(value, &mut names));
+        names
     }
 
     pub fn is_attribute(&self) -> bool {

@@ -5,10 +5,11 @@ use std::fmt::Write;
 
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Keyword, Node, read_all};
+use annals_files::Type;
 
 use super::definition::{
-    CARDINALITY, Definition, Definitions, FUNCTION, MEMBERS, PROPERTIES, RENAMED_FROM, Shape, VALUE_TYPE,
-    is_built_in,
+    CARDINALITY, Definition, Definitions, FUNCTION, MEMBERS, PROPERTIES, RENAMED_FROM, Shape, UNIQUE,
+    VALUE_TYPE, is_built_in,
 };
 
 /// Keys that schemas written for Datomic have, and that mean nothing here.
@@ -56,6 +57,21 @@ fn definition(map: &Edn) -> Result<Definition, Error> {
             None if name == RENAMED_FROM => definition.renamed_from = former_names(ident, value)?,
             None if name == "db/ident" || (IGNORED.contains(&name) && !is_rename(name, value, ident)) => {}
             None => return Err(unknown(key, name)),
+        }
+    }
+    if let Some(unique) = definition.get(UNIQUE) {
+        if !matches!(unique.as_keyword().map(Keyword::as_str), Some("db.unique/identity" | "db.unique/value"))
+        {
+            return Err(invalid(
+                unique,
+                format!(":{UNIQUE} must be :db.unique/identity or :db.unique/value"),
+            ));
+        }
+        if definition.attribute().is_none_or(|it| matches!(it.value_type, Type::Bytes | Type::Any)) {
+            return Err(invalid(
+                unique,
+                format!("{ident} cannot be unique: that needs a value type other than bytes"),
+            ));
         }
     }
     if definition.has(VALUE_TYPE) && !definition.is_attribute() {

@@ -122,6 +122,10 @@ impl Migration<'_> {
                 is_prepared = true;
             }
             let Some(step) = step else { return Ok(()) };
+            // A function that a constraint uses takes effect at once.
+            if step.phase == Phase::Functions {
+                blocked(&self.rehearse(reader, &Pairs::of(self.wanted, &installed), &[]).await?)?;
+            }
             if last.as_ref() == Some(&step) {
                 return Err(Error::new(
                     Code::CasFailed,

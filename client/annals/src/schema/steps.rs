@@ -7,7 +7,7 @@ use annals_edn::{Edn, Keyword};
 use super::changes::Pairs;
 use super::definition::{
     ALWAYS, ATTRIBUTE_PREDICATES, CARDINALITY, Definition, ENTITY_PREDICATES, FUNCTION, INDEX, MEMBERS,
-    PARTITION, PROPERTIES, REQUIRED, Shape, UNIQUE,
+    PROPERTIES, REQUIRED, Shape, UNIQUE,
 };
 
 /// The size from which the rest of a phase is left to the next transaction.
@@ -25,7 +25,7 @@ pub enum Phase {
     Composites,
     /// Function bodies, which are validated against the attributes.
     Functions,
-    /// Uniqueness, predicates and specs. Composites are backfilled before this phase.
+    /// Uniqueness, predicates and specs, also those that are removed. Composites are backfilled before this phase.
     Constraints,
 }
 
@@ -64,7 +64,10 @@ pub fn next(pairs: &Pairs<'_>) -> Option<Step> {
         for (property, shape) in
             PROPERTIES.into_iter().filter(|(property, _)| pairs.differs(want, have, property))
         {
-            alter(id, (property, shape), want, have, &mut forms);
+            let (phase, changes) = alteration(id, (property, shape), want, have);
+            // A name can be given away only together with the last change of what uses it.
+            let uses_reused = pairs.wanted.reusable.iter().any(|name| have.names_in(property).contains(name));
+            forms.push(if uses_reused { Phase::Define } else { phase }, changes);
         }
         // Uniqueness of existing values needs an index, which can go again afterward.
         if want.has(UNIQUE) && !have.has(UNIQUE) && !have.has(INDEX) && !want.has(INDEX) {
@@ -97,7 +100,12 @@ fn create(want: &Definition, name: &Keyword, forms: &mut Forms) {
     forms.push(if is_composite { Phase::Composites } else { Phase::Define }, map + "}");
 }
 
-fn alter(id: i64, (property, shape): (&str, Shape), want: &Definition, have: &Definition, forms: &mut Forms) {
+fn alteration(
+    id: i64,
+    (property, shape): (&str, Shape),
+    want: &Definition,
+    have: &Definition,
+) -> (Phase, String) {
     let add = |value: &Edn| format!("[:db/add {id} :{property} {value}]");
     if matches!(shape, Shape::Names | Shape::Symbols) {
         let (wanted, had) = (want.items(property), have.items(property));
@@ -105,15 +113,15 @@ fn alter(id: i64, (property, shape): (&str, Shape), want: &Definition, have: &De
         // One string, so that a constraint is never missing between two transactions.
         let changes = gone.map(|item| format!("[:db/retract {id} :{property} {item}]"));
         let changes = changes.chain(wanted.iter().filter(|item| !had.contains(item)).map(add));
-        return forms.push(Phase::Constraints, changes.collect());
+        return (Phase::Constraints, changes.collect());
     }
     let phase = match (property, want.has(property)) {
         (FUNCTION, true) => Phase::Functions,
-        (UNIQUE, true) | (FUNCTION, false) => Phase::Constraints,
+        (UNIQUE, _) | (FUNCTION, false) => Phase::Constraints,
         (INDEX, false) if want.has(UNIQUE) => Phase::Constraints,
         (CARDINALITY, _) if !want.is_many() => Phase::Narrow,
-        (PARTITION | MEMBERS, _) => return,
+
         _ => Phase::Define,
     };
-    forms.push(phase, want.get(property).map_or_else(|| format!("[:db/retract {id} :{property}]"), add));
+    (phase, want.get(property).map_or_else(|| format!("[:db/retract {id} :{property}]"), add))
 }

@@ -5,6 +5,8 @@
 mod composite;
 mod unique;
 
+use std::ops::{Bound, RangeInclusive};
+
 use annals_edn::{Code, Error};
 
 use crate::Result;
@@ -12,6 +14,8 @@ use crate::database::Db;
 use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, Partition, T};
+use crate::datoms::order::Index;
+use crate::datoms::range::{Batch, Columns, Direction, Key, Range};
 use crate::datoms::value::Value;
 use crate::schema::{Attribute, Cardinality};
 use crate::tx::op::ResolvedFact;
@@ -20,6 +24,9 @@ use crate::tx::places::FactPlaces;
 use crate::tx::refusal::{Refusals, attribute_name, show_value};
 pub(super) use composite::members;
 pub(super) use unique::check as check_unique;
+
+/// From this many facts about explicit ids on, a transaction checks whether all of those are new.
+const MANY_FACTS: usize = 256;
 
 /// Returns the datoms of a transaction, sorted by entity, attribute, retractions first, then value; and the position of
 /// each fact in the tx-data. A stated retraction has an effect only if `readable` shows its fact.
@@ -38,7 +45,7 @@ pub(super) fn settle(
         readable,
         t: T(db.basis().0 + 1),
         paths: &paths,
-        fresh: NewEntities::of(db),
+        fresh: NewEntities { unused: unused_explicit_ids(db, &facts)?, ..NewEntities::of(db) },
         datoms: Vec::with_capacity(facts.len()),
         refusals: Refusals::default(),
     };
@@ -58,6 +65,25 @@ pub(super) fn settle(
     Ok((datoms, FactPlaces::new(facts, paths)))
 }
 
+/// The range of the explicit ids that `facts` (sorted) are about, if there are many and no entity in it has a fact. One
+/// scan then replaces a lookup for each fact, which is most of the work of an import with explicit ids.
+fn unused_explicit_ids(db: &Db, facts: &[ResolvedFact]) -> Result<Option<RangeInclusive<EntityId>>> {
+    let explicit = &facts[..facts.partition_point(|fact| fact.e.partition() == Partition::EXPLICIT)];
+    if explicit.len() < MANY_FACTS || !db.options().schema_on_write {
+        return Ok(None);
+    }
+    let (first, last) = (explicit[0].e, explicit[explicit.len() - 1].e);
+    let bound = |e| Bound::Included(Key { e: Some(e), ..Key::default() });
+    let range = Range { index: Index::Eavt, start: bound(first), end: bound(last) };
+    let (mut scan, mut batch) = (db.scan_from(&range, Columns::E, Direction::Forward, 1), Batch::new(None));
+    while scan.next(&mut batch)? {
+        if batch.rows > 0 {
+            return Ok(None);
+        }
+    }
+    Ok(Some(first..=last))
+}
+
 /// Identifies the entities that this transaction creates, which have no facts yet.
 pub(super) struct NewEntities {
     t: T,
@@ -65,6 +91,8 @@ pub(super) struct NewEntities {
     next_element: u32,
     /// explicit ids are also allocated from the counter
     counts_explicit: bool,
+    /// explicit ids that are known to have no facts
+    unused: Option<RangeInclusive<EntityId>>,
 }
 
 impl NewEntities {
@@ -74,12 +102,15 @@ impl NewEntities {
             next_counter: db.next_counter(),
             next_element: db.schema().next_element(),
             counts_explicit: !db.options().schema_on_write,
+            unused: None,
         }
     }
 
     pub(super) fn has(&self, e: EntityId) -> bool {
         match e.partition() {
-            Partition::EXPLICIT if !self.counts_explicit => false,
+            Partition::EXPLICIT if !self.counts_explicit => {
+                self.unused.as_ref().is_some_and(|ids| ids.contains(&e))
+            }
             Partition::TX => e.counter() == self.t.0,
             Partition::DB => e.counter() >= u64::from(self.next_element),
             _ => e.counter() >= self.next_counter,

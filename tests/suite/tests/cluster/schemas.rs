@@ -164,3 +164,45 @@ async fn an_old_instance_starts_after_a_rename() {
     assert_eq!(folder.ok("schema dump hall"), renamed);
     assert_eq!(folder.ok("query hall '[:find ?row . :where [_ :seat/row ?row]]'"), "3\n");
 }
+
+#[test]
+fn a_change_that_would_break_a_constraint_is_rejected() {
+    let folder = Folder::serving(&["--memory"]);
+    let function = |name: &str, clause: &str| {
+        format!("{{:db/ident :u/{name} :db/fn {{:params [?v] :where [[{clause}]]}}}}")
+    };
+    let (n, ok) = (attribute("u/n", "long", ":db.attr/preds [u/ok?]"), function("ok?", "(u/big? ?v)"));
+    folder.create("app", &format!("[{}] [{ok}] [{n}] [{{:u/n 5}}]", function("big?", "(> ?v 0)")));
+    let cases = [
+        (function("big?", "(> ?v 10)"), "do not satisfy u/ok?"),
+        (function("good? :annals/renamed-from :u/ok?", "(> ?v 10)"), "do not satisfy u/ok?"),
+        (attribute("u/n", "long", ":db.attr/preds [inc]"), "do not satisfy inc"),
+        ("{:db/ident :u/ok?}".to_owned(), "would not be a function"),
+        (attribute("u/new", "long", ":db.attr/preds [u/missing?]"), "u/missing?"),
+        ("{:db/ident :u/spec :db.entity/attrs [:u/missing]}".to_owned(), "not an attribute"),
+    ];
+    for (schema, cause) in cases {
+        let output = folder.run("schema apply app - --yes", &schema);
+        assert_exit(&output, 12, "nothing was changed");
+        assert!(printed(&output).contains(cause), "{schema}\n{output:?}");
+    }
+    let signed = function("signed?", "(annals/principal) ?who")
+        + &attribute("u/n", "long", ":db.attr/preds [u/signed?]");
+    assert!(folder.run("schema apply app - --yes", &signed).status.success());
+}
+
+#[test]
+fn uniqueness_moves_in_one_transaction_and_a_rename_happens_once() {
+    let folder = Folder::serving(&["--memory"]);
+    hall(&folder, "hall", 3);
+    let renamed =
+        |name: &str, former: &str| attribute(name, "long", &format!(":annals/renamed-from {former}"));
+    let schema = renamed("seat/a", ":seat/id")
+        + &renamed("seat/b", ":seat/a")
+        + &seats().lines().skip(1).collect::<String>();
+    ok(&folder.run("schema apply hall - --yes", &(schema + &place())));
+    assert_eq!(folder.ok("query hall '[:find (count ?e) . :where [?e :seat/a]]'"), "3\n");
+    let moved =
+        "[:find (count ?tx) . :where [:seat/a :db/unique _ ?tx false] [:seat/place :db/unique _ ?tx true]]";
+    assert_eq!(folder.ok(&["query", "hall", moved, "--history"]), "1\n");
+}

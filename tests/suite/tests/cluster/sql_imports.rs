@@ -78,12 +78,12 @@ fn what_sqlite_allows_is_kept_apart_and_reported() {
         "#{[\"1\" \"x\"]}"
     );
     folder.fails("import other odd.sqlite --table dbb", "did you mean db?");
-    folder.fails("import other odd.sqlite --type mixed.code=long", "which is not a long");
+    folder.fails("import other odd.sqlite --type mixed.code=long", "which does not fit the type long");
     folder.fails("import other odd.sqlite --key id", "--key does not apply");
     folder.fails("import other odd.sqlite", "needs confirmation");
     assert_mentions(
         &folder.ok("import other odd.sqlite --dry-run --exclude db"),
-        &["to db, which is not imported"],
+        &["to db, which is not among the tables"],
     );
     assert_eq!(folder.ok("db list"), "odd\n");
 }
@@ -140,6 +140,8 @@ fn the_types_of_postgresql_are_converted_or_reported() {
         folder.fails(&wrong(password, &format!("x@{password}")), "not escaped"),
         folder.fails(&wrong("/types", "/missing"), "does not exist"),
         folder.fails(&wrong("/types", "/types?sslmode=require"), "TLS"),
+        folder.fails(&wrong("/types", &format!("/types&password={password}")), "do not start with '?'"),
+        folder.fails(&["import", "other", "x", "--exclude", url], "name of a table"),
         folder.fails(&wrong("postgres:", "mysql:"), "postgres://"),
         folder.fails(&["import", url, "other"], "first argument"),
         folder.fails(&["import", "other", "x", "--batch", url], "not shown"),
@@ -162,6 +164,7 @@ async fn a_killed_import_resumes_unless_its_source_has_changed() {
     folder.client().sync("logs", Some(20), Duration::from_secs(60)).await.expect("the import proceeds");
     killed.kill().and_then(|()| killed.wait()).expect("it is a child");
 
+    folder.fails(&command.replace("batch 2", "batch 3"), "the source or the options differ");
     source.execute("UPDATE log SET n = -n");
     folder.fails(command, "the source or the options differ from every earlier import");
     source.execute("UPDATE log SET n = -n");
@@ -186,4 +189,46 @@ async fn a_value_that_differs_from_the_source_fails_the_import() {
     killed.kill().and_then(|()| killed.wait()).expect("it is a child");
     folder.transact("logs", "[[:db/add [:log/n 0] :log/n -1]]");
     folder.fails(command, ":log/n differs from the source");
+}
+
+#[test]
+fn keys_that_only_compare_equal_stay_distinct() {
+    let folder = Folder::empty();
+    let store = folder.store(&folder.file("new"));
+    let script = "CREATE TABLE u (n TEXT COLLATE NOCASE PRIMARY KEY); INSERT INTO u VALUES ('ann');
+        CREATE TABLE m (a TEXT REFERENCES u, b TEXT REFERENCES u, PRIMARY KEY (a, b)); INSERT INTO m VALUES ('ann', 'ann'), ('Ann', 'ann');
+        CREATE TABLE t (id TEXT PRIMARY KEY, f BOOLEAN UNIQUE, at DATETIME, raw);
+        INSERT INTO t VALUES ('007', 1, 1767225600000, 'x'), ('7', 't', 0, zeroblob(700000));";
+    sqlite(&folder, "keys.sqlite", script);
+    let command = "import keys keys.sqlite --yes --type t.id=long --type t.at=instant";
+    store.fails(command, "specify --exclude t.raw");
+    store.ok(&format!("{command} --exclude t.raw"));
+    assert_eq!(store.ok("query keys '[:find (count ?m) . :where [?m :m/a-ref ?u] [?m :m/b ?u]]'"), "2\n");
+    assert_eq!(
+        store.ok(
+            "query keys '[:find [(count ?t) (max ?at)] :where [?t :t/id 7] [?t :t/f true] [?t :t/at ?at]]'"
+        ),
+        "[2 #inst \"2026-01-01T00:00:00.000-00:00\"]\n"
+    );
+}
+
+#[test]
+fn foreign_keys_are_resolved_as_postgresql_does() {
+    let Some(server) = Postgres::start() else { return };
+    let (folder, source) = (Folder::serving(&["--memory"]), server.database("keys"));
+    source.execute(
+        r#"CREATE SCHEMA s; CREATE EXTENSION citext SCHEMA s;
+           CREATE TABLE s.t (name s.citext PRIMARY KEY, code text COLLATE "C" UNIQUE); INSERT INTO s.t VALUES ('ann', 'a');
+           CREATE TABLE "s.t" (id int PRIMARY KEY); INSERT INTO "s.t" VALUES (1);
+           CREATE TABLE pay (day int, who_id s.citext REFERENCES s.t, code_id text COLLATE "POSIX" REFERENCES s.t (code), odd_id int)
+             PARTITION BY RANGE (day);
+           CREATE TABLE pay1 PARTITION OF pay (PRIMARY KEY (day), FOREIGN KEY (odd_id) REFERENCES "s.t") DEFAULT;
+           INSERT INTO pay VALUES (1, 'Ann', 'a', 1);"#,
+    );
+    assert_mentions(
+        &import(&folder, "keys", &source, &[]),
+        &["the uniqueness of the partial index pay1_pkey"],
+    );
+    let query = "[:find [?who ?id] :where [?p :pay/who ?t] [?p :pay/code ?t] [?p :pay/who-id ?who] [?p :pay/odd ?o] [?o :s-t/id ?id]]";
+    assert_eq!(folder.ok(&["query", "keys", query]), "[\"Ann\" 1]\n");
 }

@@ -1,6 +1,5 @@
 //! Converts a Parquet file to NDJSON whose keys state the type of each column, as in `"price:bigdec"`.
 
-use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use annals_edn::{Code, Edn, Error};
@@ -13,32 +12,31 @@ use parquet::errors::ParquetError;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::record::{Field, Row};
 use parquet::schema::types::Type;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::{Unpacked, check_size};
 
 const DAY_MS: i64 = 86_400_000;
 const SECOND_NS: i64 = 1_000_000_000;
 
-/// How a column is converted.
+/// A column, or a member of a struct.
 struct Column {
     name: String,
     /// The name with its type.
     key: String,
     shape: Shape,
-    /// The members of a struct, or of the structs in a list.
-    members: Vec<Column>,
+    /// It is a map or a list of lists, which becomes JSON in a string.
+    is_json: bool,
 }
 
-/// What the row reader does not tell about a value.
-#[derive(Clone, Copy, PartialEq)]
+/// What the row reader does not tell about a value. That of a list is that of its elements.
 enum Shape {
     Plain,
     Uuid,
     TimestampNanos,
     TimeNanos,
-    /// A map or a list of lists, which becomes JSON in a string.
-    Json,
+    /// The members of a struct, or the key and the value of a map.
+    Group(Vec<Column>),
 }
 
 /// Replaces the content of a Parquet file.
@@ -59,14 +57,25 @@ pub fn convert(file: &mut Unpacked) -> Result<(), Error> {
 fn rows(bytes: bytes::Bytes, file: &mut Unpacked) -> Result<(), Error> {
     let failed = |error: ParquetError| unreadable(&error.to_string());
     let reader = SerializedFileReader::new(bytes).map_err(failed)?;
-    let (columns, mut notes) = (columns(reader.metadata().file_metadata().schema())?, BTreeSet::new());
+    let columns = columns(reader.metadata().file_metadata().schema())?;
     for row in reader.get_row_iter(None).map_err(failed)? {
-        file.bytes
-            .extend(object(&row.map_err(failed)?, &columns, &mut notes).to_string().bytes().chain([b'\n']));
+        file.bytes.extend(object(&row.map_err(failed)?, &columns, false).to_string().bytes().chain([b'\n']));
         check_size(file.bytes.len())?;
     }
-    file.notes.extend(notes.into_iter().map(|(column, loss)| format!("the column {column:?} {loss}")));
+    add_notes(&columns, &mut file.notes);
     Ok(())
+}
+
+fn add_notes(columns: &[Column], notes: &mut Vec<String>) {
+    for column in columns {
+        match &column.shape {
+            _ if column.is_json => {
+                notes.push(format!("the column {:?} is stored as JSON in a string", column.name))
+            }
+            Shape::Group(members) => add_notes(members, notes),
+            _ => {}
+        }
+    }
 }
 
 fn unreadable(why: &str) -> Error {
@@ -91,24 +100,23 @@ fn column(field: &Type) -> Result<Column, Error> {
         }
     }
     let many = if is_list || is_repeated(field) { ":many" } else { "" };
-    let (key, shape, members) = match converted(element) {
-        ConvertedType::LIST | ConvertedType::MAP | ConvertedType::MAP_KEY_VALUE => {
-            (format!("{name}:string"), Shape::Json, Vec::new())
+    let (key, shape, is_json) = match converted(element) {
+        ConvertedType::LIST => (format!("{name}:string"), column(element)?.shape, true),
+        ConvertedType::MAP | ConvertedType::MAP_KEY_VALUE => {
+            (format!("{name}:string"), Shape::Group(columns(&element.get_fields()[0])?), true)
         }
         ConvertedType::INTERVAL => {
-            let error = Error::new(
-                Code::InvalidArgument,
-                format!("the column {name:?} has the type INTERVAL, which cannot be imported"),
-            );
-            return Err(error.hint("rewrite the file with that column as text or a number"));
+            let message = format!("the column {name:?} has the type INTERVAL, which cannot be imported");
+            let hint = "rewrite the file with that column as text or a number";
+            return Err(Error::new(Code::InvalidArgument, message).hint(hint));
         }
-        _ if element.is_group() => (name.clone(), Shape::Plain, columns(element)?),
+        _ if element.is_group() => (name.clone(), Shape::Group(columns(element)?), false),
         _ => {
             let (value_type, shape) = leaf(element);
-            (format!("{name}:{value_type}{many}"), shape, Vec::new())
+            (format!("{name}:{value_type}{many}"), shape, false)
         }
     };
-    Ok(Column { name, key, shape, members })
+    Ok(Column { name, key, shape, is_json })
 }
 
 fn leaf(field: &Type) -> (&'static str, Shape) {
@@ -134,43 +142,45 @@ fn leaf(field: &Type) -> (&'static str, Shape) {
     (value_type, Shape::Plain)
 }
 
-/// What each column loses.
-type Notes<'a> = BTreeSet<(&'a str, &'static str)>;
-
-fn object<'a>(row: &Row, columns: &'a [Column], notes: &mut Notes<'a>) -> Value {
-    let fields = row.get_column_iter().zip(columns).filter(|((_, field), _)| **field != Field::Null);
-    let entries = fields.map(|((_, field), column)| {
-        let value = value(field, column, notes);
-        if column.shape != Shape::Json {
-            return (column.key.clone(), value);
-        }
-        notes.insert((&column.name, "is stored as JSON in a string"));
-        (column.key.clone(), value.to_string().into())
+/// With `is_json`, the row is a part of a value that becomes a string, so its keys have no types.
+fn object(row: &Row, columns: &[Column], is_json: bool) -> Value {
+    let fields =
+        row.get_column_iter().zip(columns).filter(|((_, field), _)| is_json || **field != Field::Null);
+    let entries = fields.map(|((_, field), column)| match (is_json, column.is_json) {
+        (true, _) => (column.name.clone(), value(field, &column.shape, true)),
+        (false, true) => (column.key.clone(), value(field, &column.shape, true).to_string().into()),
+        (false, false) => (column.key.clone(), value(field, &column.shape, false)),
     });
     Value::Object(entries.collect())
 }
 
-fn value<'a>(field: &Field, column: &'a Column, notes: &mut Notes<'a>) -> Value {
-    match (field, column.shape) {
+fn value(field: &Field, shape: &Shape, is_json: bool) -> Value {
+    match (field, shape) {
         (Field::Null, _) => Value::Null,
-        (Field::Group(row), Shape::Json) => row
-            .get_column_iter()
-            .map(|(name, field)| (name.clone(), value(field, column, notes)))
-            .collect::<Map<_, _>>()
-            .into(),
-        (Field::Group(row), _) => object(row, &column.members, notes),
+        (Field::Group(row), Shape::Group(members)) => object(row, members, is_json),
         (Field::ListInternal(list), _) => {
-            list.elements().iter().map(|item| value(item, column, notes)).collect()
+            list.elements().iter().map(|item| value(item, shape, is_json)).collect()
         }
-        (Field::MapInternal(map), _) => {
+        (Field::MapInternal(map), Shape::Group(members)) => {
             let entries = map.entries().iter().map(|(key, item)| {
-                let key = value(key, column, notes);
-                (key.as_str().map_or_else(|| key.to_string(), str::to_owned), value(item, column, notes))
+                let key = value(key, &members[0].shape, true);
+                (
+                    key.as_str().map_or_else(|| key.to_string(), str::to_owned),
+                    value(item, &members[1].shape, true),
+                )
             });
-            entries.collect::<Map<_, _>>().into()
+            Value::Object(entries.collect())
         }
         (Field::Bytes(bytes), Shape::Uuid) if let Ok(bits) = bytes.data().try_into() => {
             untagged(&Edn::uuid(u128::from_be_bytes(bits))).into()
+        }
+        // DuckDB writes infinite times as the largest numbers. As text, they are rejected with their rows.
+        (Field::Date(n), _) if n.unsigned_abs() >= i32::MAX as u32 => "infinity".into(),
+        (Field::TimestampMillis(n) | Field::TimestampMicros(n), _)
+        | (Field::Long(n), Shape::TimestampNanos)
+            if n.unsigned_abs() >= i64::MAX as u64 =>
+        {
+            "infinity".into()
         }
         (Field::Long(nanos), Shape::TimestampNanos) => {
             instant(nanos.div_euclid(1_000_000), nanos.rem_euclid(1_000_000))

@@ -37,8 +37,11 @@ impl Expander<'_> {
             _ => &[],
         };
         let property = |name: &str| entries.iter().find(|(key, _)| is_key(key, name)).map(|(_, value)| value);
-        let Some(ident) = property("db/ident").and_then(Edn::as_keyword) else {
-            let message = format!("a declaration takes one map with a :db/ident, got {}", show(form));
+        let Some(ident) =
+            property("db/ident").and_then(Edn::as_keyword).filter(|_| property("db/id").is_none())
+        else {
+            let message =
+                format!("a declaration takes one map with a :db/ident and no :db/id, got {}", show(form));
             return Err(Error::new(Code::NotTransactionData, message).at(form.span));
         };
         if CODE.into_iter().any(|name| property(name).is_some()) {
@@ -46,8 +49,14 @@ impl Expander<'_> {
             return Err(Error::new(Code::NotTransactionData, message).at(form.span).hint(APPLY));
         }
         let Some(attribute) = self.schema.attribute_of(ident) else {
-            if self.schema.entid(ident).is_some() && property("db/cardinality").is_none() {
-                return Ok(());
+            if self.schema.entid(ident).is_some() {
+                let Some(cardinality) = property("db/cardinality") else { return Ok(()) };
+                let message = format!(
+                    "cannot declare the attribute {ident}: that is or was the name of another entity"
+                );
+                return Err(Error::new(Code::InvalidInstallAttribute, message)
+                    .at(cardinality.span)
+                    .hint(APPLY));
             }
             property("db/tupleAttrs").map_or(Ok(()), |members| self.check_unused(ident, members))?;
             return self.map(entries).map(drop);

@@ -251,11 +251,25 @@ fn a_declaration_is_rejected_if_the_attribute_behaves_differently() {
             declare(":p/ab", ":db/valueType :db.type/tuple :db/tupleAttrs [:p/a :p/b]"),
             Code::InvalidInstallAttribute,
         ),
-        (declare(":color/red", ":db/valueType :db.type/long"), Code::NotInSystemPartition),
+        (declare(":color/red", ":db/valueType :db.type/long"), Code::InvalidInstallAttribute),
+        (declare(":p/z", ":db/id :p/b :db/valueType :db.type/long"), Code::NotTransactionData),
         ("[[:db/declare {:db/ident :p/spec :db.entity/attrs [:p/a]}]]".to_owned(), Code::NotTransactionData),
         ("[[:db/declare {:p/b 1}]]".to_owned(), Code::NotTransactionData),
         ("[{:db/id \"p/b\" :db/ident :p/renamed}]".to_owned(), Code::InvalidEntityId),
     ] {
         refused(&world, &text, code);
+    }
+}
+
+#[test]
+fn a_bulk_of_explicit_ids_replaces_the_values_at_either_end() {
+    let bulk = |value: u8| {
+        format!("[{}]", (10..=400).map(|e| format!("[:db/add {e} :p/n {value}]")).collect::<String>())
+    };
+    for (existing, datoms) in [(9, 391), (10, 392), (200, 392), (400, 392), (401, 391)] {
+        let mut world = World::new(&attribute(":p/n", ":db/valueType :db.type/long"));
+        world.commit(&format!("[[:db/add {existing} :p/n 0]]"));
+        assert_eq!(world.commit(&bulk(1)).len(), datoms, "{existing}");
+        assert!(world.commit(&bulk(1)).is_empty());
     }
 }
