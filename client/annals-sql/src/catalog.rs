@@ -109,10 +109,14 @@ pub(crate) struct ForeignKey {
     pub target_columns: Vec<String>,
     /// For each column, how the constraint compares it.
     pub comparisons: Vec<Comparison>,
+    /// The oids of the partitions that have the constraint, unless the whole table has it.
+    pub partitions: Option<String>,
 }
 
 /// The SQL between a referenced column and a column that refers to it.
 pub(crate) struct Comparison {
+    /// The casts of both columns.
+    pub casts: [String; 2],
     /// A `COLLATE` clause, or nothing.
     pub collation: String,
     pub operator: String,

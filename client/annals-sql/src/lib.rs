@@ -26,5 +26,5 @@ mod survey;
 mod value;
 
 pub use import::{Batch, Checksum, Import, Location};
-pub use mapping::{Attribute, Plan, TablePlan};
+pub use mapping::{Attribute, Plan, TablePlan, counted};
 pub use selection::Options;

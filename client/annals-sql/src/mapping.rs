@@ -159,6 +159,12 @@ impl Names {
     }
 }
 
+/// `1 row`, `2 rows`.
+#[must_use]
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// A SQL name as a part of an ident.
 fn word(name: &str, otherwise: &str) -> String {
     Some(slug(name)).filter(|slug| annals_edn::is_name(slug)).unwrap_or_else(|| otherwise.to_owned())

@@ -110,6 +110,10 @@ fn unescaped(field: &str) -> Cow<'_, str> {
 fn failed(error: tokio_postgres::Error) -> Error {
     let Some(reported) = error.as_db_error() else {
         let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+        if error.to_string().contains("TLS") {
+            let hint = "check sslmode and sslrootcert in the URL; sslmode=disable connects without TLS";
+            return Error::new(Code::Config, format!("PostgreSQL: {error}{cause}")).hint(hint);
+        }
         return match cause.contains("password missing") {
             true => {
                 Error::new(Code::Unauthenticated, "PostgreSQL requires a password").hint("set PGPASSWORD")

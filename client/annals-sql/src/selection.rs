@@ -6,7 +6,7 @@ use annals_edn::suggest::nearest;
 use annals_edn::{Code, Error};
 use annals_files::Type;
 
-use crate::catalog::{Catalog, ForeignKey, Source, Table, quoted};
+use crate::catalog::{Catalog, Comparison, ForeignKey, Source, Table, quoted};
 use crate::value::{Form, Scalar};
 
 /// What the user selects.
@@ -118,7 +118,9 @@ fn join(
         (Vec::new(), Vec::new(), String::new(), HashSet::new());
     let mut outputs: Vec<String> =
         table.columns.iter().map(|it| format!("t.{}{}", quoted(&it.name), it.cast)).collect();
-    for key in table.foreign_keys.iter().filter(|key| seen.insert((&key.columns, &key.target))) {
+    for key in
+        table.foreign_keys.iter().filter(|key| seen.insert((&key.columns, &key.target, &key.target_columns)))
+    {
         let Some(columns) = table.positions(&key.columns) else { continue };
         let Some(&target) = positions.get(&key.target).filter(|_| !key.target_columns.is_empty()) else {
             let why = if positions.contains_key(&key.target) {
@@ -161,8 +163,10 @@ fn position(
     let collations: Vec<&str> =
         key.comparisons.iter().map(|comparison| comparison.collation.as_str()).collect();
     let equal = key.columns.iter().zip(&key.comparisons).enumerate().map(|(at, (name, comparison))| {
-        format!("{alias}.k{at} {} {} t.{}", comparison.collation, comparison.operator, quoted(name))
+        let Comparison { casts: [left, right], collation, operator, .. } = comparison;
+        format!("{alias}.k{at}{left} {collation} {operator} t.{}{right}", quoted(name))
     });
+    let equal = equal.chain(key.partitions.iter().map(|oids| format!("t.tableoid IN ({oids})")));
     let (numbered, equal) =
         (source.joinable(&numbered, &collations)?, equal.collect::<Vec<_>>().join(" AND "));
     let output = match key.comparisons[0].identity {

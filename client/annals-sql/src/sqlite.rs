@@ -150,7 +150,7 @@ impl Sqlite {
                 .flat_map(|target| target_columns.iter().map(|name| self.comparison(target, name)));
             let comparisons = comparisons.collect::<Result<_, _>>()?;
             let target = target.map_or_else(|| parts[0][1].clone(), Table::label);
-            Ok(ForeignKey { columns, target, target_columns, comparisons })
+            Ok(ForeignKey { columns, target, target_columns, comparisons, partitions: None })
         };
         rows.chunk_by(|one, other| one[0] == other[0]).map(key).collect()
     }
@@ -161,7 +161,12 @@ impl Sqlite {
             self.connection.column_metadata(Some("main"), target.name.as_str(), column).map_err(failed)?;
         let collation = metadata.1.map(|name| format!("COLLATE {}", quoted(&name.to_string_lossy())));
         let identity = Some(["+", " COLLATE BINARY = +", ""]);
-        Ok(Comparison { collation: collation.unwrap_or_default(), operator: "= +".to_owned(), identity })
+        Ok(Comparison {
+            casts: Default::default(),
+            collation: collation.unwrap_or_default(),
+            operator: "= +".to_owned(),
+            identity,
+        })
     }
 }
 

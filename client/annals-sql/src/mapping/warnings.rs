@@ -1,6 +1,6 @@
 //! Describes the values and constraints that an import does not carry over exactly.
 
-use super::{Origin, TablePlan};
+use super::{Origin, TablePlan, counted};
 use crate::catalog::Column;
 use crate::selection::Selected;
 use crate::survey::{Survey, Values};
@@ -16,20 +16,24 @@ pub(super) fn of_table(selected: &Selected, survey: &Survey, plan: &TablePlan, w
                 warnings.extend(losses.into_iter().map(|loss| format!("{label}: {loss}")));
             }
             Origin::Link(at, ref target) if survey.orphans[at] > 0 => warnings.push(format!(
-                "{label}: {} rows have an orphan key that is not in {target}; they keep the key, and get no {}",
-                survey.orphans[at], attribute.ident
+                "{label}: orphan keys in {}, for which no constraint finds a row of {target}; they keep the key, and get no {}",
+                counted(survey.orphans[at], "row"), attribute.ident
             )),
             _ => {}
         }
     }
     if survey.empty_rows > 0 {
-        warnings.push(format!("{name}: {} rows have only NULLs, and become no entity", survey.empty_rows));
+        warnings.push(format!(
+            "{name}: no entity is created for {} with only NULLs",
+            counted(survey.empty_rows, "row")
+        ));
     }
     warnings.extend(table.omitted.iter().map(|what| format!("{name}: not carried over: {what}")));
 }
 
 fn of_column(label: &str, column: &Column, values: &Values) -> Vec<String> {
     let (form, inexact) = (values.form(), values.inexact());
+    let rows = counted(inexact, "row");
     let keep = format!("--type {label}=string keeps them");
     let mut losses = Vec::from_iter(column.caveat.map(str::to_owned));
     if let Some(misfit) = values.misfit.as_ref().filter(|_| !column.declared.is_empty() && !form.is_chosen) {
@@ -44,12 +48,12 @@ fn of_column(label: &str, column: &Column, values: &Values) -> Vec<String> {
         Scalar::Millis => Some("numbers are read as milliseconds since 1970".to_owned()),
         _ if inexact == 0 => None,
         Scalar::Instant if form.is_array => {
-            Some(format!("{inexact} arrays lose their order, repeated values or microseconds; {keep}"))
+            Some(format!("order, repeated values or microseconds are lost in {rows}; {keep}"))
         }
-        _ if form.is_array => Some(format!("{inexact} arrays lose their order and repeated values; {keep}")),
-        Scalar::Instant => Some(format!("{inexact} times lose their microseconds; {keep}")),
-        Scalar::Double => Some(format!("{inexact} numbers are rounded")),
-        _ => Some(format!("{inexact} numbers or blobs become strings")),
+        _ if form.is_array => Some(format!("order and repeated values are lost in {rows}; {keep}")),
+        Scalar::Instant => Some(format!("microseconds are lost in {rows}; {keep}")),
+        Scalar::Double => Some(format!("the number is rounded in {rows}")),
+        _ => Some(format!("a number or blob becomes a string in {rows}")),
     });
     losses
 }

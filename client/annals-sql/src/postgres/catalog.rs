@@ -40,12 +40,15 @@ const INDEXES: &str = "
     FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_class t ON t.oid = i.indrelid JOIN pg_am m ON m.oid = c.relam
     WHERE i.indisvalid AND NOT c.relispartition ORDER BY c.relname";
 
-/// One row per column. The foreign key of a partition counts for its table.
+/// One row per column. The foreign key of a partition is listed under its table, with the oids of the rows that it covers.
 const FOREIGN_KEYS: &str = "
     SELECT coalesce(pg_partition_root(c.conrelid)::oid, c.conrelid), k.at, n.nspname, t.relname, a.attname, b.attname,
            CASE WHEN a.attcollation <> b.attcollation AND b.attcollation <> 0 THEN format('COLLATE %s.%I', l.collnamespace::regnamespace, l.collname) END,
            format('OPERATOR(%s.%s)', o.oprnamespace::regnamespace, o.oprname),
-           o.oprnamespace <> 'pg_catalog'::regnamespace OR NOT coalesce(l.collisdeterministic, true)
+           o.oprnamespace <> 'pg_catalog'::regnamespace OR NOT coalesce(l.collisdeterministic, true) OR a.atttypid <> b.atttypid,
+           (SELECT format('::%s.%I', typnamespace::regnamespace, typname) FROM pg_type WHERE oid = o.oprleft AND typtype <> 'p'),
+           (SELECT format('::%s.%I', typnamespace::regnamespace, typname) FROM pg_type WHERE oid = o.oprright AND typtype <> 'p'),
+           (SELECT string_agg(relid::oid::text, ',') FROM pg_partition_tree(c.conrelid) WHERE pg_partition_root(c.conrelid) <> c.conrelid)
     FROM pg_constraint c JOIN pg_class t ON t.oid = c.confrelid JOIN pg_namespace n ON n.oid = t.relnamespace
       CROSS JOIN unnest(c.conkey, c.confkey, c.conpfeqop) WITH ORDINALITY k (own, other, operator, at)
       JOIN pg_attribute a ON a.attrelid = c.conrelid AND a.attnum = k.own
@@ -97,7 +100,25 @@ pub(super) fn read(source: &mut dyn Source) -> Result<Catalog, Error> {
             }
         }
     }
+    catalog.tables.iter_mut().for_each(merge_partitions);
     Ok(catalog)
+}
+
+/// Makes one foreign key of the equal ones of several partitions.
+fn merge_partitions(table: &mut Table) {
+    for key in std::mem::take(&mut table.foreign_keys) {
+        let is_equal = |other: &&mut ForeignKey| {
+            (&other.columns, &other.target, &other.target_columns)
+                == (&key.columns, &key.target, &key.target_columns)
+        };
+        match table.foreign_keys.iter_mut().find(is_equal) {
+            Some(first) => {
+                first.partitions =
+                    first.partitions.take().zip(key.partitions).map(|(one, other)| one + "," + &other)
+            }
+            None => table.foreign_keys.push(key),
+        }
+    }
 }
 
 fn add_column(table: &mut Table, row: &[String]) {
@@ -163,13 +184,19 @@ fn add_foreign_key(table: &mut Table, row: &[String]) {
     if row[1] == "1" {
         let target = label(Some(row[2].as_str()).filter(|schema| *schema != "public"), &row[3]);
         let (columns, target_columns, comparisons) = Default::default();
-        table.foreign_keys.push(ForeignKey { columns, target, target_columns, comparisons });
+        let partitions = Some(row[11].clone()).filter(|oids| !oids.is_empty());
+        table.foreign_keys.push(ForeignKey { columns, target, target_columns, comparisons, partitions });
     }
     let Some(key) = table.foreign_keys.last_mut() else { return };
     let identity = (row[8] == "t").then_some(["", "::text COLLATE \"C\" = ", "::text"]);
     key.columns.push(row[4].clone());
     key.target_columns.push(row[5].clone());
-    key.comparisons.push(Comparison { collation: row[6].clone(), operator: row[7].clone(), identity });
+    key.comparisons.push(Comparison {
+        casts: [row[9].clone(), row[10].clone()],
+        collation: row[6].clone(),
+        operator: row[7].clone(),
+        identity,
+    });
 }
 
 fn names(array: &str) -> Vec<String> {

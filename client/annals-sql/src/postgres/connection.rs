@@ -5,15 +5,20 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use percent_encoding::percent_decode_str;
+use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature_with_raw_key,
+};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use rustls_platform_verifier::BuilderVerifierExt;
 use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
+use x509_cert::Certificate;
+use x509_cert::der::{Decode, Encode};
 
 use super::failed;
 
@@ -107,42 +112,52 @@ impl Tls {
             Error::new(Code::Config, format!("the root certificates for PostgreSQL cannot be used: {error}"))
         };
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let unverified = Arc::new(Unverified(provider.signature_verification_algorithms));
-        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let mut verifier = Verifier { algorithms: provider.signature_verification_algorithms, roots: None };
+        let builder =
+            ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| unusable(&error))?;
-        let builder = match (self.root.as_deref(), self.mode.as_deref()) {
+        match (self.root.as_deref(), self.mode.as_deref()) {
+            (_, Some("disable")) => {}
             (Some("system"), _) | (None, Some("verify-ca" | "verify-full")) => {
-                builder.with_platform_verifier().map_err(|error| unusable(&error))?
+                return Ok(builder
+                    .with_platform_verifier()
+                    .map_err(|error| unusable(&error))?
+                    .with_no_client_auth());
             }
             (Some(path), _) => {
-                let mut roots = RootCertStore::empty();
-                for certificate in CertificateDer::pem_file_iter(path).map_err(|error| unusable(&error))? {
-                    roots
-                        .add(certificate.map_err(|error| unusable(&error))?)
-                        .map_err(|error| unusable(&error))?;
-                }
-                builder.with_root_certificates(roots)
+                let listed =
+                    CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+                let (listed, mut roots) = (listed.map_err(|error| unusable(&error))?, RootCertStore::empty());
+                roots.add_parsable_certificates(listed.clone());
+                let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build();
+                verifier.roots = Some((listed, chains.map_err(|error| unusable(&error))?));
             }
-            (None, _) => builder.dangerous().with_custom_certificate_verifier(unverified),
-        };
-        Ok(builder.with_no_client_auth())
+            (None, _) => {}
+        }
+        Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
     }
 }
 
-/// Accepts any certificate, as libpq does unless the URL asks for verification.
+/// Without roots, it accepts any certificate, as libpq does. With roots, it also accepts one of those, which is self-signed.
 #[derive(Debug)]
-struct Unverified(WebPkiSupportedAlgorithms);
+struct Verifier {
+    algorithms: WebPkiSupportedAlgorithms,
+    roots: Option<(Vec<CertificateDer<'static>>, Arc<WebPkiServerVerifier>)>,
+}
 
-impl ServerCertVerifier for Unverified {
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
+        match self.roots.as_ref().filter(|(listed, _)| !listed.contains(certificate)) {
+            Some((_, chains)) => chains.verify_server_cert(certificate, intermediates, name, ocsp, now),
+            None => Ok(ServerCertVerified::assertion()),
+        }
     }
 
     fn verify_tls12_signature(
@@ -151,7 +166,7 @@ impl ServerCertVerifier for Unverified {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -160,10 +175,14 @@ impl ServerCertVerifier for Unverified {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
+        // The parser of rustls rejects version 1 certificates, which the commands in PostgreSQL's manual can create.
+        let key = Certificate::from_der(certificate)
+            .and_then(|it| it.tbs_certificate.subject_public_key_info.to_der());
+        let key = key.map_err(|_| CertificateError::BadEncoding)?;
+        verify_tls13_signature_with_raw_key(message, &key.into(), signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        self.algorithms.supported_schemes()
     }
 }

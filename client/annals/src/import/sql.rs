@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, Read, StreamOptions, TransactStream, TxId};
 use annals_edn::{Code, Edn, Error};
-use annals_sql::{Attribute, Batch, Checksum, Import, Location, Options, Plan};
+use annals_sql::{Attribute, Batch, Checksum, Import, Location, Options, Plan, counted};
 use annals_wire::v1;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
@@ -69,10 +69,10 @@ pub async fn run(client: &Client, arguments: &ImportArguments, source: Database)
     if arguments.dry_run {
         return report("nothing is written".to_owned()).map(|()| 0);
     }
-    let (rows, tables) = (import.rows(), import.plan().tables.len());
+    let (rows, tables) = (counted(import.rows(), "row"), counted(import.plan().tables.len() as u64, "table"));
     if !arguments.yes && !is_resumed {
         let create = if exists { String::new() } else { format!("create the database {database} and ") };
-        confirm(&format!("{create}import {rows} rows"), "specify --yes to confirm, or --dry-run to preview")?;
+        confirm(&format!("{create}import {rows}"), "specify --yes to confirm, or --dry-run to preview")?;
     }
     if !exists {
         client.create_database(database, v1::DatabaseOptions::default(), true).await?;
@@ -84,9 +84,7 @@ pub async fn run(client: &Client, arguments: &ImportArguments, source: Database)
     run.verify(&import, &checksums).await?;
     client.transact_as(database, "[]", run.id("verified"), DEFAULT_TIMEOUT).await?;
     let seconds = started.elapsed().as_secs_f64();
-    report(format!(
-        "{rows} rows of {tables} tables in {seconds:.1} s; counts and checksums match the source"
-    ))?;
+    report(format!("{rows} of {tables} in {seconds:.1} s; counts and checksums match the source"))?;
     Ok(datoms)
 }
 
@@ -122,13 +120,13 @@ async fn survey(arguments: &ImportArguments, source: Database) -> Result<Import,
     options.has_raised_limits = arguments.large_values;
     let progress = Progress::start(None, "{msg} {pos} rows{pace}", "examining".to_owned());
     let (bar, mut rows) = (progress.clone(), 0_u64);
-    let mut counted = move || {
+    let mut count = move || {
         rows += 1;
         if rows.is_multiple_of(1000) {
             bar.set_position(rows);
         }
     };
-    joined(tokio::task::spawn_blocking(move || Import::survey(&location, &options, &mut counted)).await)
+    joined(tokio::task::spawn_blocking(move || Import::survey(&location, &options, &mut count)).await)
 }
 
 fn joined<T>(outcome: Result<Result<T, Error>, tokio::task::JoinError>) -> Result<T, Error> {
@@ -146,13 +144,8 @@ fn describe(import: &Import) -> String {
         }
     }
     let warnings: String = plan.warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect();
-    format!(
-        "{}: {} tables, {} rows\n{}{warnings}",
-        import.name(),
-        plan.tables.len(),
-        import.rows(),
-        table.trim_fmt()
-    )
+    let (tables, rows) = (counted(plan.tables.len() as u64, "table"), counted(import.rows(), "row"));
+    format!("{}: {tables}, {rows}\n{}{warnings}", import.name(), table.trim_fmt())
 }
 
 fn attributes(plan: &Plan) -> impl Iterator<Item = &Attribute> {

@@ -5,7 +5,7 @@ mod source;
 
 use std::time::Duration;
 
-use annals_suite::harness::{Folder, errors, ok, one_line};
+use annals_suite::harness::{Folder, errors, ok, one_line, wait_until};
 
 use source::{Postgres, Sql};
 
@@ -64,9 +64,9 @@ fn what_sqlite_allows_is_kept_apart_and_reported() {
         "db.a\"b: declared as INT, but imported as string because of the value 'two'",
         "db: not carried over: its check constraints",
         "mixed.at: its key uses :mixed/at-exact",
-        "mixed.code: 1 rows have an orphan key",
+        "mixed.code: orphan keys in 1 row",
         "log (a, b): this key is not unique",
-        "log: 1 rows have only NULLs",
+        "log: no entity is created for 1 row",
         "not tables: recent",
     ];
     assert_mentions(&import(&folder, "odd", &source, &[]), &warnings);
@@ -105,8 +105,8 @@ fn the_types_of_postgresql_are_converted_or_reported() {
              ('2026-01-01 00:00:00.000002+00', 2, '{}', NULL, NULL, 'glad', '', NULL, NULL, '-0', '2026-01-01', 'y');"#,
     );
     let warnings = [
-        "2 times lose their microseconds",
-        "tags: 1 arrays lose their order",
+        "microseconds are lost in 2 rows",
+        "tags: order and repeated values are lost in 1 row",
         "grid: declared as integer[], but imported as string",
         "doc: JSON is stored as a string",
         "the constraint CHECK ((VALUE > 0)) of n",
@@ -169,7 +169,7 @@ async fn a_killed_import_resumes_unless_its_source_has_changed() {
     folder.fails(command, "the source or the options differ from every earlier import");
     source.execute("UPDATE log SET n = -n");
     folder.transact("logs", "[{:db/id :log/n :db/ident :log/number}]");
-    assert_mentions(&folder.ok(command), &["8000 rows of 1 tables"]);
+    assert_mentions(&folder.ok(command), &["8000 rows of 1 table in"]);
     assert_eq!(folder.ok("query logs '[:find (count ?e) . :where [?e :log/number]]'"), "8000\n");
     assert_mentions(&folder.ok(command), &["nothing is written"]);
     import(&folder, "logs", &source, &["--table", "note"]);
@@ -222,8 +222,11 @@ fn foreign_keys_are_resolved_as_postgresql_does() {
            CREATE TABLE "s.t" (id int PRIMARY KEY); INSERT INTO "s.t" VALUES (1);
            CREATE TABLE pay (day int, who_id s.citext REFERENCES s.t, code_id text COLLATE "POSIX" REFERENCES s.t (code), odd_id int)
              PARTITION BY RANGE (day);
-           CREATE TABLE pay1 PARTITION OF pay (PRIMARY KEY (day), FOREIGN KEY (odd_id) REFERENCES "s.t") DEFAULT;
-           INSERT INTO pay VALUES (1, 'Ann', 'a', 1);"#,
+           CREATE TABLE pay1 PARTITION OF pay (PRIMARY KEY (day), FOREIGN KEY (odd_id) REFERENCES "s.t") FOR VALUES FROM (1) TO (2);
+           CREATE TABLE pay2 PARTITION OF pay DEFAULT;
+           CREATE TABLE size (id real PRIMARY KEY); CREATE TABLE shoe (size_id numeric REFERENCES size);
+           INSERT INTO size VALUES (0.1); INSERT INTO shoe VALUES (0.1);
+           INSERT INTO pay VALUES (1, 'Ann', 'a', 1), (2, NULL, NULL, 1);"#,
     );
     assert_mentions(
         &import(&folder, "keys", &source, &[]),
@@ -231,4 +234,20 @@ fn foreign_keys_are_resolved_as_postgresql_does() {
     );
     let query = "[:find [?who ?id] :where [?p :pay/who ?t] [?p :pay/code ?t] [?p :pay/who-id ?who] [?p :pay/odd ?o] [?o :s-t/id ?id]]";
     assert_eq!(folder.ok(&["query", "keys", query]), "[\"Ann\" 1]\n");
+    assert_eq!(folder.ok("query keys '[:find [?day ...] :where [?p :pay/odd] [?p :pay/day ?day]]'"), "[1]\n");
+    assert_eq!(folder.ok("query keys '[:find ?id . :where [_ :shoe/size ?s] [?s :size/id ?id]]'"), "0.1\n");
+}
+
+#[test]
+fn a_certificate_of_postgresql_is_checked_only_on_request() {
+    let Some(server) = Postgres::start() else { return };
+    let (folder, source) = (Folder::empty(), server.database("tls"));
+    let Some([own, other]) = server.enable_tls() else { return };
+    source.execute("CREATE TABLE t (n int)");
+    let store = folder.store(&folder.file("store"));
+    let command = |parameters: &str| format!("import t {}?{parameters} --dry-run", source.location);
+    wait_until("the server offers TLS", || store.output(&command("sslmode=require")).status.success());
+    store.ok(&command(&format!("sslmode=verify-full&sslrootcert={own}")));
+    store.ok(&command("sslmode=disable&sslrootcert=missing"));
+    store.fails(&command(&format!("sslmode=verify-full&sslrootcert={other}")), "invalid peer certificate");
 }

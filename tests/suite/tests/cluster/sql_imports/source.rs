@@ -37,6 +37,26 @@ impl Postgres {
         Some(Postgres { folder, port: port.to_owned(), password: password.to_owned(), psql })
     }
 
+    /// Gives the server a self-signed certificate. Returns its path and that of another one, or skips the test.
+    pub fn enable_tls(&self) -> Option<[String; 2]> {
+        let script = "for name in server other; do openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+                      -subj /CN=$name -keyout data/$name.key -out data/$name.crt || exit; done; chown --reference=data data/server.*";
+        if !self
+            .folder
+            .shell()
+            .command_of("sh", &["-c", script])
+            .output()
+            .expect("sh starts")
+            .status
+            .success()
+        {
+            skip_test("install openssl");
+            return None;
+        }
+        self.database("settings").execute("ALTER SYSTEM SET ssl = on; SELECT pg_reload_conf()");
+        Some(["server", "other"].map(|name| self.folder.file(&format!("data/{name}.crt"))))
+    }
+
     /// Creates a database.
     pub fn database(&self, name: &str) -> Sql {
         let at = |name: &str| Sql {
