@@ -79,7 +79,7 @@ test("IndexedDB: a tab reads what is new, everything after a snapshot, and is fe
   await second.acquire();
   assert.deepEqual(await read(first), [true, true, [4], [3]]);
   assert.equal(await first.write(change(true, [5], [3])), false);
-  await assert.rejects(second.append([entry(6), entry(3)]), ({ cause }) => cause.name === "ConstraintError");
+  await assert.rejects(second.append([entry(6), entry(3)]), { name: "ConstraintError" });
   assert.deepEqual(numbers(await second.read(true)), [[4], [3]]);
 });
 
@@ -133,12 +133,15 @@ test("IndexedDB: an erasure needs no room", async (t) => {
   put.mock.restore();
   assert.deepEqual([await first.write(change(false, [3])), (await first.read(false)).signedOut], [false, true]);
   for (const start = Date.now(); Date.now() === start; ); // The next sign-in is later than the first.
+  const frozen = await store.open("db@user");
+  await frozen.read(true);
   const [next, other] = [await owner(store), await store.open("db@user")];
   assert.equal((await first.read(false)).signedOut, true);
   const contents = await next.read(false);
   assert.deepEqual([contents.erased, contents.signedOut, numbers(await other.read(true))], [false, undefined, [[], []]]);
+  for (const start = Date.now(); Date.now() === start; );
   await other.erase(false);
-  assert.equal((await next.read(false)).signedOut, true);
+  assert.deepEqual([(await next.read(false)).signedOut, (await frozen.read(false)).signedOut], [true, true]);
 });
 
 test("a journal is written in its frozen format", async () => {

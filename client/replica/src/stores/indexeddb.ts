@@ -68,18 +68,18 @@ class IndexedDbPart implements OpenStore {
   }
 
   async append(entries: readonly Entry[]): Promise<void> {
+    const added: string[] = [];
+    let isCommitted = false;
     try {
       await this.#database.transact({ durability: "strict", tables: ["queue"] }, async ({ queue }) => {
-        const added = entries.map((entry) => result(queue.add(entry)));
+        queue.transaction.addEventListener("complete", () => (isCommitted = true));
+        const requests = entries.map((entry) => result(queue.add(entry)).then(() => added.push(entry.id)));
         const store = this.#position?.store;
-        await Promise.all([...added, store && guard(queue, store)]);
+        await Promise.all([...requests, store && guard(queue, store)]);
       });
     } catch (error) {
       // Firefox commits the requests that have succeeded.
-      const ids = entries.map(({ id }) => id);
-      const keys = await this.#find(ids).then(({ keys }) => keys, () => []);
-      const stored = ids.filter((_, at) => keys[at] !== undefined);
-      throw stored.length ? new PartialAppend(stored, error) : error;
+      throw isCommitted && added.length ? new PartialAppend(added, error) : error;
     }
   }
 
@@ -92,7 +92,7 @@ class IndexedDbPart implements OpenStore {
       await this.#database.transact({ durability: "relaxed", waits, on }, async ({ meta, queue }) => {
         // The sign-out that had no room for these must still close the tabs that were open then.
         if (store === undefined) meta.put(randomId(), "store");
-        if (store === undefined) meta.put(this.#openedAt, "signedOut");
+        if (store === undefined) meta.put(this.#openedAt, "reopened");
         meta.put(own, "epoch");
         await endEpoch(queue, epoch);
       });
@@ -167,10 +167,11 @@ class IndexedDbPart implements OpenStore {
 
   async #meta({ meta, queue }: Tables): Promise<Meta> {
     const known = this.#position?.store;
-    const values = ["store", "epoch", "snapshot", "dequeued", "signedOut"].map((key) => result(meta.get(key)));
-    const [isEnded, store, epoch, snapshot, dequeued, time] = await Promise.all([known && hasEnded(queue, known), ...values]);
-    // An object that has found the store without an id was opened after that sign-out.
-    const isLater = this.#openedAt < time && time <= Date.now() && !(this.#position && !known);
+    const values = ["store", "epoch", "snapshot", "dequeued", "signedOut", "reopened"].map((key) => result(meta.get(key)));
+    const [isEnded, store, epoch, snapshot, dequeued, time, reopened] = await Promise.all([known && hasEnded(queue, known), ...values]);
+    const isSinceOpen = (time: number) => this.#openedAt < time && time <= Date.now();
+    // An object that has found the store without an id was opened after the sign-out that left it so.
+    const isLater = isSinceOpen(time) || (isSinceOpen(reopened) && !(this.#position && !known));
     const signedOut = isEnded === true || (store !== known && (!store || isLater));
     return { store, epoch: epoch ?? `start of ${store}`, snapshot, dequeued, signedOut };
   }
