@@ -13,7 +13,10 @@ use crate::wire;
 
 async fn open(folder: &Folder, open: v1::LiveOpen) -> Stream {
     let open = Some(v1::LiveOpen { database: Some(latest(SHOP)), for_replica: true, ..open });
-    Caller::admin(folder, 0).call(v1::LiveRequest { open, ..Default::default() }).await.unwrap()
+    Caller::admin(folder, 0)
+        .call(v1::LiveRequest { open, ..Default::default() })
+        .await
+        .expect("the stream opens")
 }
 
 #[tokio::test]
