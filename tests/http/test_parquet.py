@@ -244,7 +244,9 @@ def test_an_imported_file_keeps_its_types(server, tmp_path, compression):
     }
     values = ", ".join(f'{value} AS "{name}"' for name, (value, _) in columns.items())
     file = tmp_path / "item.parquet"
-    duckdb.sql(f"COPY (SELECT {values}, {{'zip': '01'}} AS home, NULL::INT AS gap) TO '{file}' (COMPRESSION {compression})")
+    duckdb.sql(
+        f"COPY (SELECT {values}, {{'zip': '01'}} AS home, NULL::INT AS gap) TO '{file}' (COMPRESSION {compression})"
+    )
     database = server.create_database()
     done = server.run("import", database, file, "--yes", "--key", "code")
     assert done.returncode == 0, done.stderr
