@@ -79,6 +79,7 @@ var (
 	UniqueIdentity = Entity{"db/unique": Keyword("db.unique/identity")}
 	UniqueValue    = Entity{"db/unique": Keyword("db.unique/value")}
 	Indexed        = Entity{"db/index": true}
+	Fulltext       = Entity{"db/fulltext": true}
 	Component      = Entity{"db/isComponent": true}
 )
 

@@ -48,7 +48,8 @@ function object(x: Value & object, depth: number): Message["kind"] {
   if (isBuiltIn(x, Set<Value>)) return { case: "setValue", value: list(x, depth) };
   if (isBuiltIn(x, Map<Value, Value>)) return map(x.keys(), x.values(), depth);
   if (Object.getPrototypeOf(Object.getPrototypeOf(x) ?? Object.prototype) !== null) {
-    throw new TypeError(`Annals has no type for instances of ${x.constructor.name}`);
+    const hint = /^Float(32|64)Array$/.test(x.constructor.name) ? "; use vector(values) for a vector" : "";
+    throw new TypeError(`Annals has no type for instances of ${x.constructor.name}${hint}`);
   }
   const entries = Object.entries(x).filter(([key, item]) => item !== undefined && !(item === null && key === "db/id"));
   const values = entries.map(([key, item]) => (key === "db/id" ? entityForm(item) : item));

@@ -11,6 +11,7 @@ export interface AttributeOptions {
   many?: boolean;
   unique?: "identity" | "value";
   index?: boolean;
+  fulltext?: boolean;
   component?: boolean;
   doc?: string;
 }
@@ -24,6 +25,7 @@ export function attribute(name: string, type: ValueType | ValueType[], options: 
     "db/cardinality": kw(options.many ? "db.cardinality/many" : "db.cardinality/one"),
     "db/unique": options.unique && kw(`db.unique/${options.unique}`),
     "db/index": options.index,
+    "db/fulltext": options.fulltext,
     "db/isComponent": options.component,
     "db/doc": options.doc,
   };

@@ -31,6 +31,7 @@ from annalsdb._session import ConnectionState
 from annalsdb._snapshots import Fact, ScopeSnapshot, Snapshot
 from annalsdb._sync import Client, Database, Rows, Tx, View, connect
 from annalsdb._values import BigInt, Char, Edn, Entity, Entries, Keyword, Symbol, Tagged, TxData, Uri, kw
+from annalsdb._vectors import floats, vector
 
 __all__ = [
     "AnnalsError", "AsyncClient", "AsyncDatabase", "AsyncLiveSession", "AsyncRows", "AsyncSubscription", "AsyncTx",
@@ -38,6 +39,6 @@ __all__ = [
     "Entity", "Entries", "Fact", "Fault", "Forbidden", "Grant", "Identity", "Incorrect", "Interrupted", "Keyword",
     "LiveSession", "LogEntry", "NotFound", "Position", "ReadLevel", "Report", "Rows", "Schema", "ScopeSnapshot",
     "Snapshot", "Subscription", "Symbol", "Tagged", "Transaction", "Tx", "TxData", "Unavailable", "Unsupported", "Uri",
-    "View", "add", "attribute", "call", "cas", "connect", "connect_async", "kw", "lookup", "patch", "retract",
-    "retract_entity",
+    "View", "add", "attribute", "call", "cas", "connect", "connect_async", "floats", "kw", "lookup", "patch",
+    "retract", "retract_entity", "vector",
 ]  # fmt: skip

@@ -33,6 +33,7 @@ def attribute(
     many: bool = False,
     unique: Literal["identity", "value"] | None = None,
     index: bool = False,
+    fulltext: bool = False,
     component: bool | None = None,
     doc: str | None = None,
 ) -> dict[str, Any]:
@@ -45,6 +46,7 @@ def attribute(
         "db/tupleTypes": [_type(slot) for slot in value_type] if isinstance(value_type, tuple) else None,
         "db/unique": unique and Keyword(f"db.unique/{unique}"),
         "db/index": index,
+        "db/fulltext": fulltext,
         "db/doc": doc,
     }
     return {

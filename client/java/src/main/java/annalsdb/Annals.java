@@ -1,11 +1,14 @@
 package annalsdb;
 
+import java.nio.ByteBuffer;
+import java.nio.ByteOrder;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.function.IntToDoubleFunction;
 
 /** Connects to a cluster, and builds the forms of transactions. */
 public final class Annals {
@@ -19,6 +22,8 @@ public final class Annals {
     public static final Map<String, ?> UNIQUE_VALUE = Map.of("db/unique", kw("db.unique/value"));
     /** A property for {@link #attribute}: indexed by value. */
     public static final Map<String, ?> INDEXED = Map.of("db/index", true);
+    /** A property for {@link #attribute}: indexed for full-text search. */
+    public static final Map<String, ?> FULLTEXT = Map.of("db/fulltext", true);
 
     private Annals() {}
 
@@ -53,6 +58,40 @@ public final class Annals {
     /** Returns a lookup ref. */
     public static Lookup lookup(String attribute, Object value) {
         return new Lookup(attribute, value);
+    }
+
+    /**
+     * Packs numbers as little-endian float32, for an attribute of type bytes and the query functions {@code cosine},
+     * {@code dot} and {@code l2}. Fails with {@code INVALID_ARGUMENT} if there are none, or if one is NaN or infinite.
+     */
+    public static byte[] vector(float[] values) {
+        return pack(values.length, i -> values[i]);
+    }
+
+    /** As {@link #vector(float[])}. Each number is rounded to float32, and must not be too large for it. */
+    public static byte[] vector(double[] values) {
+        return pack(values.length, i -> values[i]);
+    }
+
+    /** As {@link #vector(double[])}. */
+    public static byte[] vector(List<? extends Number> values) {
+        var numbers = values.toArray();
+        return pack(numbers.length, i -> {
+            if (numbers[i] instanceof Number number) return number.doubleValue();
+            throw Failure.invalid("element " + i + " of the vector is not a number");
+        });
+    }
+
+    /** Unpacks a vector. Fails with {@code INVALID_ARGUMENT} for bytes that {@code vector} cannot have returned. */
+    public static float[] floats(byte[] data) {
+        if (data.length == 0) throw Failure.invalid("a vector cannot be empty");
+        if (data.length % Float.BYTES != 0) {
+            throw Failure.invalid("the length of a vector must be a multiple of 4 bytes, but it is " + data.length);
+        }
+        var buffer = ByteBuffer.wrap(data).order(ByteOrder.LITTLE_ENDIAN);
+        var values = new float[data.length / Float.BYTES];
+        for (int i = 0; i < values.length; i++) values[i] = finite(buffer.getFloat(), i);
+        return values;
     }
 
     /** Returns a form that declares an attribute of a type such as {@code "string"}, merged with the properties. */
@@ -90,5 +129,17 @@ public final class Annals {
     /** Returns a form that replaces a value, or fails the transaction if the current value is not {@code old}. */
     public static List<Object> compareAndSwap(Object entity, String attribute, Object old, Object value) {
         return Arrays.asList(kw("db/cas"), Encoder.id(entity), kw(attribute), old, value);
+    }
+
+    private static byte[] pack(int length, IntToDoubleFunction values) {
+        if (length == 0) throw Failure.invalid("a vector cannot be empty");
+        var buffer = ByteBuffer.allocate(length * Float.BYTES).order(ByteOrder.LITTLE_ENDIAN);
+        for (int i = 0; i < length; i++) buffer.putFloat(finite(values.applyAsDouble(i), i));
+        return buffer.array();
+    }
+
+    private static float finite(double value, int index) {
+        if (Float.isFinite((float) value)) return (float) value;
+        throw Failure.invalid("element " + index + " of the vector is " + value + ", which is not a finite float32");
     }
 }

@@ -127,6 +127,7 @@ final class Encoder {
 
     private static AnnalsException unsupported(Object value) {
         String hint = value instanceof LocalDateTime ? "specify its time zone with atZone or atOffset"
+            : value instanceof float[] || value instanceof double[] ? "pass a List, or Annals.vector(values) for a vector"
             : value.getClass().isArray() ? "pass a List" : "pass a Map, or a record with @Attribute";
         String message = "cannot send a value of type " + value.getClass().getTypeName();
         return new Failure("incorrect", "INVALID_ARGUMENT", message, hint).exception();
