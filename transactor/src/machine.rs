@@ -21,8 +21,8 @@ pub use command::{
     BuildStart, Command, CreateDb, OpenEpoch, PublishRoot, RestoreDb, RetireRoots, Section, Tx,
 };
 pub use result::{CommandResult, Refusal, SectionResult};
-pub(crate) use rules::TENANTS_VERSION;
 pub use rules::{ACCESS_VERSION, ChangeAccess, FIRST_VERSION, Finalize, Rules};
+pub(crate) use rules::{TENANTS_VERSION, WORD_INDEX_VERSION};
 pub use state::{Build, Database, Lineage, RootHash, RootRef, State};
 
 /// The position of an entry in the log.

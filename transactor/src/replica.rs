@@ -24,7 +24,7 @@ use bytes::Bytes;
 use crate::engine::Engine;
 use crate::machine::{
     Action, CommandResult, CommittedTx, Database, LogPosition, Machine, NO_ROOT, RetireRoots, RootHash,
-    RootRef, State,
+    RootRef, Rules, State,
 };
 use crate::raft::{Replicated, trace_contexts};
 use committed::{Committed, DatabaseSlot, Tip};
@@ -319,7 +319,7 @@ impl<E: Engine> Replica<E> {
             match action {
                 Action::Committed(frame) => self.advance(inner, &mut tips, &frame)?,
                 Action::Epoch(epoch) => self.committed.set_epoch(epoch),
-                Action::RulesChanged => self.committed.set_rules(inner.machine.state().rules()),
+                Action::RulesChanged => self.set_rules(inner.machine.state().rules()),
                 Action::Created(incarnation) => self.create(inner, incarnation)?,
                 Action::Dropped(incarnation) => {
                     // Its root stays adopted, because the next snapshot may be of a state that still has the database.
@@ -355,6 +355,11 @@ impl<E: Engine> Replica<E> {
             self.cover(inner, &slot, root.covers_t);
         }
         self.committed.moved([incarnation]);
+    }
+
+    fn set_rules(&self, rules: &Arc<Rules>) {
+        self.engine.set_cluster_version(rules.cluster_version());
+        self.committed.set_rules(rules);
     }
 
     fn advance(&self, inner: &Inner<E>, tips: &mut Tips<E>, frame: &CommittedTx) -> Result<(), Error> {
@@ -465,7 +470,7 @@ impl<E: Engine> Replicated for Replica<E> {
         // All fallible steps come first, so that the member keeps serving its old state on failure.
         let opened = self.open_all(&state, &adopted)?;
         let mut inner = self.lock();
-        self.committed.set_rules(state.rules());
+        self.set_rules(state.rules());
         // Set before any new t is visible, so that rejections from an older epoch are not released against it.
         self.committed.set_epoch(state.epoch);
         inner.adopted = adopted;

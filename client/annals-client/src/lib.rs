@@ -39,6 +39,7 @@ pub mod stream;
 pub mod survey;
 mod trace_context;
 pub mod transact;
+mod vector;
 pub mod with;
 
 pub use annals_edn::{Code, Edn, Error, Keyword, Kind, Node, Subcode};
@@ -56,6 +57,7 @@ pub use serializable::{Committed, Tx};
 pub use stream::{Outcome, StreamOptions, TransactStream};
 pub use trace_context::propagate_traces;
 pub use transact::{Report, TxId};
+pub use vector::{floats, vector};
 pub use with::With;
 
 /// The result type of every call.

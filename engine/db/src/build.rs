@@ -11,7 +11,7 @@
 //!
 //! Layout: [`changes`] computes the net change of each fact, [`excise`] finds excised data, [`levels`] chooses the
 //! target level, [`change_stream`] orders the changes for one tree, and [`merge`] applies them. [`writer`] writes
-//! leaves, [`directory`] inner nodes and [`log`] transactions. [`pace`] lets the caller throttle the job.
+//! leaves, [`directory`] inner nodes and [`log`] transactions and [`words`] word indexes. [`pace`] lets the caller throttle the job.
 //! [`rebuild`] runs jobs over the whole log, and [`contents`] compares the indexes of two databases. [`replay`] reads
 //! the transactions from which an earlier state is built.
 
@@ -28,6 +28,7 @@ pub mod rebuild;
 pub mod replay;
 #[cfg(test)]
 pub(crate) mod tests;
+mod words;
 pub(crate) mod writer;
 
 use std::sync::Arc;
@@ -73,6 +74,11 @@ pub trait SegmentSink {
     /// Whether an additional segment costs little to write and to read, unlike an object in a bucket. A job then writes
     /// smaller leaves of wide values, so that a point read that misses the cache has less to verify and decode.
     fn is_local(&self) -> bool {
+        false
+    }
+
+    /// Whether all readers of the store support word indexes. If not, a job only maintains those that its root has.
+    fn accepts_word_indexes(&self) -> bool {
         false
     }
 
@@ -127,6 +133,7 @@ pub(crate) fn build_within(
         return Err(Error::new(Code::InvalidView, "cannot index a view or a filtered database value"));
     }
     let (base, pace) = (db.base(), sink.pace());
+    let has_words = sink.accepts_word_indexes() || base.is_some_and(|base| base.words().is_some());
     let removal = ExcisedRows::of(db, base)?;
     let writer = Writer::new(build, limits, sink);
     let mut job = Job { db, base, writer, removal: removal.as_ref(), gone: FxHashMap::default() };
@@ -135,7 +142,10 @@ pub(crate) fn build_within(
         removal.settle(&mut changes);
     }
     let avet = Arc::new(kept_in_avet(db.schema()));
-    let levels = job.levels(policy, &changes, &avet)?;
+    let mut levels = job.levels(policy, &changes, &avet)?;
+    if has_words {
+        levels.extend(words::tree(&mut job.writer, db)?.map(LevelRef::of_words));
+    }
     let root = job.root(lineage, &changes, levels, &avet)?;
     job.writer.flush()?;
     let root = job.writer.seal_root(&root)?.hash;
@@ -269,7 +279,7 @@ impl<'j> Job<'j> {
 
     /// The latest assertion t of any live fact in `index`, in level `at` and older levels.
     fn added_max(&self, at: usize, index: Index) -> u64 {
-        let levels = self.base.map_or(&[][..], |base| &base.root.levels);
+        let levels = self.base.map_or(&[][..], |base| base.root.datom_levels());
         let trees = levels.iter().skip(at).filter_map(|level| level.current[index as usize].as_ref());
         trees.map(|tree| tree.span.added_max.0).max().unwrap_or(0)
     }

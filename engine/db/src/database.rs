@@ -18,6 +18,7 @@ mod probe;
 mod provisional;
 mod recording;
 mod restriction;
+mod search;
 mod statistics;
 mod tally;
 #[cfg(test)]
@@ -48,6 +49,7 @@ use filter::Filters;
 pub use filtered_scan::Scan;
 pub use open::Adoption;
 pub use restriction::{Restriction, is_public};
+pub use search::{Match, Progress};
 pub use tally::{AttributeTally, Tally};
 pub use timeline::{Stamp, Transaction};
 
@@ -230,9 +232,9 @@ impl Db {
         self.sources.base()
     }
 
-    /// The last t that the trees cover.
+    /// The last t of this timeline that the trees cover.
     pub(crate) fn base_t(&self) -> T {
-        self.base().map_or(T(0), Base::t)
+        T(self.sources.stored_t())
     }
 
     /// The same value with another view.

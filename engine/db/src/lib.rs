@@ -8,6 +8,7 @@
 //! | Layer | Contents |
 //! |---|---|
 //! | `datoms` | In-memory and binary representation of facts |
+//! | [`text`] | Words, searches, inverted indexes and scores |
 //! | [`reads`] | Read sets |
 //! | [`transaction`] | An evaluated transaction |
 //! | [`schema`] | The declared schema and the bootstrap schema |
@@ -37,6 +38,7 @@ pub mod segment;
 mod sources;
 #[cfg(test)]
 mod tests;
+pub mod text;
 mod thread_safe;
 pub mod transaction;
 pub mod tx;

@@ -17,6 +17,7 @@ pub(crate) mod prefix;
 pub(crate) mod run;
 pub(crate) mod run_columns;
 pub(crate) mod sorted;
+mod words;
 
 pub(crate) use event::{Event, EventFlags, SeekKey};
 pub(crate) use key_filter::KeyHash;

@@ -20,6 +20,7 @@ use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::datom::DatomRef;
 use crate::datoms::id::AttrId;
 use crate::datoms::value::ValueRef;
+use crate::text::words;
 pub use recorder::Recorder;
 pub use region::Region;
 
@@ -30,6 +31,8 @@ pub struct ReadSet {
     entities: Box<[Entities]>,
     /// attributes with the hash of a value, ascending
     values: Box<[(AttrId, u64)]>,
+    /// attributes with the key of a word, ascending
+    words: Box<[(AttrId, u64)]>,
     regions: Box<[Region]>,
 }
 
@@ -55,6 +58,22 @@ impl ReadSet {
             || has_entity(None)
             || (!self.values.is_empty() && has_value())
             || self.regions.iter().any(|region| region.contains(datom))
+            || self.has_word_of(datom)
+    }
+
+    /// O(text), if words of the attribute were searched for.
+    fn has_word_of(&self, datom: &DatomRef<'_>) -> bool {
+        let words = &self.words[self.words.partition_point(|(a, _)| *a < datom.a)..];
+        let words = &words[..words.partition_point(|(a, _)| *a == datom.a)];
+        let mut is_found = false;
+        for is_stemmed in
+            [false, true].into_iter().filter(|it| words.iter().any(|(_, key)| is_stem_key(*key) == *it))
+        {
+            each_word_key(&datom.v, is_stemmed, &mut |key| {
+                is_found |= words.binary_search(&(datom.a, key)).is_ok()
+            });
+        }
+        is_found
     }
 
     /// For each attribute, the entities whose values were read, ascending.
@@ -68,6 +87,12 @@ impl ReadSet {
         &self.values
     }
 
+    /// The words that were searched for, each as its attribute and its key (see [`each_word_key`]), ascending.
+    #[must_use]
+    pub fn words(&self) -> &[(AttrId, u64)] {
+        &self.words
+    }
+
     /// All other reads.
     #[must_use]
     pub fn regions(&self) -> &[Region] {
@@ -79,6 +104,7 @@ impl ReadSet {
     pub fn len(&self) -> usize {
         self.entities().map(|(_, entities)| entities.len()).sum::<usize>()
             + self.values.len()
+            + self.words.len()
             + self.regions.len()
     }
 
@@ -95,6 +121,7 @@ impl ReadSet {
         size_of_val(&*self.entities)
             + self.entities.iter().map(list).sum::<usize>()
             + size_of_val(&*self.values)
+            + size_of_val(&*self.words)
             + size_of_val(&*self.regions)
     }
 
@@ -102,12 +129,25 @@ impl ReadSet {
     #[must_use]
     pub fn widened(&self) -> ReadSet {
         let mut attributes: Vec<Option<AttrId>> = self.entities().map(|(a, _)| a).collect();
-        attributes.extend(self.values.iter().map(|(a, _)| Some(*a)));
+        attributes.extend(self.values.iter().chain(&self.words).map(|(a, _)| Some(*a)));
         attributes.extend(self.regions.iter().map(|region| region.attribute));
         attributes.compact().sort_unstable();
         attributes.dedup();
         ReadSet { regions: attributes.into_iter().map(Region::of).collect(), ..ReadSet::default() }
     }
+}
+
+/// Visits the key of each word of a string, or of each stem. Keys are not stable between releases.
+pub fn each_word_key(value: &ValueRef<'_>, is_stemmed: bool, visit: &mut dyn FnMut(u64)) {
+    if let ValueRef::String(text) = value {
+        words::each_word(text, &mut |word, _| visit(words::key(word, is_stemmed)));
+    }
+}
+
+/// Whether `key` is that of a stem.
+#[must_use]
+pub fn is_stem_key(key: u64) -> bool {
+    key & 1 != 0
 }
 
 /// A hash that is equal for identical values. It is not stable between releases.

@@ -34,6 +34,7 @@ pub(crate) mod symbols;
 pub(crate) mod testing;
 pub(crate) mod texts;
 pub mod tree;
+pub(crate) mod word_tree;
 pub(crate) mod zone;
 
 use std::sync::Arc;
@@ -90,7 +91,7 @@ impl Segment {
             Kind::Schema => SchemaSegment::read(&opened.payload).map(Segment::Schema),
             Kind::Stats => Stats::read(&opened.payload).map(|stats| Segment::Stats(Arc::new(stats))),
             Kind::Root => Root::read(&opened.payload).map(|root| {
-                let symbols_as_keywords = opened.version == envelope::SYMBOLS_VERSION;
+                let symbols_as_keywords = opened.version >= envelope::SYMBOLS_VERSION;
                 Segment::Root(opened.build, Root { symbols_as_keywords, ..root })
             }),
         };

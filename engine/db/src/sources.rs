@@ -97,14 +97,23 @@ impl Sources {
         self.schemas.avet.contains(&a)
     }
 
+    /// The last t that is read from the trees. It is that of the root, unless this value has branched off before it: the
+    /// later transactions in the trees then belong to another timeline.
+    pub(crate) fn stored_t(&self) -> u64 {
+        self.layers[COMMITTED..].iter().map(|held| held.layer.t_offset).min().unwrap_or(0)
+    }
+
     /// The window of this view.
     pub(crate) fn window(&self) -> Window {
         let basis = self.basis.0;
         let hi = self.view.as_of.map_or(basis, |t| t.0.min(basis));
         let lo = self.view.since.map_or(0, |t| t.0.saturating_add(1));
         let history = self.view.history;
-        let careful = (history || hi < basis) && self.layers.iter().any(|held| held.layer.hides_history());
-        Window { lo, hi, history, read: if careful { basis } else { hi }, careful }
+        let stored = self.stored_t();
+        let has_branched = self.base().is_some_and(|base| stored < base.t().0.min(basis));
+        let careful = has_branched
+            || ((history || hi < basis) && self.layers.iter().any(|held| held.layer.hides_history()));
+        Window { lo, hi, history, read: if careful { basis } else { hi }, careful, stored }
     }
 
     /// The window of this view with retractions applied, even if it is a history view.

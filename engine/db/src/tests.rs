@@ -29,6 +29,10 @@ impl SegmentSink for PortSink<'_> {
         self.port.put(hash, stored);
         Ok(())
     }
+
+    fn accepts_word_indexes(&self) -> bool {
+        true
+    }
 }
 
 /// Applies the transaction in `text`.

@@ -80,7 +80,11 @@ impl Report {
             ident => change(self.watched.entry(ident.flatten()).or_default()),
         };
         reads.entities().for_each(|(a, entities)| add(a, &|watched| watched.entities += entities.len()));
-        reads.values().iter().for_each(|(a, _)| add(Some(*a), &|watched| watched.values += 1));
+        reads
+            .values()
+            .iter()
+            .chain(reads.words())
+            .for_each(|(a, _)| add(Some(*a), &|watched| watched.values += 1));
         for region in reads.regions() {
             // The ranges of the slices add up to the whole attribute.
             let is_whole =

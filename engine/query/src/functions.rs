@@ -32,12 +32,14 @@ mod refusal;
 mod regexes;
 mod registered;
 mod scalar;
+pub(crate) mod search;
 mod sequences;
 mod size;
 #[cfg(test)]
 mod tests;
 mod text;
 mod text_builder;
+mod vectors;
 
 use annals_db::Db;
 use annals_edn::{Code, Edn, Error};
@@ -97,7 +99,7 @@ pub enum Function {
     Untuple,
     /// `(q query $ …)`
     Query,
-    /// `(fulltext $ :a "words")`, which is rejected as unsupported.
+    /// `(fulltext $ :a "words")`
     Fulltext,
     /// `(tx-ids ?log start end)`
     TxIds,

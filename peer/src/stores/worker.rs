@@ -200,7 +200,8 @@ impl Worker {
                 self.stop_competing();
                 self.indexing.allowed_from.get_or_insert(started);
                 // Started before the acknowledgment, so that a process that then shuts down waits for it.
-                if self.log.is_index_due() || self.needs_index() {
+                let lacks_words = self.log.head().is_some_and(|head| head.db.lacks_word_index());
+                if self.log.is_index_due() || self.needs_index() || lacks_words {
                     self.index_automatically();
                 }
                 self.check_clock(group.lead());

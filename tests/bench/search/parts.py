@@ -141,9 +141,7 @@ def views(home: Path, _: list[str]) -> None:
         return view
 
     with tempfile.TemporaryDirectory(dir=home) as scratch:  # The edits must not change the data that is kept.
-        data = Path(shutil.copytree(original := loaded(home, "annals")[0], f"{scratch}/annals"))
-        for file in data.glob("*.toml"):  # These have absolute paths.
-            file.write_text(file.read_text().replace(str(original), str(data)))
+        data = Path(shutil.copytree(loaded(home, "annals")[0], f"{scratch}/annals"))
         with closing(Annals(data)) as annals, ProcessPoolExecutor(1, get_context("spawn")) as editor:
             chosen = warmed(annals.top, mixed, 4)
             record("plain", annals.db)

@@ -157,6 +157,10 @@ impl SegmentSink for Sink<'_> {
         self.0.put(hash, stored);
         Ok(())
     }
+
+    fn accepts_word_indexes(&self) -> bool {
+        true
+    }
 }
 
 /// Compiled once for all databases.

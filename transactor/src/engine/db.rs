@@ -9,6 +9,8 @@ mod segment_store;
 mod store_marker;
 
 use std::collections::HashSet;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -28,7 +30,7 @@ use super::Receipt;
 use super::job_progress::JobProgress;
 use super::{Author, CommittedRequest, DatabaseSize, Decision, Engine, IndexJob, Request, SegmentStore};
 use crate::config::Config;
-use crate::machine::{RootRef, Tx};
+use crate::machine::{RootRef, Tx, WORD_INDEX_VERSION};
 use index_jobs::IndexJobs;
 use maintenance::Maintenance;
 use rate_limiter::RateLimiter;
@@ -65,11 +67,13 @@ pub struct DbEngine {
     function_timeout: Option<Duration>,
     /// The databases whose names this process has written to the store. Repeating that takes five requests.
     named: Mutex<HashSet<Incarnation>>,
+    /// Whether the cluster version allows word indexes.
+    has_word_indexes: AtomicBool,
 }
 
 annals_db::thread_safe! {
     DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, maintenance, policies,
-    function_timeout, named
+    function_timeout, named, has_word_indexes
 }
 
 impl Default for DbEngine {
@@ -86,6 +90,7 @@ impl Default for DbEngine {
             maintenance: Maintenance::default(),
             policies: Policies::default(),
             named: Mutex::default(),
+            has_word_indexes: AtomicBool::new(false),
             function_timeout: None,
         }
     }
@@ -259,6 +264,11 @@ impl Engine for DbEngine {
 
     fn awaits_index(&self, value: &Db) -> bool {
         annals_transactions::awaits_index(value)
+            || (self.has_word_indexes.load(Relaxed) && value.lacks_word_index())
+    }
+
+    fn set_cluster_version(&self, version: u32) {
+        self.has_word_indexes.store(version >= WORD_INDEX_VERSION, Relaxed);
     }
 
     fn novelty_datoms(&self, value: &Db) -> u64 {
@@ -269,6 +279,7 @@ impl Engine for DbEngine {
         let mut size = DatabaseSize { stored_bytes: 0, datoms: value.novelty_datoms() };
         let Some(base) = value.base() else { return size };
         size.stored_bytes = base.log.entries().iter().map(|entry| entry.stored).sum();
+        size.stored_bytes += base.word_index_bytes();
         for level in base.levels.iter() {
             size.datoms += level.current(Index::Eavt).len() + level.history(Index::Eavt).len();
             for index in Index::ALL {
@@ -293,7 +304,7 @@ impl Engine for DbEngine {
 
     fn build_all(&self, jobs: &[(Db, IndexJob)]) -> Vec<Result<RootRef, Error>> {
         let built = match self.store() {
-            Ok(store) => batch::build(store, jobs),
+            Ok(store) => batch::build(store, jobs, self.has_word_indexes.load(Relaxed)),
             Err(error) => return vec![Err(error); jobs.len()],
         };
         // This thread may now be idle, and the allocator would keep the buffers of the jobs.

@@ -21,6 +21,8 @@ pub const FIRST_VERSION: u32 = 1;
 pub const ACCESS_VERSION: u32 = 2;
 /// The first cluster version that has the reserve for small databases, and snapshots that omit deleted databases.
 pub(crate) const TENANTS_VERSION: u32 = 3;
+/// The first cluster version whose roots may have word indexes.
+pub(crate) const WORD_INDEX_VERSION: u32 = 3;
 
 /// The keys, grants and revoked certificates of a cluster, and its version. Clones share the individual rules.
 #[derive(Clone, PartialEq)]

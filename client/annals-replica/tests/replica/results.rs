@@ -75,6 +75,21 @@ fn transactions_are_those_of_the_server_and_facts_do_not_have_one() {
 }
 
 #[test]
+fn a_search_equals_the_servers_and_finds_pending_edits() {
+    let server = server_with_a_task();
+    server.commit("[{:db/id :task/title :db/fulltext true}]");
+    server.commit(r#"[{:task/code "b" :task/team "red" :task/title "red fox"} {:task/code "c" :task/team "red" :task/title "fox"}]"#);
+    let mut tab = device(&server);
+    let search = r#"[:find ?title ?score :where [(fulltext $ :task/title "fox") [[?e ?title ?tx ?score]]]]"#;
+    assert_equals_server(&mut tab, &server, search);
+    tab.edit(&retitle("my fox"));
+    assert_eq!(tab.rows(search).len(), 3);
+    tab.sync();
+    assert_equals_server(&mut tab, &server, search);
+    assert_eq!(tab.read(query(&search.replacen("?title", "?tx", 1))).error, Some(Code::Unsupported));
+}
+
+#[test]
 fn an_edit_is_shown_although_its_spec_reads_data_outside_the_scopes() {
     let server = server_with_a_task();
     server.commit(r#"[{:db/ident :task/staffed? :db/fn {:params [?e] :where [[?e :task/team ?t] [_ :member/team ?t]]}}]"#);

@@ -12,7 +12,7 @@ use super::file::body;
 use super::installed::Installed;
 
 /// The properties that cannot change once an attribute exists.
-const FIXED: [&str; 5] = [VALUE_TYPE, "db/tupleType", "db/tupleTypes", MEMBERS, "db/fulltext"];
+const FIXED: [&str; 4] = [VALUE_TYPE, "db/tupleType", "db/tupleTypes", MEMBERS];
 
 /// A schema file, and what the user allows in order to apply it.
 pub struct Wanted {

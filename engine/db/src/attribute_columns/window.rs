@@ -19,6 +19,8 @@ pub(crate) struct Window {
     pub(crate) read: u64,
     /// an interval may have been closed without keeping history, so facts must be checked individually
     pub(crate) careful: bool,
+    /// the last t whose events in the trees count; if the trees have later ones, the window is careful
+    pub(crate) stored: u64,
 }
 
 /// The inclusive range of t that is visible in a layer, relative to the layer's base t.

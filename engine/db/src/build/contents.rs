@@ -58,11 +58,16 @@ impl Contents {
         Contents::ClientIds,
     ];
 
-    /// The digest of this index of `db`.
+    /// The digest of this index of `db`. Word indexes are derived from AEVT, and must be readable for its digest.
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` from the store.
     pub fn digest(self, db: &Db) -> Result<Digest> {
+        if let Some(words) =
+            db.base().and_then(Base::words).filter(|_| self == Contents::Current(Index::Aevt))
+        {
+            words.0.leaves(&Range::all(Index::Avet)).try_for_each(|leaf| leaf.map(drop))?;
+        }
         let db = self.view(db);
         let (mut hasher, mut datoms, mut encoded) = (blake3::Hasher::new(), 0, Vec::new());
         for datom in self.datoms(&db)? {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::{SegmentSink, build};
+use super::{Pace, SegmentSink, build};
 use crate::Result;
 use crate::database::Db;
 use crate::datoms::codec::damaged;
@@ -53,6 +53,7 @@ impl Rebuild {
         let Some(Segment::Root(_, old)) = segment.as_deref() else {
             return Err(damaged("the segment is not a root").with("segment", root));
         };
+        let sink = &mut RebuildSink { has_words: old.words().is_some(), sink };
         let log = LogTree::open(old.log.as_ref(), port)?;
         let mut db = Db::empty(self.build.incarnation, old.options);
         let (mut bytes, mut forgets, mut lossy_excision) = (0, !old.options.keep_history, None);
@@ -87,6 +88,34 @@ impl Rebuild {
         let root = build(db, self.build, Lineage::default(), sink)?;
         self.build.raft_index = self.build.raft_index.wrapping_add(1);
         Base::open(root, port.clone())
+    }
+}
+
+/// A sink that accepts word indexes if the old root has some.
+struct RebuildSink<'s> {
+    sink: &'s mut dyn SegmentSink,
+    has_words: bool,
+}
+
+impl SegmentSink for RebuildSink<'_> {
+    fn put(&mut self, hash: Hash, stored: &[u8]) -> Result<()> {
+        self.sink.put(hash, stored)
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        self.sink.flush()
+    }
+
+    fn is_local(&self) -> bool {
+        self.sink.is_local()
+    }
+
+    fn accepts_word_indexes(&self) -> bool {
+        self.has_words
+    }
+
+    fn pace(&self) -> Pace {
+        self.sink.pace()
     }
 }
 

@@ -6,6 +6,7 @@ mod misses;
 mod pauses;
 mod reads;
 mod symbols;
+mod words;
 
 use std::sync::Arc;
 
@@ -58,9 +59,10 @@ fn indexed(db: &Db, limits: NodeLimits, port: &Arc<MemoryPort>) -> (Db, usize) {
 }
 
 fn trees(base: &Base) -> impl Iterator<Item = &Tree> {
-    base.levels.iter().flat_map(|level| {
+    let of_levels = base.levels.iter().flat_map(|level| {
         Index::ALL.into_iter().flat_map(|index| [level.current(index), level.history(index)])
-    })
+    });
+    of_levels.chain(base.words().map(|words| &words.0))
 }
 
 fn rows(tree: &Tree) -> Vec<(Datom, Option<T>)> {

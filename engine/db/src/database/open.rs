@@ -129,7 +129,8 @@ impl Db {
 
     /// Starts a new generation on `indexed`, and re-appends the transactions after its root.
     fn regenerated(&self, indexed: Arc<IndexedState>, schemas: Arc<SchemaHistory>) -> Db {
-        let base = indexed.base.as_ref().map_or(T(0), Base::t);
+        let is_same_root = Arc::ptr_eq(&indexed, &self.sources.indexed);
+        let base = indexed.base.as_ref().filter(|_| !is_same_root).map_or(self.base_t(), Base::t);
         let tuning = self.sources.layers[self.sources.layers.len() - 1].layer.tuning;
         let mut layers = fresh_layers(base, tuning);
         let LayerView { layer, end, upto } = layers.last_mut().expect("fresh layers have the line's");

@@ -31,6 +31,15 @@ fn every_read_agrees_with_the_model_in_every_view() {
 }
 
 #[test]
+fn a_speculation_before_the_root_sees_no_later_transaction() {
+    for seed in 0..seeds() / 2 {
+        let mut walk = Walk::new(3_000_000 + seed, Options::default());
+        walk.run(30);
+        walk.branch_from_the_past();
+    }
+}
+
+#[test]
 fn what_was_excised_is_in_no_view_before_and_after_index_jobs() {
     for seed in 0..seeds() / 3 {
         let options = Options { keep_history: seed % 5 > 0, ..Options::default() };

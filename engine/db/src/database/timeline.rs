@@ -272,7 +272,7 @@ impl Db {
             }
         }
         match self.base() {
-            Some(base) if low <= base.t().0 => Ok(base.log.t_at(instant)?.min(T(low))),
+            Some(base) if low <= self.base_t().0 => Ok(base.log.t_at(instant)?.min(T(low))),
             _ => Ok(T(low)),
         }
     }
@@ -392,7 +392,7 @@ impl Db {
             return Ok(Some(T(t)));
         }
         let old = self.base().map(|base| base.t_of_client_id(id)).transpose()?.flatten();
-        Ok(old.filter(|t| *t <= self.sources.basis))
+        Ok(old.filter(|t| *t <= self.sources.basis.min(self.base_t())))
     }
 
     pub(super) fn novel(&self, t: u64) -> Option<TxBody> {

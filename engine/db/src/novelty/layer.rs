@@ -16,6 +16,7 @@ use super::fold_cache::FoldCache;
 use super::maintainer::Maintainer;
 use super::newest::ReplacedValues;
 use super::sorted::{LayerIndex, SortedRuns, Tuning};
+use super::words::LayerWords;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{EntityId, T};
 use crate::datoms::order::Index;
@@ -59,6 +60,7 @@ pub(crate) struct Layer {
     newest: ReplacedValues,
     sorted: [LayerIndex; 3],
     pub(crate) folds: FoldCache,
+    pub(super) words: LayerWords,
     pub(crate) maintainer: Maintainer,
 }
 
@@ -76,6 +78,7 @@ impl Layer {
             newest: ReplacedValues::default(),
             sorted: Index::ALL.map(|index| LayerIndex::new(index, tuning)),
             folds: FoldCache::default(),
+            words: LayerWords::default(),
             maintainer: Maintainer::default(),
         }
     }

@@ -54,13 +54,15 @@ struct AttributeReads<'a> {
 
 impl ReadSet {
     /// Encodes a superset in at most `max_bytes`, which must be at least 32. Until it fits, the reads of the attribute
-    /// that takes the most room are replaced by one range of entities.
+    /// that takes the most room are replaced by one range of entities. A search becomes a read of its attribute.
     #[must_use]
     pub fn encode(&self, max_bytes: usize) -> Vec<u8> {
         let mut attributes: BTreeMap<Option<AttrId>, AttributeReads<'_>> = BTreeMap::new();
         self.entities().for_each(|(a, entities)| attributes.entry(a).or_default().entities = entities);
         self.values.iter().for_each(|(a, hash)| attributes.entry(Some(*a)).or_default().hashes.push(*hash));
-        for region in &self.regions {
+        let searched = self.words.chunk_by(|x, y| x.0 == y.0).map(|words| Region::of(Some(words[0].0)));
+        let searched: Vec<Region> = searched.collect();
+        for region in self.regions.iter().chain(&searched) {
             attributes.entry(region.attribute).or_default().regions.push(region);
         }
         let mut parts: Vec<_> =

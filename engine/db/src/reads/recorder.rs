@@ -24,6 +24,7 @@ struct Reads {
     /// by ascending attribute
     entities: Vec<(Option<AttrId>, Vec<u64>)>,
     values: Vec<(AttrId, u64)>,
+    words: Vec<(AttrId, u64)>,
     regions: Vec<Region>,
     /// the number of keys and regions above, including duplicates
     held: usize,
@@ -87,6 +88,13 @@ impl Recorder {
         reads.grew(count);
     }
 
+    /// Records a search for the words with these `keys`.
+    pub(crate) fn words(&self, attribute: AttrId, keys: &[u64]) {
+        let mut reads = self.reads();
+        reads.words.extend(keys.iter().map(|key| (attribute, *key)));
+        reads.grew(keys.len());
+    }
+
     /// Records a read of `region`.
     pub(crate) fn region(&self, region: Region) {
         match (region.entity(), region.attribute.zip(region.value())) {
@@ -123,12 +131,14 @@ impl Reads {
             entities.sort_unstable();
             entities.dedup();
         }
-        self.values.compact().sort_unstable();
-        self.values.dedup();
+        for keys in [&mut self.values, &mut self.words] {
+            keys.compact().sort_unstable();
+            keys.dedup();
+        }
         self.regions.compact().sort_by_key(|region| (region.attribute, *region.entities.start()));
         self.regions.dedup();
         let entities: usize = self.entities.iter().map(|(_, entities)| entities.len()).sum();
-        self.held = entities + self.values.len() + self.regions.len();
+        self.held = entities + self.values.len() + self.words.len() + self.regions.len();
         if self.held > self.limit {
             self.regions = self.take().widened().regions.into();
             (self.held, self.has_overflowed) = (self.regions.len(), true);
@@ -145,6 +155,7 @@ impl Reads {
         }
         self.held = 0;
         let (values, regions) = (std::mem::take(&mut self.values), std::mem::take(&mut self.regions));
-        ReadSet { entities: entities.into(), values: values.into(), regions: regions.into() }
+        let words = std::mem::take(&mut self.words).into();
+        ReadSet { entities: entities.into(), values: values.into(), words, regions: regions.into() }
     }
 }

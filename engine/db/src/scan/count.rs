@@ -39,7 +39,7 @@ impl Sources {
         in_tree: impl Fn(&LevelTree<'_>, &Range) -> Result<u64>,
     ) -> Result<u64> {
         let hi = self.view.as_of.map_or(self.basis.0, |t| t.0.min(self.basis.0));
-        let window = Window { lo: 0, hi, history: false, read: hi, careful: false };
+        let window = Window { lo: 0, hi, history: false, read: hi, careful: false, stored: u64::MAX };
         let range = self.countable(range);
         if let Some(a) = range.attribute().filter(|_| range.index != Index::Eavt)
             && let Some(whole) = self.sole_run(range.index, a, &window)

@@ -90,7 +90,7 @@ impl Sources {
             let hi = t.min(committed.upto).min(self.basis.0);
             let Some(entry) = committed.layer.folds.find(key) else { return };
             if key.past.is_none_or(|past| past == hi) {
-                let window = Window { lo: 0, hi, history: false, read: hi, careful: false };
+                let window = Window { lo: 0, hi, history: false, read: hi, careful: false, stored: u64::MAX };
                 // If the store fails, so do the readers, which report it. They will request the fold again.
                 let _ = entry.make(|| self.make_fold(&entry, key, &window));
             }

@@ -11,6 +11,7 @@ use crate::Result;
 use crate::attribute_columns::{FactEvent, FactHistory, Window};
 use crate::datoms::datom::DatomRef;
 use crate::datoms::gallop::gallop;
+use crate::datoms::id::T;
 use crate::datoms::range::{BATCH_ROWS, Columns, PackedBatch, Range};
 use crate::datoms::value::{Value, ValueType};
 use crate::segment::selection::Selection;
@@ -192,7 +193,7 @@ impl TreeCursor {
             if count > 0 && leaf.cmp_row(i, &head).is_ne() {
                 break;
             }
-            push_marks(leaf, i, marks);
+            push_marks(leaf, i, &self.window, marks);
             count += 1;
         }
         count
@@ -212,10 +213,11 @@ impl TreeCursor {
 }
 
 /// Appends the events that a row represents.
-pub(crate) fn push_marks(leaf: &Leaf, i: usize, marks: &mut FactHistory) {
-    let mark = |t: u64, added: bool| FactEvent { t, added, unkept: false };
-    marks.push(mark(leaf.t(i).0, true));
-    marks.extend(leaf.ended(i).map(|t| mark(t.0, false)));
+pub(crate) fn push_marks(leaf: &Leaf, i: usize, window: &Window, marks: &mut FactHistory) {
+    let mark =
+        |t: T, added: bool| (t.0 <= window.stored).then_some(FactEvent { t: t.0, added, unkept: false });
+    marks.extend(mark(leaf.t(i), true));
+    marks.extend(leaf.ended(i).and_then(|t| mark(t, false)));
 }
 
 /// Emits those of `rows` that are visible without regard to other rows of their facts.

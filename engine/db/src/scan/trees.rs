@@ -77,7 +77,7 @@ impl Sources {
                 let leaf = tree.leaf(at)?;
                 for i in leaf.rows(range) {
                     marks.clear();
-                    push_marks(&leaf, i, &mut marks);
+                    push_marks(&leaf, i, window, &mut marks);
                     visit(TreeRow::Leaf(&leaf, i), &marks);
                 }
             }

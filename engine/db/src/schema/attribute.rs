@@ -56,7 +56,7 @@ pub struct Attribute {
     pub component: bool,
     /// history is not kept
     pub no_history: bool,
-    /// `:db/fulltext`, stored only
+    /// `:db/fulltext`
     pub fulltext: bool,
     /// the slot definition of a tuple
     pub tuple: Option<TupleKind>,
@@ -95,6 +95,11 @@ impl Attribute {
     #[must_use]
     pub fn kept_in_avet(&self) -> bool {
         self.in_avet() || self.is_ref()
+    }
+
+    /// True if searches use an index of its words.
+    pub(crate) fn has_word_index(&self) -> bool {
+        self.fulltext && self.value_type == Some(ValueType::String)
     }
 
     /// Its values are references to entities.

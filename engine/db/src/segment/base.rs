@@ -10,6 +10,7 @@ use super::port::SegmentPort;
 use super::root::{LevelRef, Root};
 use super::stats::Stats;
 use super::tree::Tree;
+use super::word_tree::WordTree;
 use super::{Hash, Segment, symbols};
 use crate::Result;
 use crate::datoms::codec::damaged;
@@ -45,6 +46,7 @@ pub struct Base {
     /// t -> transaction
     pub log: LogTree,
     ids: Tree,
+    words: Option<WordTree>,
     port: Arc<dyn SegmentPort>,
 }
 
@@ -86,7 +88,7 @@ impl Base {
         let [schema, stats] = [one(&*port, &root.schema)?, one(&*port, &root.stats)?];
         let Segment::Schema(schema) = &*schema else { return Err(wrong(&root.schema)) };
         let Segment::Stats(stats) = &*stats else { return Err(wrong(&root.stats)) };
-        let levels = root.levels.iter().map(|level| Level::open(level, &port));
+        let levels = root.datom_levels().iter().map(|level| Level::open(level, &port));
         let mut levels = levels.collect::<Result<Vec<Level>>>()?;
         if !root.symbols_as_keywords {
             let holders = symbols::holders(&schema.schema, stats);
@@ -105,6 +107,10 @@ impl Base {
             levels: levels.into(),
             log: LogTree::open(root.log.as_ref(), &port)?,
             ids: Tree::open(Index::Avet, root.ids.as_ref(), &port)?,
+            words: root
+                .words()
+                .map(|top| Tree::open(Index::Avet, Some(top), &port).map(WordTree))
+                .transpose()?,
             port,
         })
     }
@@ -130,6 +136,17 @@ impl Base {
     /// The tree of client ids.
     pub(crate) fn ids(&self) -> &Tree {
         &self.ids
+    }
+
+    /// The word indexes.
+    pub(crate) fn words(&self) -> Option<&WordTree> {
+        self.words.as_ref()
+    }
+
+    /// The stored size of the word indexes, in bytes.
+    #[must_use]
+    pub fn word_index_bytes(&self) -> u64 {
+        self.words().map_or(0, |words| words.0.stored_bytes())
     }
 
     /// The source of its segments.

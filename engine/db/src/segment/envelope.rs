@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  0  4  magic "ANSG"
-//!  4  1  format version: 1; 2 in a root whose symbols are sorted like keywords
+//!  4  1  format version: 1; 2 in a root whose symbols are sorted like keywords; 3 in one with word indexes
 //!  5  1  kind: 1 leaf, 2 inner, 3 log leaf, 4 schema, 5 statistics, 6 root
 //!  6  1  codec of the payload at rest: 0 none, 1 lz4 block
 //!  7  1  zero
@@ -29,6 +29,8 @@ pub const FORMAT_VERSION: u8 = 1;
 /// are sorted by code point.
 pub const SYMBOLS_VERSION: u8 = 2;
 
+/// The format version of a root that has word indexes. Its symbols are sorted like keywords.
+pub(crate) const WORDS_VERSION: u8 = 3;
 /// The maximum decoded size of a payload, in bytes. It bounds the memory that malicious input can make a reader
 /// allocate.
 pub const MAX_PAYLOAD_BYTES: usize = 64 << 20;
@@ -143,7 +145,8 @@ pub(crate) fn open_unchecked(stored: &[u8]) -> Result<Opened<'_>> {
         return Err(damaged("invalid magic number"));
     }
     let (version, tag) = (reader.u8()?, reader.u8()?);
-    if version != FORMAT_VERSION && (version, tag) != (SYMBOLS_VERSION, Kind::Root as u8) {
+    let newest = if tag == Kind::Root as u8 { WORDS_VERSION } else { FORMAT_VERSION };
+    if !(FORMAT_VERSION..=newest).contains(&version) {
         let message =
             format!("segment format {version} is not supported; this version reads format {FORMAT_VERSION}");
         return Err(Error::new(Code::FormatUnsupported, message));

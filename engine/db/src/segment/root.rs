@@ -6,18 +6,18 @@
 //! 16 lineage
 //!    varint next entity counter, zigzag last instant, varint exact_from
 //! 1  options: 1 schema on write, 2 keep history
-//! 1  parts: 1 previous root, 2 log, 4 ids
+//! 1  parts: 1 previous root, 2 log, 4 ids, 8 word indexes
 //! 32 hash of the previous root (part 1)
 //! 32 hash of the schema segment
 //! 32 hash of the statistics segment
-//!    tree of the log (part 2), tree of client ids (part 4)
+//!    tree of the log (part 2), tree of client ids (part 4), tree of word indexes (part 8)
 //!    varint levels, the youngest first; for each: for EAVT, AEVT, AVET: 1 parts (1 current, 2 history), their trees
 //!    tree: 32 hash, 1 height, varint rows, bounds of t, varint stored bytes of the topmost node
 //! ```
 //!
 //! With one level it is about 400 bytes. It never exceeds 16 KiB, which allows about 30 levels.
 
-use super::envelope::{self, Build, FORMAT_VERSION, Kind, SYMBOLS_VERSION};
+use super::envelope::{self, Build, FORMAT_VERSION, Kind, SYMBOLS_VERSION, WORDS_VERSION};
 use super::hash::Hash;
 use super::tree::TreeRef;
 use crate::Result;
@@ -56,7 +56,8 @@ pub struct Root {
     pub log: Option<TreeRef>,
     /// client id -> t
     pub ids: Option<TreeRef>,
-    /// the levels, the youngest first; the last is the base
+    /// the levels, the youngest first, down to the base; then the tree of word indexes, if there is one, as an entry that
+    /// has only a current AVET tree
     pub levels: Vec<LevelRef>,
 }
 
@@ -69,10 +70,34 @@ pub struct LevelRef {
     pub history: [Option<TreeRef>; 3],
 }
 
+impl LevelRef {
+    /// The entry of [`Root::levels`] for a tree of word indexes. [`Root`] cannot have a field for it, because programs
+    /// construct one; and whatever copies or traverses the levels thus includes it.
+    pub(crate) fn of_words(tree: TreeRef) -> LevelRef {
+        LevelRef { current: [None, None, Some(tree)], ..LevelRef::default() }
+    }
+}
+
 impl Root {
+    /// The tree of word indexes.
+    #[must_use]
+    pub fn words(&self) -> Option<&TreeRef> {
+        let [_, .., last] = &self.levels[..] else { return None };
+        last.current[Index::Avet as usize].as_ref().filter(|tree| *last == LevelRef::of_words(**tree))
+    }
+
+    /// The levels of datoms.
+    pub(crate) fn datom_levels(&self) -> &[LevelRef] {
+        &self.levels[..self.levels.len() - usize::from(self.words().is_some())]
+    }
+
     /// Seals the root, with the format version that its trees require.
     pub(crate) fn seal(&self, build: Build) -> (Hash, Vec<u8>) {
-        let version = if self.symbols_as_keywords { SYMBOLS_VERSION } else { FORMAT_VERSION };
+        let version = match (self.words(), self.symbols_as_keywords) {
+            (Some(_), _) => WORDS_VERSION,
+            (None, true) => SYMBOLS_VERSION,
+            (None, false) => FORMAT_VERSION,
+        };
         envelope::seal_as(version, Kind::Root, build, &self.encode(), envelope::Compression::Size)
     }
 
@@ -92,16 +117,16 @@ impl Root {
         put_zigzag(&mut out, self.last_instant);
         put_varint(&mut out, self.exact_from.0);
         out.push(u8::from(self.options.schema_on_write) | u8::from(self.options.keep_history) << 1);
-        let parts = [self.previous.is_some(), self.log.is_some(), self.ids.is_some()];
+        let parts = [self.previous.is_some(), self.log.is_some(), self.ids.is_some(), self.words().is_some()];
         out.push(parts.iter().enumerate().map(|(bit, &part)| u8::from(part) << bit).sum());
         if let Some(previous) = &self.previous {
             out.extend_from_slice(&previous.0);
         }
         out.extend_from_slice(&self.schema.0);
         out.extend_from_slice(&self.stats.0);
-        self.log.iter().chain(&self.ids).for_each(|tree| tree.put(&mut out));
-        put_varint(&mut out, self.levels.len() as u64);
-        for level in &self.levels {
+        self.log.iter().chain(&self.ids).chain(self.words()).for_each(|tree| tree.put(&mut out));
+        put_varint(&mut out, self.datom_levels().len() as u64);
+        for level in self.datom_levels() {
             for (current, history) in level.current.iter().zip(&level.history) {
                 out.push(u8::from(current.is_some()) | u8::from(history.is_some()) << 1);
                 current.iter().chain(history).for_each(|tree| tree.put(&mut out));
@@ -122,15 +147,17 @@ impl Root {
         let exact_from = T(reader.varint()?);
         let options = flags(reader, 3)?;
         let options = Options { schema_on_write: options & 1 != 0, keep_history: options & 2 != 0 };
-        let parts = flags(reader, 7)?;
+        let parts = flags(reader, 15)?;
         let previous = (parts & 1 != 0).then(|| reader.array().map(Hash)).transpose()?;
         let (schema, stats) = (Hash(reader.array()?), Hash(reader.array()?));
         let log = tree(reader, parts & 2 != 0)?;
         let ids = tree(reader, parts & 4 != 0)?;
-        let levels = (0..reader.count(3)?).map(|_| level(reader)).collect::<Result<Vec<_>>>()?;
+        let words = tree(reader, parts & 8 != 0)?;
+        let mut levels = (0..reader.count(3)?).map(|_| level(reader)).collect::<Result<Vec<_>>>()?;
         if levels.is_empty() || reader.left() > 0 {
             return Err(damaged("invalid root length"));
         }
+        levels.extend(words.map(LevelRef::of_words));
         Ok(Root {
             t,
             lineage,

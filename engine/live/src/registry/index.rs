@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use std::ops::RangeInclusive;
 
-use annals_db::reads::{ReadSet, Region, value_hash};
+use annals_db::reads::{ReadSet, Region, each_word_key, is_stem_key, value_hash};
 use annals_db::{AttrId, CompactSort, DatomRef, Value, ValueRef};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
@@ -36,6 +36,10 @@ enum Axis {
     EntitiesOfValue,
     Values,
     ValuesOfEntity,
+    /// the keys of words, or of stems
+    Words {
+        is_stemmed: bool,
+    },
 }
 
 /// The grids and the blocks of one read set, each sorted and distinct.
@@ -76,15 +80,24 @@ impl Index {
     pub(super) fn each_candidate(&self, datom: &DatomRef<'_>, mut visit: impl FnMut(usize)) {
         let grids = [None, Some(datom.a)].into_iter().filter_map(|attribute| self.grids.get(&attribute));
         for (grid, _) in grids.flatten() {
-            let (owner, point) = match grid.axis {
-                Axis::Entities => (0, datom.e.0),
-                Axis::EntitiesOfValue => (value_hash(&datom.v), datom.e.0),
-                Axis::Values => (0, ordinal(&datom.v)),
-                Axis::ValuesOfEntity => (datom.e.0, ordinal(&datom.v)),
+            let mut at = |owner: u64, point: u64| {
+                let first = u64::from(grid.block(owner, point)) << 32;
+                let entries = self.entries.range(first..).take_while(|entry| *entry >> 32 == first >> 32);
+                entries.for_each(|entry| visit(*entry as u32 as usize));
             };
-            let first = u64::from(grid.block(owner, point)) << 32;
-            let entries = self.entries.range(first..).take_while(|entry| *entry >> 32 == first >> 32);
-            entries.for_each(|entry| visit(*entry as u32 as usize));
+            match grid.axis {
+                Axis::Entities => at(0, datom.e.0),
+                Axis::EntitiesOfValue => at(value_hash(&datom.v), datom.e.0),
+                Axis::Values => at(0, ordinal(&datom.v)),
+                Axis::ValuesOfEntity => at(datom.e.0, ordinal(&datom.v)),
+                Axis::Words { is_stemmed } => {
+                    let mut keys = Vec::new();
+                    each_word_key(&datom.v, is_stemmed, &mut |key| keys.push(key));
+                    keys.sort_unstable();
+                    keys.dedup();
+                    keys.into_iter().for_each(|key| at(0, key));
+                }
+            }
         }
     }
 
@@ -128,6 +141,9 @@ impl Footprint {
         }
         for (a, value) in reads.values() {
             footprint.add(Some(*a), Axis::EntitiesOfValue, *value, &(0..=u64::MAX));
+        }
+        for (a, key) in reads.words() {
+            footprint.add(Some(*a), Axis::Words { is_stemmed: is_stem_key(*key) }, 0, &(*key..=*key));
         }
         reads.regions().iter().for_each(|region| footprint.add_region(region));
         footprint.grids.compact().sort_unstable();

@@ -265,3 +265,19 @@ watches:
         "{:rows 5 :reads 1002 :evaluates :result :reason :limit}",
     );
 }
+
+#[test]
+fn a_write_without_its_words_does_not_evaluate_a_search() {
+    let mut timeline = lists(1, 10);
+    let mut session = Session::new(&timeline.db, Limits::default());
+    let query = "[:find ?t ?score :in $ ?search :where [(fulltext $ :todo/title ?search) [[_ ?t _ ?score]]]]";
+    for search in [r#""fox -dog""#, r#"{:search "run" :language :english}"#] {
+        session.subscribe(Spec::new(Kind::Query, query, search));
+    }
+    session.follow(&timeline.db);
+    for (title, evaluations) in [("a dog", 0), ("FOX!", 1), ("running", 2), ("foxes", 1), ("runner", 0)] {
+        timeline.commit(&format!("[{{:todo/id 1 :todo/title {title:?}}}]"));
+        assert_eq!(session.follow(&timeline.db), evaluations, "{title}");
+        session.assert_fresh();
+    }
+}

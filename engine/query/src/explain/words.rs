@@ -9,7 +9,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::plan::logical::TableDelta;
 use crate::plan::logical::computed::{Computed, Side};
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Fixed, LogicalPlan};
-use crate::plan::steps::{LookupBy, ScanPattern, ScanStep, Step, StepKind};
+use crate::plan::steps::{BindStep, LookupBy, ScanPattern, ScanStep, Step, StepKind};
 use crate::syntax::ast::Query;
 use crate::syntax::clause_text::{constant, joined};
 use crate::values::variable::{VarId, VarSet};
@@ -109,6 +109,15 @@ impl<'a> VariableNames<'a> {
         self.fixed.contains_key(&var)
     }
 
+    fn bind(&self, bind: &BindStep) -> String {
+        let verb = match (bind.call.search(), bind.by_entity) {
+            (Some(_), true) => "search by entity",
+            (Some(_), false) => "search",
+            (None, _) => "bind",
+        };
+        format!("{verb} {} from {}", self.list(&Vec::from_iter(bind.binding.vars())), self.call(&bind.call))
+    }
+
     /// Describes `step`.
     pub(crate) fn step(&self, step: &Step) -> String {
         match &step.kind {
@@ -136,10 +145,7 @@ impl<'a> VariableNames<'a> {
             },
             StepKind::Same(x, y) => format!("same {} {}", self.of(*x), self.of(*y)),
             StepKind::Filter(call) => format!("filter {}", self.call(call)),
-            StepKind::Bind(bind) => {
-                let vars: Vec<VarId> = bind.binding.vars().collect();
-                format!("bind {} from {}", self.list(&vars), self.call(&bind.call))
-            }
+            StepKind::Bind(bind) => self.bind(bind),
             StepKind::Distinct(vars) => format!("distinct {}", self.list(vars)),
             StepKind::Sort(key) => format!("sort by {}", self.of(*key)),
             StepKind::Order(page) => {
@@ -332,6 +338,7 @@ pub(crate) fn kind(kind: &StepKind) -> &'static str {
         StepKind::Hash(_) => "hash-join",
         StepKind::Same(..) => "same",
         StepKind::Filter(_) => "filter",
+        StepKind::Bind(bind) if bind.call.search().is_some() => "search",
         StepKind::Bind(..) => "function",
         StepKind::Distinct(_) => "distinct",
         StepKind::Sort(_) => "sort-by-entity",

@@ -8,7 +8,8 @@ use rustc_hash::FxHashMap;
 
 use super::batch::refresh;
 use super::refusal::wrong;
-use super::{Evaluated, Function, Nested, Operand, stops};
+use super::size::AnswerMemory;
+use super::{Evaluated, Function, Nested, Operand, search, stops};
 use crate::batches::frame::{FrameColumn, append_col};
 use crate::batches::identity::packed;
 use crate::batches::radix_sort;
@@ -41,7 +42,7 @@ pub(super) fn eval(function: Function, args: &[Operand<'_>], rows: usize, nested
     let mut scratch: Vec<Datum> = args.iter().map(constant).collect();
     let mut answers = RememberedAnswers { known: FxHashMap::default(), data: Vec::with_capacity(rows) };
     let mut errors: Vec<(u32, Error)> = Vec::new();
-    let mut stopped: Option<Error> = None;
+    let (mut stopped, mut memory): (Option<Error>, _) = (None, AnswerMemory::new(nested));
     for row in 0..rows {
         if row > 0 && !varies {
             answers.repeat(0);
@@ -52,20 +53,27 @@ pub(super) fn eval(function: Function, args: &[Operand<'_>], rows: usize, nested
         }
         refresh(&mut scratch, args, row);
         // The first argument is the query itself, where that is a value.
-        let remembered = function == Function::Query && scratch.iter().skip(1).all(prints_alone);
+        let remembered = matches!(function, Function::Query | Function::Fulltext)
+            && scratch.iter().skip(1).all(prints_alone);
         if let Some(first) = answers.known.get(&scratch).filter(|_| remembered) {
             answers.repeat(*first);
             continue;
         }
         let answer = match &stopped {
             Some(error) => Err(error.clone()),
+            None if function == Function::Fulltext => {
+                one(function, args, &scratch, row, nested).and_then(|it| memory.add(it))
+            }
             None => one(function, args, &scratch, row, nested),
         };
         match answer {
             Ok(answer) if remembered => answers.remember(&scratch, answer),
             Ok(answer) => answers.data.push(answer),
             Err(error) => {
-                if stopped.is_none() && stops(&error) {
+                let is_over_budget =
+                    matches!(error.code(), Code::MemoryBudgetExceeded | Code::RowsBudgetExceeded);
+                if stopped.is_none() && (stops(&error) || (function == Function::Fulltext && is_over_budget))
+                {
                     stopped = Some(error.clone());
                 }
                 errors.push((row as u32, error));
@@ -126,6 +134,7 @@ fn one(
         Function::GetElse => get_else(database(function, operands)?, &args[1], &args[2], &args[3]),
         Function::GetSome => get_some(database(function, operands)?, &args[1], &args[2..]),
         Function::Missing => missing(database(function, operands)?, &args[1], &args[2]),
+        Function::Fulltext => search::fulltext(database(function, operands)?, &args[1], &args[2], nested),
         Function::TxIds => tx_ids(database(function, operands)?, &args[1], &args[2]),
         Function::TxData => tx_data(database(function, operands)?, &args[1]),
         Function::Query => query(operands, row, args, nested),

@@ -10,6 +10,7 @@ use annals_db::{Column, CompactSort, Decimal, PackedColumn, Value, ValueRef};
 use annals_edn::instant::civil_from_days;
 
 use super::methods::DAY_MS;
+use super::vectors::Measure;
 use super::{Function, Operand};
 use crate::batches::frame::FrameColumn;
 use crate::batches::text_places::test_by_place;
@@ -81,6 +82,9 @@ impl Function {
                 if self.name() == "contains?" =>
             {
                 Column::Boolean(members(items, column)?)
+            }
+            (Function::Scalar(_), [_, _]) if let Some(measure) = Measure::named(self.name()) => {
+                measure.of_column(args)?
             }
             (Function::Scalar(_), [Stored(Column::Instant(instants))]) => of_instants(self.name(), instants)?,
             (Function::Scalar(_), [Stored(Column::String(all)), more @ ..]) => {

@@ -12,7 +12,7 @@ pub(super) type Arity = (usize, usize);
 const ANY: usize = usize::MAX;
 
 /// The functions that are not in the table of scalar functions.
-pub(super) const SPECIAL: [(&str, Function, Arity); 27] = [
+pub(super) const SPECIAL: [(&str, Function, Arity); 28] = [
     ("<", Function::Compare(Comparison::Less), (2, 2)),
     ("<=", Function::Compare(Comparison::LessOrEqual), (2, 2)),
     (">", Function::Compare(Comparison::Greater), (2, 2)),
@@ -32,6 +32,7 @@ pub(super) const SPECIAL: [(&str, Function, Arity); 27] = [
     ("tuple", Function::Tuple, (1, ANY)),
     ("untuple", Function::Untuple, (1, 1)),
     ("q", Function::Query, (1, ANY)),
+    ("fulltext", Function::Fulltext, (3, 3)),
     ("tx-ids", Function::TxIds, (3, 3)),
     ("tx-data", Function::TxData, (2, 2)),
     ("ident", Function::Ident, (2, 2)),
@@ -73,7 +74,7 @@ impl Function {
     /// Resolves a function by name and number of arguments.
     ///
     /// # Errors
-    /// `UNKNOWN_FUNCTION` with the most similar name, `ARGS_MISMATCH`, or `UNSUPPORTED` for `fulltext`.
+    /// `UNKNOWN_FUNCTION` with the most similar name, or `ARGS_MISMATCH`.
     pub fn resolve(name: &Symbol, args: usize) -> Result<Function, Error> {
         // Without an argument this constructor reads the clock.
         if args == 0 && name.as_str() == "java.util.Date." {
@@ -87,10 +88,6 @@ impl Function {
     /// The function of that name, and how many arguments it takes.
     pub(super) fn named(name: &Symbol) -> Result<(Function, Arity), Error> {
         let plain = plain(name.as_str());
-        if plain == "fulltext" {
-            return Err(Error::new(Code::Unsupported, "fulltext search is not supported")
-                .hint("use re-find or clojure.string/includes? on the attribute"));
-        }
         special(plain)
             .or_else(|| special(name.as_str()))
             .or_else(|| scalar::find(plain).map(|at| (Function::Scalar(at), at.entry().arity)))
@@ -115,6 +112,7 @@ impl Function {
             Function::GetElse | Function::Missing => position == 2,
             Function::GetSome => position >= 2,
             Function::Query => position == 0,
+            Function::Fulltext => position == 1,
             _ => false,
         }
     }
@@ -146,7 +144,6 @@ impl Function {
     pub fn name(self) -> &'static str {
         match self {
             Function::Scalar(scalar) => scalar.entry().name,
-            Function::Fulltext => "fulltext",
             Function::Identify(_) => "identify",
             _ => SPECIAL.iter().find(|(_, function, _)| *function == self).map_or("?", |(name, _, _)| name),
         }

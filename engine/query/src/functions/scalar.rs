@@ -5,9 +5,10 @@ use std::cmp::Ordering;
 use annals_edn::Error;
 
 use super::higher_order::{self as higher, FunctionArguments};
+use super::vectors::Measure;
 use super::{
     Nested, Scalar, bits, callee, collections as coll, conditionals, decimals, format, maps, math, methods,
-    policies, reading, regexes, registered, sequences as seqs, text,
+    policies, reading, regexes, registered, search, sequences as seqs, text,
 };
 use crate::values::datum::Datum;
 use crate::values::number::{Arithmetic, IntegerDivision};
@@ -421,4 +422,8 @@ pub(super) static TABLE: &[Entry] = &[
     takes("comp", (1, ANY), FunctionArguments::All, |args, _| callee::make("comp", args)),
     takes("juxt", (1, ANY), FunctionArguments::All, |args, _| callee::make("juxt", args)),
     takes("complement", (1, 1), FunctionArguments::All, |args, _| callee::make("complement", args)),
+    entry("fulltext-positions", 2, 2, search::positions),
+    entry("cosine", 2, 2, |args| Measure::Cosine.call(args)),
+    entry("dot", 2, 2, |args| Measure::Dot.call(args)),
+    entry("l2", 2, 2, |args| Measure::Distance.call(args)),
 ];

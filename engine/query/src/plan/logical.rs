@@ -381,6 +381,16 @@ impl Call {
         }
     }
 
+    /// The database, the attribute and the search, if this is a call of `fulltext`.
+    pub(crate) fn search(&self) -> Option<(SourceId, VarId, VarId)> {
+        match (self.function, self.args.as_slice()) {
+            (Function::Fulltext, [CallArg::Source(db), CallArg::Var(a), CallArg::Var(text)]) => {
+                Some((*db, *a, *text))
+            }
+            _ => None,
+        }
+    }
+
     /// Its variables.
     pub(crate) fn vars(&self) -> impl Iterator<Item = VarId> + '_ {
         self.args.iter().filter_map(|arg| match arg {

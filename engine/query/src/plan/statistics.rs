@@ -25,6 +25,7 @@ use super::statistics::tenant_sample::TenantSample;
 use super::statistics::value_sample::ValueSample;
 use crate::batches::frame::DataFrame;
 use crate::batches::pace::Check;
+use crate::functions::search;
 use crate::sources::QuerySources;
 use crate::sources::database::keys::value_of;
 use crate::syntax::ast::SourceId;
@@ -49,12 +50,38 @@ pub(crate) struct CountKey {
     e: Option<VarId>,
     v: Option<VarId>,
     bounds: (Bound<VarId>, Bound<VarId>),
+    /// instead of a range: the attribute and the text of a search, and what is counted
+    search: Option<(VarId, VarId, SearchCount)>,
 }
 
+/// A number that describes a full-text search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum SearchCount {
+    /// the estimated matches, regardless of the limit
+    Matches,
+    /// the limit, or [`NO_LIMIT`]
+    Limit,
+}
+
+/// The limit of a search that has none.
+pub(crate) const NO_LIMIT: f64 = 1e15;
+
 impl CountKey {
+    /// All datoms of `source`.
+    fn all(source: SourceId) -> CountKey {
+        CountKey {
+            source,
+            attribute: None,
+            e: None,
+            v: None,
+            bounds: (Bound::Unbounded, Bound::Unbounded),
+            search: None,
+        }
+    }
+
     /// True if the count depends on an argument or a constant.
     pub(crate) fn has_parameter(&self) -> bool {
-        self.e.is_some() || self.by_value()
+        self.e.is_some() || self.by_value() || self.search.is_some()
     }
 
     /// The variables whose values determine the range.
@@ -63,7 +90,8 @@ impl CountKey {
             Bound::Included(var) | Bound::Excluded(var) => Some(var),
             Bound::Unbounded => None,
         };
-        [self.e, self.v, of(self.bounds.0), of(self.bounds.1)].into_iter().flatten()
+        let (a, text) = self.search.map(|(a, text, _)| (a, text)).unzip();
+        [self.e, self.v, of(self.bounds.0), of(self.bounds.1), a, text].into_iter().flatten()
     }
 
     /// True if the range is restricted by a value or bounds, and not by an entity.
@@ -334,13 +362,16 @@ impl<'a> Statistics<'a> {
 
     /// Datoms of an attribute.
     pub(crate) fn attribute(&mut self, source: SourceId, attribute: &Attribute) -> Result<f64, Error> {
-        self.count(CountKey {
-            source,
-            attribute: Some(attribute.id.0),
-            e: None,
-            v: None,
-            bounds: (Bound::Unbounded, Bound::Unbounded),
-        })
+        self.count(CountKey { attribute: Some(attribute.id.0), ..CountKey::all(source) })
+    }
+
+    /// A count for the search with these fixed arguments.
+    pub(crate) fn search(
+        &mut self,
+        (source, a, text): (SourceId, VarId, VarId),
+        count: SearchCount,
+    ) -> Result<f64, Error> {
+        self.count(CountKey { search: Some((a, text, count)), ..CountKey::all(source) })
     }
 
     /// Datoms with a fixed entity, value, or bounds of the value.
@@ -356,7 +387,7 @@ impl<'a> Statistics<'a> {
             AttributeTerm::Known(attribute) => Some(attribute),
             _ => None,
         };
-        let key = CountKey { source, attribute: attribute.map(|a| a.id.0), e, v, bounds };
+        let key = CountKey { source, attribute: attribute.map(|a| a.id.0), e, v, bounds, search: None };
         if let Some(attribute) = attribute.filter(|a| key.by_value() && !self.finds_values(source, a))
             && self.rounding.is_none()
         {
@@ -397,6 +428,18 @@ impl<'a> Statistics<'a> {
     }
 
     fn measure(&self, db: &Db, key: &CountKey, value_samples: &ValueSamples) -> Result<f64, Error> {
+        if let Some((a, text, count)) = key.search {
+            // Invalid arguments are reported when the step runs.
+            let arguments =
+                self.fixed(a).zip(self.fixed(text)).and_then(|(a, text)| search::arguments(db, a, text).ok());
+            return Ok(match (count, arguments) {
+                (SearchCount::Matches, Some((a, search))) => db.estimate_matches(a, &search)? as f64,
+                (SearchCount::Matches, None) => SOME_ROWS,
+                (SearchCount::Limit, it) => {
+                    it.and_then(|(_, search)| search.limit()).map_or(NO_LIMIT, |most| most as f64)
+                }
+            });
+        }
         if let Some(count) = self.of_value(db, key) {
             return Ok(count as f64);
         }

@@ -249,6 +249,8 @@ pub(crate) struct BindStep {
     pub call: Call,
     /// how its result is bound
     pub binding: Binding,
+    /// a search tests the texts of the bound entities
+    pub by_entity: bool,
 }
 
 /// A hash join. The build side runs once, seeded with the constants only.

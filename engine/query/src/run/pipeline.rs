@@ -402,7 +402,7 @@ fn operator(step: &Step) -> Box<dyn BatchOperator> {
         StepKind::Table(read) => Box::new(TableJoin::new(read.clone())),
         StepKind::Same(x, y) => Box::new(UnifyVariables::new(*x, *y)),
         StepKind::Filter(call) => Box::new(FilterRows::new(call.clone())),
-        StepKind::Bind(bind) => Box::new(BindResults::new(bind.clone())),
+        StepKind::Bind(bind) => Box::new(BindResults::new(step.id, bind.clone())),
         StepKind::Distinct(vars) => Box::new(DistinctRows::new(vars.clone())),
         StepKind::Sort(key) => Box::new(SortByEntity::new(*key)),
         StepKind::Order(page) => Box::new(FirstRows::new(*page)),

@@ -1,5 +1,6 @@
 //! Steps that use only the values already in a row: equalities, predicates, functions and deduplication.
 
+mod search;
 mod subquery;
 
 use std::sync::Arc;
@@ -140,7 +141,7 @@ impl BatchOperator for FilterRows {
 /// Records that `call` failed on `row`.
 ///
 /// # Errors
-/// `error`, if a nested query exceeded a limit. One failed row would stand for an unknown number of rows, and an offset
+/// `error`, if a nested query or a search exceeded a limit. One failed row would stand for an unknown number of rows, and an offset
 /// could skip it.
 fn fail(
     run: Execution<'_, '_>,
@@ -150,7 +151,7 @@ fn fail(
     error: Error,
 ) -> Result<(), Error> {
     let error = error.at(call.at);
-    if call.function == Function::Query
+    if matches!(call.function, Function::Query | Function::Fulltext)
         && matches!(error.code(), Code::MemoryBudgetExceeded | Code::RowsBudgetExceeded)
     {
         return Err(error);
@@ -236,14 +237,16 @@ fn narrow(frame: &DataFrame, arg: &CallArg, good: Option<&[u32]>) -> Option<Datu
 
 /// Evaluates a function and binds its result.
 pub(crate) struct BindResults {
+    /// the number of the step
+    id: usize,
     step: Arc<BindStep>,
     subquery: SubqueryJoin,
 }
 
 impl BindResults {
     /// Creates the operator for a bind step.
-    pub(crate) fn new(step: Arc<BindStep>) -> BindResults {
-        BindResults { step, subquery: SubqueryJoin::default() }
+    pub(crate) fn new(id: usize, step: Arc<BindStep>) -> BindResults {
+        BindResults { id, step, subquery: SubqueryJoin::default() }
     }
 }
 
@@ -264,9 +267,27 @@ impl BatchOperator for BindResults {
             run.budget.check_bytes(frame.bytes())?;
             return Ok(frame);
         }
+        if call.function == Function::Fulltext {
+            return search::apply(run, (self.id, &self.step), frame, keep, &|frame| {
+                self.call_each(run, frame, keep)
+            });
+        }
         if let Some(joined) = self.subquery.apply(run, &self.step, &mut frame, keep)? {
             return run.budget.check_bytes(joined.bytes()).map(|()| joined);
         }
+        self.call_each(run, frame, keep)
+    }
+}
+
+impl BindResults {
+    /// Calls the function for each row, and destructures its results.
+    fn call_each(
+        &self,
+        run: Execution<'_, '_>,
+        mut frame: DataFrame,
+        keep: &VarSet,
+    ) -> Result<DataFrame, Error> {
+        let call = &self.step.call;
         let calls = CallableRows::new(call, &frame);
         let Evaluated { column, errors } = calls.with(run.context, &frame, |operands, rows| {
             call.function.eval_batch(operands, rows, run.context.nested.as_ref())
@@ -281,20 +302,7 @@ impl BatchOperator for BindResults {
         run.budget.check_bytes(bound.bytes())?;
         Ok(bound)
     }
-}
 
-/// The results of `call`, if they can be computed for the whole batch and none is nil or a failure.
-fn vectorized(run: Execution<'_, '_>, call: &Call, frame: &DataFrame) -> Result<Option<FrameColumn>, Error> {
-    if call.function == Function::GetElse && frame.marks.is_empty() {
-        return CallableRows::new(call, frame)
-            .with(run.context, frame, |operands, _| get_else_column(operands));
-    }
-    Ok(typed(call, frame)
-        .and_then(|args| call.function.eval_kernel(&args, frame.rows))
-        .map(FrameColumn::from))
-}
-
-impl BindResults {
     fn bind(
         &self,
         run: Execution<'_, '_>,
@@ -302,7 +310,7 @@ impl BindResults {
         results: DatumColumn,
         keep: &VarSet,
     ) -> Result<DataFrame, Error> {
-        let BindStep { call, binding } = &*self.step;
+        let BindStep { call, binding, .. } = &*self.step;
         let (rows, columns) = match binding {
             Binding::Blank => ((0..frame.rows as u32).collect(), Vec::new()),
             Binding::Scalar(var) => match &results {
@@ -331,6 +339,17 @@ impl BindResults {
         let columns = columns.into_iter().map(|(var, column)| (var, FrameColumn::Data(column))).collect();
         unify(run, frame, &rows, columns, keep)
     }
+}
+
+/// The results of `call`, if they can be computed for the whole batch and none is nil or a failure.
+fn vectorized(run: Execution<'_, '_>, call: &Call, frame: &DataFrame) -> Result<Option<FrameColumn>, Error> {
+    if call.function == Function::GetElse && frame.marks.is_empty() {
+        return CallableRows::new(call, frame)
+            .with(run.context, frame, |operands, _| get_else_column(operands));
+    }
+    Ok(typed(call, frame)
+        .and_then(|args| call.function.eval_kernel(&args, frame.rows))
+        .map(FrameColumn::from))
 }
 
 /// Adds `columns` to the `rows` of `frame`. If a variable is already bound, keeps only the rows with the same value.

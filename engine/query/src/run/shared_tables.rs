@@ -15,6 +15,8 @@ use crate::run::lookup::strategy::SharedLookup;
 pub(crate) struct SharedTables {
     /// the build sides of hash joins
     pub joins: BuiltOnce<JoinTable>,
+    /// the matches of full-text searches
+    pub searches: BuiltOnce<JoinTable>,
     /// the progress and the tables of large lookups
     pub lookups: BuiltOnce<SharedLookup>,
     /// reference attributes that are intersected, by attribute and direction

@@ -36,6 +36,7 @@ mod reports;
 mod rewrites;
 mod rules;
 mod samples;
+mod search;
 mod segments;
 mod shapes;
 mod spread;

@@ -13,6 +13,10 @@ impl SegmentSink for Sink<'_> {
         self.0.put(hash, stored);
         Ok(())
     }
+
+    fn accepts_word_indexes(&self) -> bool {
+        true
+    }
 }
 
 /// Writes the index of `db` to `port`, and opens it.

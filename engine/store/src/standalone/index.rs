@@ -222,6 +222,10 @@ impl SegmentSink for RecordingSink<'_> {
         self.into.is_local()
     }
 
+    fn accepts_word_indexes(&self) -> bool {
+        true
+    }
+
     fn flush(&mut self) -> Result<()> {
         self.into.flush()
     }

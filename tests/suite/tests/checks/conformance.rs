@@ -70,7 +70,7 @@ fn the_differences_are_few_known_and_explained() {
         assert!(note.contains(&format!("`{id}`")), "docs/design/writing.md does not explain {id}");
         assert!(difference.why.len() > 20, "{id} does not say why");
     }
-    assert!(differences.all().count() <= 5, "at most five cases may be answered otherwise");
+    assert!(differences.all().count() <= 6, "at most six cases may be answered otherwise");
 }
 
 #[test]

@@ -4,4 +4,5 @@ mod configuration;
 mod conformance;
 mod docs;
 mod fuzz;
+mod relevance;
 mod tidy;

@@ -45,6 +45,7 @@ mod replicas;
 mod round_trips;
 mod schemas;
 mod sealed_tokens;
+mod search;
 mod serializable;
 mod speculation;
 mod sql_imports;

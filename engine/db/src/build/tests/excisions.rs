@@ -9,7 +9,7 @@ fn excise(db: &Db, targets: &[String]) -> Db {
 }
 
 /// Segments below the root whose decoded bytes have `word` in them.
-fn with_word(base: &Base, port: &MemoryPort, word: &str) -> Vec<Kind> {
+pub(super) fn with_word(base: &Base, port: &MemoryPort, word: &str) -> Vec<Kind> {
     let reachable = base.reachable().unwrap();
     let all = port.all();
     let stored = all.iter().filter(|(hash, _)| reachable.contains(hash));

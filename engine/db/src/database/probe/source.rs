@@ -156,7 +156,7 @@ impl<'a> ProbeSource<'a> {
                 let mut marks = FactHistory::new();
                 for (leaf, i) in (0..rows).map(|i| tree.row(i)) {
                     marks.clear();
-                    push_marks(leaf, i, &mut marks);
+                    push_marks(leaf, i, &tree.window, &mut marks);
                     events.extend(marks.iter().map(|mark| (TreeRow::Leaf(leaf, i), *mark)));
                 }
             }

@@ -37,7 +37,7 @@ pub(super) struct TreeSource<'a> {
     pub(super) simple: bool,
     /// simple, because it has no visible rows and only retracts facts of older levels
     pub(super) closes: bool,
-    window: Window,
+    pub(super) window: Window,
 }
 
 /// The next few leaves that a lookup reads.

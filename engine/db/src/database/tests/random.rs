@@ -165,6 +165,22 @@ impl Walk {
         }
     }
 
+    /// Speculates on an earlier state of the newest value, which may precede its root.
+    pub(super) fn branch_from_the_past(&mut self) {
+        let (db, model) = self.held[self.held.len() - 1].clone();
+        let t = T(1 + self.random.below(db.basis().0));
+        let Ok(past) = db.at(t) else { return };
+        self.held.push((past.fork(), model.at(t)));
+        for _ in 0..3 {
+            let facts = self.facts(self.held.len() - 1);
+            self.apply(self.held.len() - 1, facts);
+            self.check(self.held.len() - 1, 2);
+        }
+        let (db, model) = self.held[self.held.len() - 1].clone();
+        self.held.push((db.flattened(), model));
+        self.check(self.held.len() - 1, 2);
+    }
+
     /// Moves a value to a root at a random t, and opens that root on its own, or brings its layers
     /// together; false when no root can carry it.
     fn index(&mut self, on: usize) -> bool {

@@ -84,10 +84,7 @@ fn fixed_change(body: &TxBody, before: &Attribute, after: &Attribute) -> Option<
     if lost(attr::CARDINALITY) {
         return Some("cardinality cannot be retracted");
     }
-    if before.tuple != after.tuple {
-        return Some("tuple definition cannot be changed");
-    }
-    (before.fulltext != after.fulltext).then_some(":db/fulltext setting cannot be changed")
+    (before.tuple != after.tuple).then_some("tuple definition cannot be changed")
 }
 
 /// The changes that `body` makes to the data of one attribute.

@@ -98,7 +98,6 @@ fn illegal_alterations_say_which_rule() {
     world.commit(r#"[{:db/id "a" :p/name "x" :p/age 1} {:db/id "b" :p/name "x"}]"#);
     for (text, rule) in [
         ("[{:db/id :p/age :db/valueType :db.type/string}]", "UNSUPPORTED_ALTER_SCHEMA"),
-        ("[{:db/id :p/age :db/fulltext true}]", "UNSUPPORTED_ALTER_SCHEMA"),
         ("[{:db/id :p/age :db/tupleType :db.type/long}]", "UNSUPPORTED_ALTER_SCHEMA"),
         ("[{:db/id :p/age :db/isComponent true}]", "UNSUPPORTED_ALTER_SCHEMA"),
         ("[[:db/retract :p/age :db/valueType :db.type/long]]", "UNSUPPORTED_ALTER_SCHEMA"),

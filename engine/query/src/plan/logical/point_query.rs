@@ -28,6 +28,7 @@ pub(crate) fn is_point(logic: &LogicalPlan) -> bool {
 fn is_reached(node: &Node, known: &VarSet) -> bool {
     match node {
         Node::Data(pattern) => has_entity(pattern, known),
+        Node::Bind(call, _) if call.search().is_some() => false,
         Node::Filter(_) | Node::Bind(..) => known.covers(&node.needs()),
         Node::Same(x, y) => known.has(*x) || known.has(*y),
         _ => false,

@@ -1,7 +1,8 @@
 //! Rewrites the logical form into an equivalent one that gives the planner more to work with.
 //!
 //! Every rewrite preserves results and errors. In order: [`constants`] moves clauses with one solution to bind time,
-//! [`lists`] counts literal lists, [`comparisons`] normalizes spellings, [`disjunctions`] factors patterns out of
+//! [`searches`] defers reading texts, [`lists`] counts literal lists,
+//! [`comparisons`] normalizes spellings, [`disjunctions`] factors patterns out of
 //! an `or`, [`equality_joins`] turns equalities into joins, [`extremum`] isolates tests for a greater value,
 //! [`composites`] finds the tuples that order a page, and [`implied_bounds`] adds the comparisons that other clauses
 //! imply. Recursive rules are not rewritten.
@@ -12,6 +13,7 @@ mod constants;
 mod disjunctions;
 mod implied_bounds;
 mod lists;
+mod searches;
 
 use annals_db::{Cardinality, Db, ValueType};
 use annals_edn::{Node as Form, Span};
@@ -36,6 +38,7 @@ pub(super) fn rewrite(logic: &mut LogicalPlan, query: &Query, databases: &[Optio
     let mut rewriter =
         Rewriter { logic, query, constrained, fixed, optimistic, in_composites: VarSet::default() };
     rewriter.fold_constants();
+    rewriter.separate_texts(databases);
     rewriter.analyze_lists();
     rewriter.each_conjunction(Rewriter::normalize_comparisons);
     rewriter.each_conjunction(Rewriter::factor_disjunctions);

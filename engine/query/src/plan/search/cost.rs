@@ -6,6 +6,7 @@
 
 mod access_path;
 mod branches;
+mod fulltext;
 mod lists;
 mod narrow_reads;
 mod range_bounds;
@@ -126,6 +127,9 @@ impl Pricing<'_, '_> {
             Node::Rows(rows) => vec![self.input(rows, bound)?.priced(most)],
             Node::Bind(call, binding) if let Some(rows) = self.list_rows(call, binding) => {
                 vec![self.list(rows, binding, bound)?.priced(most)]
+            }
+            Node::Bind(call, binding) if call.function == Function::Fulltext => {
+                self.fulltext(call, binding, bound)?
             }
             Node::Same(x, y) => match (bound.has(*x), bound.has(*y)) {
                 (true, true) => plain(0.1, 5.0),

@@ -215,7 +215,8 @@ impl Search<'_, '_> {
             Node::Same(x, y) => StepKind::Same(*x, *y),
             Node::Filter(call) => StepKind::Filter(Arc::new(call.clone())),
             Node::Bind(call, binding) => {
-                StepKind::Bind(Arc::new(BindStep { call: call.clone(), binding: binding.clone() }))
+                let by_entity = choice == AccessMethod::Lookup(LookupBy::Entity);
+                StepKind::Bind(Arc::new(BindStep { call: call.clone(), binding: binding.clone(), by_entity }))
             }
             Node::Not(not) => self.not(not, at)?,
             Node::Or(or) => self.or(or, at, needed)?,

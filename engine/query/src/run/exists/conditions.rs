@@ -167,7 +167,7 @@ impl Scope<'_> {
     }
 
     /// The variable that `bind` binds, and its values.
-    fn result(&self, BindStep { call, binding }: &BindStep) -> Option<(VarId, FrameColumn)> {
+    fn result(&self, BindStep { call, binding, .. }: &BindStep) -> Option<(VarId, FrameColumn)> {
         let Binding::Scalar(var) = binding else { return None };
         let col = match (call.function, self.operands(call)?.as_slice()) {
             (Function::Ground, [TypedOperand::Const(datum @ Datum::Value(_))]) => {

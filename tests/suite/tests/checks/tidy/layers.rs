@@ -10,8 +10,8 @@ use super::{is_test, root, sources};
 const LAYERS: &[(&str, &str)] = &[
     (
         "engine/db",
-        "thread_safe < datoms < reads < transaction < schema < excision < attribute_columns < novelty < segment < sources < \
-         scan < database < layout < identify < build < tx < components",
+        "thread_safe < datoms < text < reads < transaction < schema < excision < attribute_columns < novelty < segment < \
+         sources < scan < database < layout < identify < build < tx < components",
     ),
     (
         "engine/query",

@@ -10,7 +10,7 @@ use fastrand::Rng;
 
 use super::feed::{Consumer, Source};
 use super::model::{Datom, Datoms, Fact, Facts, Model, Reader, fold};
-use super::schema::{KEY, Schema, TENANT};
+use super::schema::{KEY, Kind, Schema, TENANT};
 use super::site::{TENANTS, Tenant, call, wait};
 use crate::load::rows;
 
@@ -21,8 +21,8 @@ pub const EVERYTHING: &str =
 const T_MASK: u64 = (1 << 42) - 1;
 
 /// The comparisons that take turns, because they are slow.
-const FURTHER_READS: [fn(&Observer, &Db, &Expected<'_>, &mut Rng); 3] =
-    [Observer::compare_names, Observer::compare_past, Observer::compare_replay];
+const FURTHER_READS: [fn(&Observer, &Db, &Expected<'_>, &mut Rng); 4] =
+    [Observer::compare_names, Observer::compare_past, Observer::compare_replay, Observer::compare_search];
 
 /// What the model says that one reader can read.
 struct Expected<'a> {
@@ -109,6 +109,47 @@ impl Observer {
         self.assert_same("the history", &self.datoms(&db.history(), &schema), &history);
         let then = fold(history.iter().filter(|datom| datom.t <= t));
         self.assert_same(&format!("as-of {t}"), &fold(&self.datoms(&db.as_of(t), &schema)), &then);
+    }
+
+    /// Searches an attribute for the words with an initial, in the present and in the history.
+    fn compare_search(
+        &self,
+        db: &Db,
+        Expected { model, readable, facts, .. }: &Expected<'_>,
+        random: &mut Rng,
+    ) {
+        let schema = model.schema();
+        let initials = |fact: &Fact| -> Vec<char> {
+            fact.v
+                .to_lowercase()
+                .split(|c: char| !c.is_alphanumeric())
+                .filter_map(|word| word.chars().next())
+                .collect()
+        };
+        let texts =
+            model.log.iter().filter(|datom| matches!(schema.kind(datom.fact.a), Kind::Text | Kind::Tags));
+        let Some(Datom { fact: chosen, .. }) = random.choice(Vec::from_iter(texts)) else { return };
+        let Some(initial) = random.choice(initials(chosen)) else { return };
+        let text = format!(
+            r#"[:find ?e ?v :where [(fulltext $ {} "{initial}*") [[?e ?v]]]]"#,
+            schema.name(chosen.a)
+        );
+        let found = |db: &Db| {
+            query(db, &text)
+                .iter()
+                .map(|row| Fact { e: id(&row[0]), a: chosen.a, v: row[1].to_string() })
+                .collect()
+        };
+        let matches = |fact: &Fact| fact.a == chosen.a && readable(fact) && initials(fact).contains(&initial);
+        self.assert_same(&text, &found(db), &facts.iter().cloned().filter(matches).collect::<Facts>());
+        if model.keeps_history {
+            let past = model.history().into_iter().map(|datom| datom.fact);
+            self.assert_same(
+                &format!("{text} in the history"),
+                &found(&db.history()),
+                &past.filter(matches).collect(),
+            );
+        }
     }
 
     /// A feed from t 0 has what the reader can read now, and nothing else.

@@ -142,7 +142,7 @@ impl Schema {
         let Attribute { name, kind, no_history, .. } = &self.attributes[a];
         let value_type = match kind {
             Kind::Key => "long :db/unique :db.unique/identity".to_owned(),
-            Kind::Text | Kind::Tags => "string".to_owned(),
+            Kind::Text | Kind::Tags => format!("string :db/fulltext {}", a != SECRET),
             Kind::Reference => "ref".to_owned(),
             Kind::Composite([x, y]) => {
                 format!(

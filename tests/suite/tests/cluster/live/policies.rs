@@ -18,7 +18,7 @@ const DOCS: &str = "docs";
 const SCHEMA: &str = r#"
  {:db/ident :doc/id :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
  {:db/ident :doc/tenant :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/index true}
- {:db/ident :doc/title :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/index true}
+ {:db/ident :doc/title :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/index true :db/fulltext true}
  {:db/ident :doc/note :db/valueType :db.type/string :db/cardinality :db.cardinality/one}
  {:db/ident :doc/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/index true}
  {:db/ident :doc/member :db/valueType :db.type/string :db/cardinality :db.cardinality/many}
@@ -54,6 +54,10 @@ fn subjects() -> Vec<Subject> {
         query("[:find ?e :where [?e :doc/id] (not [_ :doc/link ?e])]"),
         query("[:find ?e :where [?e :doc/n 0]]"),
         query("[:find ?x :where [?e :doc/n 1] [?e :doc/title ?title] [(inc ?title) ?x]]"),
+        query(
+            r#"[:find ?title ?score :where [(fulltext $ :doc/title {:search "mark 0*" :limit 3}) [[_ ?title _ ?score]]]]"#,
+        ),
+        query(r#"[:find ?e ?note :where [(fulltext $ :doc/note "mark") [[?e ?note]]]]"#),
         Subject::pull(
             "[* {:doc/link [*]} {:doc/_link [*]}]",
             &["[:doc/id 0]".to_owned(), "[:doc/id 1]".to_owned()],
@@ -350,4 +354,30 @@ async fn databases_that_differ_only_in_hidden_values_give_equal_changes() {
     }
     assert_eq!(first.len(), second.len());
     assert!(first.len() > subjects().len() + 10, "{} lines", first.len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watched_search_shows_a_new_document_of_its_tenant_at_once_and_the_past_does_not() {
+    const SEARCH: &str =
+        r#"[:find ?title ?score :where [(fulltext $ :doc/title "fox") [[_ ?title _ ?score]]]]"#;
+    let cluster = Cluster::start(1, &[]);
+    create_docs(&cluster.admin, DOCS).await;
+    let before = commit_at(&cluster.admin, DOCS, 1, r#"{:doc/tenant "a" :doc/title "old fox"}"#).await;
+    let client = user(&cluster, "ann", "a", POLICIES[0]).await.client;
+    let mut subscription = client.subscribe(DOCS, SEARCH, &[]);
+    let mut next = async || {
+        let snapshot = tokio::time::timeout(PATIENCE, subscription.next())
+            .await
+            .expect("an update")
+            .expect("it is open");
+        Vec::from_iter(snapshot.result.iter().map(|row| format!("{} {}", row[0], row[1])))
+    };
+    assert_eq!(next().await, [r#""old fox" 1.0"#]);
+
+    commit_at(&cluster.admin, DOCS, 2, r#"{:doc/tenant "b" :doc/title "fox fox"}"#).await;
+    commit_at(&cluster.admin, DOCS, 3, r#"{:doc/tenant "a" :doc/title "new fox"}"#).await;
+    assert_eq!(next().await, [r#""new fox" 1.0"#, r#""old fox" 1.0"#]);
+    let past = client.db(DOCS).await.expect("the database").as_of(before);
+    let rows = crate::load::rows(past.rows(SEARCH, &[]).await.expect("a query")).await;
+    assert_eq!(Vec::from_iter(rows.iter().map(|row| row[0].to_string())), [r#""old fox""#]);
 }

@@ -43,7 +43,7 @@ impl Pricing<'_, '_> {
     }
 
     /// A join with `rows` distinct rows. Each of their `columns` has its variable if that is already bound.
-    fn join_rows(
+    pub(super) fn join_rows(
         &mut self,
         rows: f64,
         columns: impl Iterator<Item = Option<VarId>>,

@@ -7,7 +7,7 @@ use annals_edn::{Edn, Node as Form};
 use rustc_hash::FxHashMap;
 use smallvec::{SmallVec, smallvec};
 
-use crate::functions::Function;
+use crate::functions::{Function, search};
 use crate::plan::logical::lower::Lowering;
 use crate::plan::logical::{
     AttributeTerm, Call, CallArg, Conjunction, DataPattern, Fixed, Node, RuleParam, ValueKinds,
@@ -220,6 +220,7 @@ fn results(call: &Call, binding: &Binding, bigints: bool) -> GivenByNode {
         Function::TxIds => INTEGERS,
         Function::Arithmetic(_) => INTEGERS | bigints,
         Function::TxData if slot != 2 => INTEGERS,
+        Function::Fulltext if slot != search::TEXT => INTEGERS,
         Function::GetSome if slot == 0 => INTEGERS,
         _ => INTEGERS | NAMES | bigints,
     };

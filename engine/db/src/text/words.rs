@@ -1,0 +1,160 @@
+//! Splits a text into normalized words. A word is a run of letters, digits and marks; in a script that is written without
+//! spaces, each character is a word. Case, compatibility forms and the accents of Latin and Greek letters are ignored.
+//!
+//! No table comes from the standard library, so the words do not depend on the toolchain.
+
+use std::borrow::Cow;
+use std::hash::BuildHasher;
+use std::ops::Range;
+
+use caseless::Caseless;
+use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::is_combining_mark;
+
+/// Identifies these rules and their Unicode tables. A stored index with another number is not used.
+pub(crate) const ANALYZER: u64 = u64::from_be_bytes([
+    0,
+    1,
+    unicode_ident::UNICODE_VERSION.0,
+    unicode_ident::UNICODE_VERSION.1,
+    unicode_normalization::UNICODE_VERSION.0,
+    unicode_normalization::UNICODE_VERSION.1,
+    caseless::UNICODE_VERSION.0 as u8,
+    caseless::UNICODE_VERSION.1 as u8,
+]);
+
+/// The rest of a word is ignored once it has this many bytes.
+const MAX_WORD_BYTES: usize = 128;
+
+/// Calls `visit` with each word of `text`, and the bytes of `text` that it comes from. O(text).
+pub(crate) fn each_word(text: &str, visit: &mut dyn FnMut(&str, Range<usize>)) {
+    let mut word = Word { text: String::new(), span: 0..0, visit };
+    let mut at = 0;
+    while let Some(&byte) = text.as_bytes().get(at) {
+        if !byte.is_ascii() {
+            let end = at + cluster_len(&text[at..]);
+            word.push_cluster(&text[at..end], at..end);
+            at = end;
+            continue;
+        }
+        match byte.is_ascii_alphanumeric() {
+            true => word.push(char::from(byte.to_ascii_lowercase()), at..at + 1),
+            false => word.end(),
+        }
+        at += 1;
+    }
+    word.end();
+}
+
+/// The English stem of a word.
+pub(crate) fn stem(word: &str) -> Cow<'_, str> {
+    pagefind_stem::Stemmer::create(pagefind_stem::Algorithm::English).stem(word)
+}
+
+/// What a read set records for a word, or for all words with its stem. The lowest bit tells which.
+pub(crate) fn key(word: &str, is_stemmed: bool) -> u64 {
+    let word = if is_stemmed { stem(word) } else { word.into() };
+    rustc_hash::FxBuildHasher.hash_one(word) << 1 | u64::from(is_stemmed)
+}
+
+/// The word that is being read.
+struct Word<'v> {
+    text: String,
+    span: Range<usize>,
+    visit: &'v mut dyn FnMut(&str, Range<usize>),
+}
+
+impl Word<'_> {
+    #[inline]
+    fn push(&mut self, c: char, span: Range<usize>) {
+        if self.text.is_empty() {
+            self.span.start = span.start;
+        }
+        self.span.end = span.end;
+        if self.text.len() < MAX_WORD_BYTES {
+            self.text.push(c);
+        }
+    }
+
+    #[inline]
+    fn end(&mut self) {
+        if !self.text.is_empty() {
+            (self.visit)(&self.text, self.span.clone());
+            self.text.clear();
+        }
+    }
+
+    /// Adds a character with the marks that follow it.
+    fn push_cluster(&mut self, cluster: &str, span: Range<usize>) {
+        let Some(base) = cluster.chars().next() else { return };
+        if is_invisible(base) || is_combining_mark(base) {
+            // A mark starts a cluster only after ASCII, where it is an accent.
+            self.span.end = span.end;
+            return;
+        }
+        if !is_letter(base) {
+            return self.end();
+        }
+        let mut has_accents = false;
+        let folded = cluster.nfkd().default_case_fold().nfkd().filter(|c| {
+            let is_mark = is_combining_mark(*c);
+            has_accents = if is_mark { has_accents } else { is_latin_or_greek(*c) };
+            !(is_mark && has_accents) && is_letter(*c)
+        });
+        let mut is_own_word = false;
+        for c in folded.nfc() {
+            if is_unspaced(c) && !is_combining_mark(c) {
+                self.end();
+                is_own_word = true;
+            }
+            self.push(without_stroke(c), span.clone());
+        }
+        if is_own_word {
+            self.end();
+        }
+    }
+}
+
+/// The bytes of the first character, and of those that combine with it: marks, Hangul vowels and final consonants, and
+/// half-width voicing marks.
+fn cluster_len(text: &str) -> usize {
+    let combines =
+        |c: char| is_combining_mark(c) || matches!(c, '\u{1160}'..='\u{11FF}' | '\u{FF9E}' | '\u{FF9F}');
+    text.char_indices().skip(1).find(|(_, c)| !combines(*c)).map_or(text.len(), |(at, _)| at)
+}
+
+/// True for letters, digits and marks. Identifiers also contain connectors and middle dots.
+fn is_letter(c: char) -> bool {
+    let is_punctuation =
+        matches!(c, '_' | '·' | '\u{387}' | '‿' | '⁀' | '⁔' | '・' | '･' | '\u{FE33}'..='\u{FE4F}' | '＿');
+    unicode_ident::is_xid_continue(c) && !is_punctuation && !is_invisible(c)
+}
+
+/// True for soft hyphens, joiners, direction marks, variation selectors and the Arabic tatweel, which do not end a word.
+fn is_invisible(c: char) -> bool {
+    matches!(c, '\u{AD}' | '\u{640}' | '\u{200C}'..='\u{200F}' | '\u{2060}' | '\u{FE00}'..='\u{FE0F}' | '\u{FEFF}')
+        || ('\u{E0100}'..='\u{E01EF}').contains(&c)
+}
+
+fn is_latin_or_greek(c: char) -> bool {
+    c < '\u{400}' || ('\u{1E00}'..='\u{1FFF}').contains(&c)
+}
+
+/// True for Thai, Lao, Myanmar, Khmer, Hangul, kana, Han and Yi.
+fn is_unspaced(c: char) -> bool {
+    matches!(c,
+        '\u{E00}'..='\u{E4F}' | '\u{E80}'..='\u{ECF}' | '\u{1000}'..='\u{103F}' | '\u{1100}'..='\u{11FF}'
+        | '\u{1780}'..='\u{17DF}' | '\u{3000}'..='\u{A4CF}' | '\u{AC00}'..='\u{D7FF}' | '\u{F900}'..='\u{FAFF}'
+        | '\u{20000}'..='\u{3FFFF}')
+}
+
+/// Unicode does not decompose these letters.
+fn without_stroke(c: char) -> char {
+    match c {
+        'đ' => 'd',
+        'ı' => 'i',
+        'ł' => 'l',
+        'ø' => 'o',
+        _ => c,
+    }
+}

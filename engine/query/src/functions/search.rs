@@ -1,0 +1,130 @@
+//! `fulltext` and `fulltext-positions`, and the argument that describes a search.
+
+use std::cell::Cell;
+
+use annals_db::database::{Match, Progress};
+use annals_db::text::{Language, Search};
+use annals_db::{AttrId, CompactSort, Db, EntityId, Value, ValueType};
+use annals_edn::{Code, Error};
+
+use super::refusal::wrong;
+use super::{CallResult, Nested};
+use crate::values::datum::{Datum, show};
+use crate::values::identify;
+
+/// The columns of a match, in the order of the binding `[[?e ?text ?tx ?score]]`.
+pub(crate) const ENTITY: usize = 0;
+pub(crate) const TEXT: usize = 1;
+pub(crate) const TX: usize = 2;
+pub(crate) const SCORE: usize = 3;
+
+/// A search reports its progress for every text, which is more often than limits need to be checked.
+const REPORTS_PER_CHECK: u32 = 16;
+
+const OPTIONS: &str =
+    "write {:search \"red fox\" :limit 10 :syntax :plain :language :english}; only :search is required";
+
+/// The attribute and the search that the arguments of `fulltext` describe.
+pub(crate) fn arguments(db: &Db, attribute: &Datum, search: &Datum) -> Result<(AttrId, Search), Error> {
+    let attribute = identify::attribute(db, attribute)?;
+    if let Some(other) = attribute.value_type.filter(|ty| *ty != ValueType::String) {
+        let message = format!("cannot search {}, whose type is {}", attribute.ident, other.name());
+        let error = Error::new(Code::InvalidArgument, message).with("attribute", &attribute.ident);
+        return Err(error.hint("fulltext searches attributes of type string"));
+    }
+    Ok((attribute.id, parse(search)?))
+}
+
+/// Parses a string, or a map of a string and options.
+fn parse(search: &Datum) -> Result<Search, Error> {
+    let invalid = |message: String| Error::new(Code::InvalidArgument, message).hint(OPTIONS);
+    let entries = match search {
+        Datum::Value(Value::String(text)) => return Search::parse(text, None),
+        Datum::Map(entries) => entries,
+        _ => return Err(invalid(format!("a search is a string or a map, not {}", show(search)))),
+    };
+    let (mut text, mut limit, mut is_plain, mut language) = (None, None, false, None);
+    for (key, value) in entries.iter() {
+        match (name(key), value.value(), name(value)) {
+            (Some("search"), Some(Value::String(search)), _) => text = Some(search),
+            (Some("limit"), Some(Value::Long(most @ 0..)), _) => {
+                limit = Some(usize::try_from(*most).unwrap_or(usize::MAX))
+            }
+            (Some("syntax"), _, Some(syntax @ ("plain" | "lucene"))) => is_plain = syntax == "plain",
+            (Some("language"), _, Some("english")) => language = Some(Language::English),
+            (Some("limit" | "syntax" | "language"), ..) if *value == Datum::Nil => {}
+            _ => {
+                return Err(invalid(format!(
+                    "a search cannot have the option {} {}",
+                    show(key),
+                    show(value)
+                )));
+            }
+        }
+    }
+    let text = text.ok_or_else(|| invalid("the map of a search has no :search".to_owned()))?;
+    let search = if is_plain { Search::plain(text, language) } else { Search::parse(text, language)? };
+    Ok(limit.into_iter().fold(search, Search::with_limit))
+}
+
+/// A keyword, or a string in its place, as JSON has it.
+fn name(datum: &Datum) -> Option<&str> {
+    match datum.value()? {
+        Value::Keyword(keyword) => Some(keyword.as_str()),
+        Value::String(text) => Some(text.strip_prefix(':').unwrap_or(text)),
+        _ => None,
+    }
+}
+
+/// Runs `search` with a callback that calls `check` often enough, with the rows since its last call and the bytes held.
+pub(crate) fn checked<R>(
+    check: impl Fn(usize, usize) -> Result<(), Error>,
+    search: impl FnOnce(Progress<'_>) -> Result<R, Error>,
+) -> Result<R, Error> {
+    let (reports, unchecked, most) = (Cell::new(0), Cell::new(0), Cell::new(0));
+    let result = search(&|rows, bytes| {
+        reports.set((reports.get() + 1) % REPORTS_PER_CHECK);
+        unchecked.set(unchecked.get() + rows);
+        let has_grown = bytes > most.get() + (1 << 16);
+        most.set(if has_grown { bytes } else { most.get() });
+        if has_grown || reports.get() == 0 { check(unchecked.take(), most.get()) } else { Ok(()) }
+    })?;
+    check(unchecked.get(), most.get()).map(|()| result)
+}
+
+/// One column of a match; `None` for a text that was not requested.
+pub(crate) fn column(found: &Match, column: usize) -> Option<Value> {
+    match column {
+        ENTITY => Some(Value::Ref(found.e)),
+        TEXT => found.text.clone().map(Value::String),
+        TX => Some(Value::Ref(EntityId::of_tx(found.t))),
+        _ => Some(Value::Double(found.score)),
+    }
+}
+
+/// `(fulltext $ attribute search)`, as a collection of tuples.
+pub(super) fn fulltext(db: &Db, attribute: &Datum, search: &Datum, nested: &dyn Nested) -> CallResult {
+    let (a, search) = arguments(db, attribute, search)?;
+    let mut matches =
+        checked(|rows, bytes| nested.called(rows, bytes), |progress| db.search(a, &search, true, progress))?;
+    // The order of a collection can be observed, so it must not depend on the indexes.
+    matches.compact().sort_by(|x, y| (x.e, &x.text, x.t).cmp(&(y.e, &y.text, y.t)));
+    let tuple = |found| Datum::Value(Value::Tuple((ENTITY..=SCORE).map(|at| column(found, at)).collect()));
+    Ok(Datum::vector(matches.iter().map(tuple).collect()))
+}
+
+/// `(fulltext-positions text search)`: the start and the end of each match, in characters, as `subs` takes them.
+pub(super) fn positions(args: &[Datum]) -> CallResult {
+    let Some(Value::String(text)) = args[0].value() else {
+        return Err(wrong("fulltext-positions", "a string and a search", &args[0]));
+    };
+    let (mut bytes, mut chars) = (0, 0);
+    let mut offset = |at: usize| {
+        chars += text[std::mem::replace(&mut bytes, at)..at].chars().count();
+        Datum::long(chars as i64)
+    };
+    let ranges = parse(&args[1])?.positions(text).into_iter();
+    Ok(Datum::vector(
+        ranges.map(|range| Datum::vector(vec![offset(range.start), offset(range.end)])).collect(),
+    ))
+}
