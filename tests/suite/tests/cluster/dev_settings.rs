@@ -25,3 +25,22 @@ fn flags_and_edits_apply_within_one_budget() {
     let output = folder.output(&["query", "notes", "[:find ?n :where [(range 100000) [?n ...]]]"]);
     assert!(errors(&output).contains("ROWS_BUDGET_EXCEEDED"), "{}", errors(&output));
 }
+
+#[test]
+fn a_copied_directory_does_not_write_to_the_original() {
+    let (original, copied) = (Folder::empty(), Folder::empty());
+    let dev = original.dev(&[]);
+    original.ok(&["db", "create", "before"]);
+    assert_eq!(dev.terminate(), Some(0));
+    crate::compatibility::copy(original.path(), copied.path()).expect("it is copied");
+    let _dev = copied.dev(&[]);
+    copied.ok(&["db", "create", "after"]);
+    assert!(copied.ok(&["db", "list"]).contains("before"));
+    for file in ["node-1.toml", "peer-1.toml"] {
+        assert!(
+            !copied.read(file).contains(original.path().to_str().expect("UTF-8")),
+            "{}",
+            copied.read(file)
+        );
+    }
+}

@@ -1,5 +1,5 @@
 //! Generates the configuration files of a development cluster. Each is written once and may then be edited. Only the
-//! addresses in a peer server's file are updated, and each such change is reported.
+//! addresses in a peer server's file and the paths of a moved directory are updated, and each such change is reported.
 
 use std::fmt::Write;
 use std::net::TcpListener;
@@ -34,6 +34,7 @@ pub fn transactors(layout: &Layout, count: u16) -> Result<Vec<Member>, Error> {
         let tls = layout.node(&member.name)?;
         if member.config.exists() {
             remove_fixed_cache(&member.config)?;
+            relocate(layout, &member.config)?;
         } else {
             write(&member.config, &transactor(layout, at + 1, member, &members, &tls)?)?;
         }
@@ -61,6 +62,7 @@ pub fn peers(
         let member = Member { name, config, address };
         if member.config.exists() {
             remove_fixed_cache(&member.config)?;
+            relocate(layout, &member.config)?;
             update(&member.config, "listen", &member.address.as_str().into())?;
             update(&member.config, "transactors", &transactors.to_vec().into())?;
         } else {
@@ -96,6 +98,36 @@ fn remove_fixed_cache(file: &Path) -> Result<(), Error> {
     let notice = format!("{}: removed the cache size that an earlier release generated\n", file.display());
     NonBlockingWriter::stderr().send(notice.as_bytes());
     write(file, &text.replacen(GENERATED, "\n[tls]\n", 1))
+}
+
+/// Rewrites the paths in a file that was generated in another directory. A copy would otherwise write to the original.
+fn relocate(layout: &Layout, file: &Path) -> Result<(), Error> {
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    let Ok(table) = text.parse::<toml::Table>() else { return Ok(()) };
+    let pki = table.get("tls").and_then(|tls| Path::new(tls.get("key")?.as_str()?).parent());
+    let Some(old) = pki.filter(|pki| pki.is_absolute() && pki.ends_with("pki")).and_then(Path::parent) else {
+        return Ok(());
+    };
+    let new = absolute(&layout.at("."))?;
+    // Keys of the user's own are not in a generated directory.
+    let is_generated = !old.exists() || old.join("node-1.toml").exists();
+    if !is_generated || old.canonicalize().ok() == new.canonicalize().ok() {
+        return Ok(());
+    }
+    let notice = format!("{}: changed the paths in {} to this directory\n", file.display(), old.display());
+    NonBlockingWriter::stderr().send(notice.as_bytes());
+    let opening = |directory: &Path| {
+        let mut text = quoted(&directory.join(""));
+        text.pop();
+        text
+    };
+    write(file, &text.replace(&opening(old), &opening(&new)))?;
+    let old_store =
+        format!("file://{}", old.canonicalize().as_deref().unwrap_or(old).join("store").display());
+    match table.get("store").and_then(toml::Value::as_str) == Some(&old_store) {
+        true => update(file, "store", &layout.store()?.into()),
+        false => Ok(()),
+    }
 }
 
 /// The `listen` of an existing configuration.
