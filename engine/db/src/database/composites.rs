@@ -37,7 +37,9 @@ impl Db {
             |a: &AttrId| self.options().keep_history && schema.attribute(*a).is_some_and(|a| !a.no_history);
         let is_whole_state = !(view.history || view.since.is_some() || self.hides() || self.is_replica())
             && (seen == self.basis() || members.iter().chain([&a]).all(has_history));
-        if !is_whole_state || seen < proven_at || !self.avet_is_whole(a) {
+        // The proof would count the later transactions of the root.
+        let has_branched = self.base().is_some_and(|base| self.base_t() < base.t());
+        if !is_whole_state || has_branched || seen < proven_at || !self.avet_is_whole(a) {
             return Ok(false);
         }
         if let Some(known) = schemas.complete[number].get() {

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashMap;
 
 use super::Db;
 use crate::Result;
@@ -287,15 +287,16 @@ impl Searcher<'_> {
             return Ok(());
         }
         // The decision needs whole datoms, so the ordinary lookups make it.
-        entities.sort_unstable();
+        entities.compact().sort_unstable();
         entities.dedup();
-        let mut visible = FxHashSet::default();
+        let mut visible = Vec::new();
         db.each_text(self.a, &entities, &mut |e, text, t, added| {
-            visible.insert(((e, fingerprint(text)), t, added));
+            visible.push(((e, fingerprint(text)), t, added));
             (self.progress)(0, 0)
         })?;
-        candidates.retain(|Candidate { document, .. }| {
-            visible.contains(&(document.fact(), document.t, document.added))
+        visible.compact().sort_unstable();
+        candidates.retain(|Candidate { document: it, .. }| {
+            visible.binary_search(&(it.fact(), it.t, it.added)).is_ok()
         });
         Ok(())
     }
@@ -337,7 +338,7 @@ impl Searcher<'_> {
                 next.push(at);
             }
             let has_tie = next.windows(2).any(|pair| rank(pair[0]) == rank(pair[1]));
-            next.sort_unstable();
+            next.compact().sort_unstable();
             let next = Vec::from_iter(next.iter().map(|at| scored[*at as usize]));
             matches.extend(self.resolve(candidates, &next, with_texts || has_tie)?);
             step = step.saturating_mul(2).min(limit.max(BATCH_ROWS));

@@ -41,7 +41,9 @@ fn texts_in_many_scripts_have_these_words() {
 #[test]
 fn the_words_of_all_characters_change_only_with_the_analyzer() {
     let mut hasher = blake3::Hasher::new();
-    for c in ('\0'..='\u{33FFF}').filter(|c| !('\u{3400}'..'\u{A000}').contains(c) || *c as u32 % 64 == 0) {
+    for c in ('\0'..='\u{33FFF}')
+        .filter(|c| !('\u{3400}'..'\u{A000}').contains(c) || (*c as u32).is_multiple_of(64))
+    {
         hasher.update(words(&format!("a{c}b {c}")).as_bytes());
     }
     assert_eq!(format!("{ANALYZER:x} {:.16}", hasher.finalize().to_hex()), "1120012001000 70945dfbaceb166a");

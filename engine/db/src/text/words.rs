@@ -28,7 +28,7 @@ const MAX_WORD_BYTES: usize = 128;
 
 /// Calls `visit` with each word of `text`, and the bytes of `text` that it comes from. O(text).
 pub(crate) fn each_word(text: &str, visit: &mut dyn FnMut(&str, Range<usize>)) {
-    let mut word = Word { text: String::new(), span: 0..0, visit };
+    let mut word = Word { text: String::new(), span: 0..0, folded: String::new(), visit };
     let mut at = 0;
     while let Some(&byte) = text.as_bytes().get(at) {
         if !byte.is_ascii() {
@@ -61,6 +61,8 @@ pub(crate) fn key(word: &str, is_stemmed: bool) -> u64 {
 struct Word<'v> {
     text: String,
     span: Range<usize>,
+    /// an empty buffer for a cluster
+    folded: String,
     visit: &'v mut dyn FnMut(&str, Range<usize>),
 }
 
@@ -96,11 +98,12 @@ impl Word<'_> {
             return self.end();
         }
         let mut has_accents = false;
-        let folded = cluster.nfkd().default_case_fold().nfkd().filter(|c| {
+        let mut folded = std::mem::take(&mut self.folded);
+        folded.extend(cluster.nfkd().default_case_fold().filter(|c| {
             let is_mark = is_combining_mark(*c);
             has_accents = if is_mark { has_accents } else { is_latin_or_greek(*c) };
             !(is_mark && has_accents) && is_letter(*c)
-        });
+        }));
         let mut is_own_word = false;
         for c in folded.nfc() {
             if is_unspaced(c) && !is_combining_mark(c) {
@@ -112,6 +115,8 @@ impl Word<'_> {
         if is_own_word {
             self.end();
         }
+        folded.clear();
+        self.folded = folded;
     }
 }
 

@@ -82,6 +82,10 @@ fn only_the_texts_of_the_result_are_read() {
     let (db, args) = (documents(""), arguments(&documents(""), ""));
     assert_eq!(by_every_plan(query, &prepared(query, &args), &args).len(), 2);
     assert!(plan(&db, query, "").contains("look up by entity [?e :doc/text ?text]"));
+    let query =
+        r#"[:find ?text :in $ ?search :where [(fulltext $ :doc/text ?search) [[?e ?text]]] [(> ?text "z")]]"#;
+    assert!(plan(&db, query, r#"{:search "w7" :syntax :plain}"#).contains("[?e :doc/text ?text]"));
+    assert_eq!(answer(&db, query, r#""(w7""#).expect_err("it is invalid").code(), Code::InvalidArgument);
 }
 
 #[test]

@@ -20,6 +20,7 @@ pub struct Member {
 
 /// The transactors `node-1` to `node-COUNT`.
 pub fn transactors(layout: &Layout, count: u16) -> Result<Vec<Member>, Error> {
+    relocate(layout)?;
     let mut members = Vec::new();
     for n in 1..=count {
         let name = format!("node-{n}");
@@ -34,7 +35,6 @@ pub fn transactors(layout: &Layout, count: u16) -> Result<Vec<Member>, Error> {
         let tls = layout.node(&member.name)?;
         if member.config.exists() {
             remove_fixed_cache(&member.config)?;
-            relocate(layout, &member.config)?;
         } else {
             write(&member.config, &transactor(layout, at + 1, member, &members, &tls)?)?;
         }
@@ -62,7 +62,6 @@ pub fn peers(
         let member = Member { name, config, address };
         if member.config.exists() {
             remove_fixed_cache(&member.config)?;
-            relocate(layout, &member.config)?;
             update(&member.config, "listen", &member.address.as_str().into())?;
             update(&member.config, "transactors", &transactors.to_vec().into())?;
         } else {
@@ -100,34 +99,47 @@ fn remove_fixed_cache(file: &Path) -> Result<(), Error> {
     write(file, &text.replacen(GENERATED, "\n[tls]\n", 1))
 }
 
-/// Rewrites the paths in a file that was generated in another directory. A copy would otherwise write to the original.
-fn relocate(layout: &Layout, file: &Path) -> Result<(), Error> {
-    let text = std::fs::read_to_string(file).unwrap_or_default();
-    let Ok(table) = text.parse::<toml::Table>() else { return Ok(()) };
-    let pki = table.get("tls").and_then(|tls| Path::new(tls.get("key")?.as_str()?).parent());
-    let Some(old) = pki.filter(|pki| pki.is_absolute() && pki.ends_with("pki")).and_then(Path::parent) else {
-        return Ok(());
-    };
-    let new = absolute(&layout.at("."))?;
-    // Keys of the user's own are not in a generated directory.
-    let is_generated = !old.exists() || old.join("node-1.toml").exists();
-    if !is_generated || old.canonicalize().ok() == new.canonicalize().ok() {
-        return Ok(());
-    }
-    let notice = format!("{}: changed the paths in {} to this directory\n", file.display(), old.display());
-    NonBlockingWriter::stderr().send(notice.as_bytes());
+/// Rewrites the paths in the files of a directory that was moved or copied. A copy would otherwise write to the original.
+fn relocate(layout: &Layout) -> Result<(), Error> {
+    let Some((old, old_store)) = previous_location(layout) else { return Ok(()) };
     let opening = |directory: &Path| {
         let mut text = quoted(&directory.join(""));
         text.pop();
         text
     };
-    write(file, &text.replace(&opening(old), &opening(&new)))?;
-    let old_store =
-        format!("file://{}", old.canonicalize().as_deref().unwrap_or(old).join("store").display());
-    match table.get("store").and_then(toml::Value::as_str) == Some(&old_store) {
-        true => update(file, "store", &layout.store()?.into()),
-        false => Ok(()),
+    let (new, store) = (absolute(&layout.at("."))?, toml::Value::from(layout.store()?).to_string());
+    let files =
+        |kind| (1..).map(move |n| layout.at(&format!("{kind}-{n}.toml"))).take_while(|file| file.exists());
+    // The first transactor's file is last, so that the next start completes an interrupted change.
+    for file in files("peer").chain(files("node").skip(1)).chain(files("node").take(1)) {
+        let Ok(text) = std::fs::read_to_string(&file) else { continue };
+        let text = old_store.iter().fold(text, |text, old| text.replace(&old.to_string(), &store));
+        write(&file, &text.replace(&opening(&old), &opening(&new)))?;
     }
+    let notice = format!("{}: changed the paths of its files from {}\n", new.display(), old.display());
+    NonBlockingWriter::stderr().send(notice.as_bytes());
+    Ok(())
+}
+
+/// The other directory in which `node-1.toml` was generated, and its store unless the user has chosen another.
+fn previous_location(layout: &Layout) -> Option<(PathBuf, Option<toml::Value>)> {
+    let table: toml::Table = std::fs::read_to_string(layout.at("node-1.toml")).ok()?.parse().ok()?;
+    let (data, key) =
+        (Path::new(table.get("data_dir")?.as_str()?), Path::new(table.get("tls")?.get("key")?.as_str()?));
+    let old =
+        data.parent().filter(|old| data.ends_with("node-1") && key.parent() == Some(&old.join("pki")))?;
+    if !layout.at("node-1").exists() || old.canonicalize().ok() == layout.at(".").canonicalize().ok() {
+        return None;
+    }
+    // The URL has a canonical path, which cannot be computed for a directory that is gone.
+    let is_own = |store: &Path| match old.join("store").canonicalize() {
+        Ok(own) => own == store,
+        Err(_) => store.ends_with("store") && !store.exists(),
+    };
+    let is_own = |url: &&toml::Value| {
+        url.as_str().and_then(|url| url.strip_prefix("file://")).is_some_and(|path| is_own(Path::new(path)))
+    };
+    Some((old.to_owned(), table.get("store").filter(is_own).cloned()))
 }
 
 /// The `listen` of an existing configuration.

@@ -93,9 +93,7 @@ impl<'w, 's> RunWriter<'w, 's> {
             old = OldTree::read(&**base.port(), base.root.words())?;
             let kept = |at: usize| DirectoryChild { entry: tree.0.entries()[at].clone(), origin: Some(at) };
             for section in catalog.iter().flat_map(|(_, runs)| runs).flat_map(Run::sections) {
-                if !self.sections.contains_key(&section) {
-                    self.sections.insert(section, tree.leaves(section).map(kept).collect());
-                }
+                self.sections.entry(section).or_insert_with(|| tree.leaves(section).map(kept).collect());
             }
         }
         directories(self.writer, self.sections.into_values().flatten().collect(), &old)

@@ -141,7 +141,11 @@ impl Observer {
                 .collect()
         };
         let matches = |fact: &Fact| fact.a == chosen.a && readable(fact) && initials(fact).contains(&initial);
-        self.assert_same(&text, &found(db), &facts.iter().cloned().filter(matches).collect::<Facts>());
+        self.assert_same(
+            &text,
+            &found(db),
+            &facts.iter().filter(|it| matches(it)).cloned().collect::<Facts>(),
+        );
         if model.keeps_history {
             let past = model.history().into_iter().map(|datom| datom.fact);
             self.assert_same(
