@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use caseless::Caseless;
 use unicode_normalization::UnicodeNormalization;
-use unicode_normalization::char::is_combining_mark;
+use unicode_normalization::char::{canonical_combining_class, compose};
 
 /// Identifies these rules and their Unicode tables. A stored index with another number is not used.
 pub(crate) const ANALYZER: u64 = u64::from_be_bytes([
@@ -89,7 +89,7 @@ impl Word<'_> {
     /// Adds a character with the marks that follow it.
     fn push_cluster(&mut self, cluster: &str, span: Range<usize>) {
         let Some(base) = cluster.chars().next() else { return };
-        if is_invisible(base) || is_combining_mark(base) {
+        if is_invisible(base) || is_combining(base) {
             // A mark starts a cluster only after ASCII, where it is an accent.
             self.span.end = span.end;
             return;
@@ -100,13 +100,13 @@ impl Word<'_> {
         let mut has_accents = false;
         let mut folded = std::mem::take(&mut self.folded);
         folded.extend(cluster.nfkd().default_case_fold().filter(|c| {
-            let is_mark = is_combining_mark(*c);
+            let is_mark = is_combining(*c);
             has_accents = if is_mark { has_accents } else { is_latin_or_greek(*c) };
             !(is_mark && has_accents) && is_letter(*c)
         }));
         let mut is_own_word = false;
         for c in folded.nfc() {
-            if is_unspaced(c) && !is_combining_mark(c) {
+            if is_unspaced(c) && !is_combining(c) {
                 self.end();
                 is_own_word = true;
             }
@@ -120,12 +120,21 @@ impl Word<'_> {
     }
 }
 
-/// The bytes of the first character, and of those that combine with it: marks, Hangul vowels and final consonants, and
-/// half-width voicing marks.
+/// The bytes of the first character, and of those that normalization can join with it or reorder: accents, the second parts
+/// of vowels and Hangul syllables, and half-width voicing marks.
 fn cluster_len(text: &str) -> usize {
-    let combines =
-        |c: char| is_combining_mark(c) || matches!(c, '\u{1160}'..='\u{11FF}' | '\u{FF9E}' | '\u{FF9F}');
-    text.char_indices().skip(1).find(|(_, c)| !combines(*c)).map_or(text.len(), |(at, _)| at)
+    let mut chars = text.char_indices();
+    let mut base = chars.next().map_or('\0', |(_, c)| c);
+    let next = chars.find(|&(_, c)| {
+        let composed = compose(base, c).inspect(|composed| base = *composed);
+        composed.is_none() && !is_combining(c) && !matches!(c, '\u{FF9E}' | '\u{FF9F}')
+    });
+    next.map_or(text.len(), |(at, _)| at)
+}
+
+/// True for accents and similar marks. The vowel signs of most scripts count as letters.
+fn is_combining(c: char) -> bool {
+    canonical_combining_class(c) != 0
 }
 
 /// True for letters, digits and marks. Identifiers also contain connectors and middle dots.
