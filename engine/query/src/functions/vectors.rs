@@ -11,6 +11,7 @@ use super::CallResult;
 use super::kernels::TypedOperand;
 use super::refusal::wrong;
 use crate::values::datum::Datum;
+use crate::values::number::Number;
 
 /// The number of partial sums.
 const LANES: usize = 16;
@@ -94,12 +95,7 @@ fn floats(datum: &Datum) -> Option<Cow<'_, [u8]>> {
         Value::Tuple(slots) => slots,
         _ => return None,
     };
-    let float = |slot: &Option<Value>| match slot.as_ref()? {
-        Value::Long(x) => Some(*x as f32),
-        Value::Float(x) => Some(*x),
-        Value::Double(x) => Some(*x as f32),
-        _ => None,
-    };
+    let float = |slot: &Option<Value>| Some(Number::of(&slot.as_ref()?.as_ref())?.to_f64() as f32);
     let all: Option<Vec<_>> = slots.iter().map(|slot| float(slot).map(f32::to_le_bytes)).collect();
     Some(Cow::Owned(all?.into_flattened()))
 }
