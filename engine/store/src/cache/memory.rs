@@ -6,9 +6,10 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use annals_db::segment::{Hash, Segment};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::policy::Residents;
 use crate::Result;
@@ -17,8 +18,8 @@ use crate::traffic::{Tier, evicted};
 /// The number of epochs in which the cache loads as many bytes as it holds.
 const EPOCHS_PER_CAPACITY: u64 = 32;
 
-/// The outcome of a fetch, for the threads that wait for it.
-type SharedFetch = Arc<OnceLock<Result<Arc<Segment>>>>;
+/// The outcome of a fetch, for the threads that wait for it. The thread that fetches holds the lock.
+type SharedFetch = Arc<Mutex<Option<Result<Arc<Segment>>>>>;
 
 pub(crate) struct MemoryCache {
     capacity: u64,
@@ -67,7 +68,8 @@ impl MemoryCache {
     ) -> Result<Arc<Segment>> {
         let fetches = || self.fetches.lock().unwrap_or_else(PoisonError::into_inner);
         let shared = fetches().entry(*hash).or_default().clone();
-        let outcome = shared.get_or_init(|| {
+        let mut locked = shared.try_lock().unwrap_or_else(|_| wait_for(&shared));
+        let outcome = locked.get_or_insert_with(|| {
             // Another fetch may have completed since the caller missed the segment.
             let cached = self.get(hash);
             let outcome = cached.map_or_else(|| fetch().inspect(|segment| self.insert(*hash, segment)), Ok);
@@ -104,5 +106,46 @@ impl MemoryCache {
 
     fn residents(&self) -> MutexGuard<'_, Residents<Hash, Arc<Segment>>> {
         self.residents.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Waits for another thread's fetch. A worker of an async runtime first hands over its tasks, because the fetch may
+/// depend on one of them: the node that has the segment can be in this process.
+fn wait_for(fetch: &SharedFetch) -> MutexGuard<'_, Option<Result<Arc<Segment>>>> {
+    let lock = || fetch.lock().unwrap_or_else(PoisonError::into_inner);
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(lock),
+        _ => lock(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
+
+    use annals_edn::{Code, Error};
+
+    use super::*;
+
+    #[test]
+    fn a_task_that_waits_for_a_fetch_does_not_block_the_task_that_serves_it() {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let (cache, hash) = (MemoryCache::new(1 << 20), Hash([7; 32]));
+        let ((request, requested), (respond, response)) = (channel(), channel());
+        let fetch = move || {
+            request.send(()).unwrap();
+            let code = response.recv_timeout(Duration::from_secs(60)).unwrap_or(Code::SegmentUnavailable);
+            Err(Error::new(code, "the response"))
+        };
+        let other = cache.clone();
+        let fetcher = std::thread::spawn(move || other.load(&hash, fetch).err().map(|error| error.code()));
+        requested.recv().unwrap();
+        let waiter = runtime.spawn(async move {
+            tokio::spawn(async move { respond.send(Code::DataLoss) });
+            cache.load(&hash, || panic!("the fetch is shared")).err().map(|error| error.code())
+        });
+        assert_eq!(runtime.block_on(waiter).unwrap(), Some(Code::DataLoss));
+        assert_eq!(fetcher.join().unwrap(), Some(Code::DataLoss));
     }
 }
