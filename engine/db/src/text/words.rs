@@ -146,7 +146,7 @@ fn is_letter(c: char) -> bool {
 
 /// True for soft hyphens, joiners, direction marks, variation selectors and the Arabic tatweel, which do not end a word.
 fn is_invisible(c: char) -> bool {
-    matches!(c, '\u{AD}' | '\u{640}' | '\u{200C}'..='\u{200F}' | '\u{2060}' | '\u{FE00}'..='\u{FE0F}' | '\u{FEFF}')
+    matches!(c, '\u{AD}' | '\u{34F}' | '\u{640}' | '\u{200C}'..='\u{200F}' | '\u{2060}' | '\u{FE00}'..='\u{FE0F}' | '\u{FEFF}')
         || ('\u{E0100}'..='\u{E01EF}').contains(&c)
 }
 
