@@ -171,7 +171,7 @@ impl RaftHandle {
         let options = config.to_openraft()?;
         let OpenedStore { id, store, data_dir, snapshots } = opened;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let threads = runtime::start(builder.worker_threads(RAFT_THREADS).thread_name("raft"))
+        let threads = runtime::start(builder.worker_threads(RAFT_THREADS).thread_name("annals-raft"))
             .map(Threads::own)
             .map_err(|error| Error::new(Code::Internal, format!("raft runtime: {error}")))?;
         match store {

@@ -68,7 +68,7 @@ impl MemoryCache {
     ) -> Result<Arc<Segment>> {
         let fetches = || self.fetches.lock().unwrap_or_else(PoisonError::into_inner);
         let shared = fetches().entry(*hash).or_default().clone();
-        let mut locked = shared.try_lock().unwrap_or_else(|_| wait_for(&shared));
+        let mut locked = shared.try_lock().ok().unwrap_or_else(|| wait_for(&shared));
         let outcome = locked.get_or_insert_with(|| {
             // Another fetch may have completed since the caller missed the segment.
             let cached = self.get(hash);
@@ -113,8 +113,12 @@ impl MemoryCache {
 /// depend on one of them: the node that has the segment can be in this process.
 fn wait_for(fetch: &SharedFetch) -> MutexGuard<'_, Option<Result<Arc<Segment>>>> {
     let lock = || fetch.lock().unwrap_or_else(PoisonError::into_inner);
+    // `block_in_place` panics in a `LocalSet`, which runs on one of the application's own threads.
+    let is_pooled = std::thread::current()
+        .name()
+        .is_some_and(|name| name.starts_with("tokio-") || name.starts_with("annals-"));
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(lock),
+        Ok(RuntimeFlavor::MultiThread) if is_pooled => tokio::task::block_in_place(lock),
         _ => lock(),
     }
 }
@@ -147,5 +151,15 @@ mod tests {
         });
         assert_eq!(runtime.block_on(waiter).unwrap(), Some(Code::DataLoss));
         assert_eq!(fetcher.join().unwrap(), Some(Code::DataLoss));
+    }
+
+    #[test]
+    fn a_fetch_that_panics_is_repeated_by_the_next_reader_also_in_a_local_set() {
+        let (cache, hash) = (MemoryCache::new(1 << 20), Hash([7; 32]));
+        let other = cache.clone();
+        assert!(std::thread::spawn(move || other.load(&hash, || panic!("a bug"))).join().is_err());
+        let load = async { cache.load(&hash, || Err(Error::new(Code::DataLoss, "the response"))) };
+        let outcome = tokio::task::LocalSet::new().block_on(&tokio::runtime::Runtime::new().unwrap(), load);
+        assert_eq!(outcome.err().map(|error| error.code()), Some(Code::DataLoss));
     }
 }

@@ -123,8 +123,12 @@ impl SegmentSource {
 
 /// Waits without holding up a worker of the main runtime, which may have to serve the very request that is waited for.
 fn blocking<T>(wait: impl FnOnce() -> T) -> T {
+    // `block_in_place` panics in a `LocalSet`, which runs on one of the application's own threads.
+    let is_pooled = std::thread::current()
+        .name()
+        .is_some_and(|name| name.starts_with("tokio-") || name.starts_with("annals-"));
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(wait),
+        Ok(RuntimeFlavor::MultiThread) if is_pooled => tokio::task::block_in_place(wait),
         _ => wait(),
     }
 }
