@@ -1,6 +1,6 @@
-//! Full-text search, independent of where the texts are stored (docs/design/search.md).
+//! Full-text search, independent of where the strings are stored (docs/design/search.md).
 //!
-//! Reading order: `words` (texts as words), `syntax` (a search as it is written), `search` (what it matches), `index`
+//! Reading order: `words` (strings as words), `syntax` (a search as it is written), `search` (what it matches), `index`
 //! (the documents that contain each word) and `candidates` (the documents that a search considers, and their scores).
 
 pub(crate) mod candidates;

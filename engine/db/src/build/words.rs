@@ -1,6 +1,6 @@
 //! Maintains the word indexes of `:db/fulltext` attributes (docs/design/search.md).
 //!
-//! A job adds the texts of its novelty as a run, merged with the newest runs of similar size. A merge moves retracted
+//! A job adds the strings of its novelty as a run, merged with the newest runs of similar size. A merge moves retracted
 //! facts to past runs, which searches of the present do not read. It holds at most three runs in memory, and the
 //! documents of retracted facts. [`runs`] writes the runs and the tree.
 

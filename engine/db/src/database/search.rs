@@ -40,7 +40,7 @@ pub struct Match {
 }
 
 /// Called regularly with the rows that a search has read since the last call, and the bytes that it holds. It ends the
-/// search by failing. Hidden texts are not counted.
+/// search by failing. Hidden strings are not counted.
 pub type Progress<'p> = &'p dyn Fn(usize, usize) -> Result<()>;
 
 /// The rows that splitting `text` into words counts as.
@@ -50,7 +50,7 @@ fn cost(text: &str) -> usize {
 
 impl Db {
     /// The datoms of `a` in this view whose text matches `search`, by entity. With a limit, the best ones, of which ties are
-    /// decided by entity, text and t. O(texts that contain a term) with a word index, and otherwise O(attribute).
+    /// decided by entity, text and t. O(strings that contain a term) with a word index, and otherwise O(attribute).
     ///
     /// # Errors
     /// Errors from the store, from filters and from `progress`.
@@ -135,7 +135,7 @@ impl Db {
         })
     }
 
-    /// The runs that have the texts of `a` up to the root; `None` if it has to be scanned.
+    /// The runs that have the strings of `a` up to the root; `None` if it has to be scanned.
     fn word_runs(&self, a: AttrId) -> Result<Option<Vec<Run>>> {
         if !self.schema().attribute(a).is_some_and(|attribute| attribute.has_word_index()) {
             return Ok(None);
@@ -150,7 +150,7 @@ impl Db {
         Some(self.base()?.words()?.open(run))
     }
 
-    /// Visits the visible texts of `entities`, which ascend.
+    /// Visits the visible strings of `entities`, which ascend.
     fn each_text(&self, a: AttrId, entities: &[u64], visit: &mut TextVisitor<'_>) -> Result<()> {
         if self.view().history {
             return entities.iter().try_for_each(|e| {
@@ -195,7 +195,7 @@ struct Searcher<'s> {
 }
 
 impl Searcher<'_> {
-    /// The visible candidates by entity, from the texts themselves.
+    /// The visible candidates by entity, from the strings themselves.
     fn scan(&self) -> Result<Candidates> {
         let mut found = Candidates::default();
         self.db.each_text_in(&Range::attr(self.a), self.progress, &mut |e, text, t, added| {
@@ -330,7 +330,7 @@ impl Searcher<'_> {
         let (mut matches, mut step) = (Vec::new(), limit);
         while matches.len() < limit && !rest.is_empty() {
             let mut next: Vec<u32> = Vec::new();
-            // Only the texts decide between equal scores of one entity.
+            // Only the strings decide between equal scores of one entity.
             while let Some((_, Reverse(at))) = rest.peek().copied()
                 && (next.len() < step || next.last().is_some_and(|last| rank(*last) == rank(at)))
             {
@@ -350,7 +350,7 @@ impl Searcher<'_> {
         Ok(matches)
     }
 
-    /// The matches among `scored`, which is sorted by entity. Reads the texts that are needed.
+    /// The matches among `scored`, which is sorted by entity. Reads the strings that are needed.
     fn resolve(&self, candidates: &Candidates, scored: &[Scored], with_texts: bool) -> Result<Vec<Match>> {
         let document = |it: &Scored| -> &Document { &candidates.list[it.at as usize].document };
         let (mut matches, mut rest) = (Vec::with_capacity(scored.len()), scored);
@@ -370,7 +370,7 @@ impl Searcher<'_> {
             for it in part {
                 let (Document { e, t, .. }, text) = (*document(it), texts.get(&document(it).fact()));
                 if text.is_none() && (with_texts || !it.is_certain) {
-                    return Err(damaged("a word index has a text that the database does not have"));
+                    return Err(damaged("a word index has a string that the database does not have"));
                 }
                 if it.is_certain || text.is_some_and(|text| self.search.matches(text)) {
                     let text = text.filter(|_| with_texts).cloned();

@@ -10,14 +10,14 @@ use crate::datoms::id::AttrId;
 use crate::datoms::value::ValueRef;
 use crate::text::index::{Document, WordIndex};
 
-/// Other searches of the attribute wait while at most about this many bytes of texts and events are indexed.
+/// Other searches of the attribute wait while at most about this many bytes of strings and events are indexed.
 const STEP_BYTES: usize = 256 << 10;
 
 /// The index of each attribute that has been searched.
 #[derive(Debug, Default)]
 pub(crate) struct LayerWords(Mutex<FxHashMap<AttrId, Arc<RwLock<IndexedEvents>>>>);
 
-/// The texts of one attribute in the events below `end`.
+/// The strings of one attribute in the events below `end`.
 #[derive(Debug, Default)]
 struct IndexedEvents {
     index: WordIndex,

@@ -1,6 +1,6 @@
 //! The documents that contain a wanted term of a search, and their scores.
 //!
-//! The score is BM25, with statistics from the candidates alone. Hidden texts therefore have no influence on it, and
+//! The score is BM25, with statistics from the candidates alone. Hidden strings therefore have no influence on it, and
 //! neither has a write that contains none of the terms.
 
 use std::ops::Range;
@@ -11,10 +11,10 @@ use super::{Outcome, Search};
 use crate::Result;
 use crate::datoms::compact_sort::CompactSort;
 
-/// The parameters of BM25: how quickly repetitions stop counting, and how much the length of a text matters.
+/// The parameters of BM25: how quickly repetitions stop counting, and how much the length of a string matters.
 const K1: f64 = 1.2;
 const B: f64 = 0.75;
-/// The collection is assumed to have this many texts without any term, for each text with the rarest term.
+/// The collection is assumed to have this many strings without any term, for each text with the rarest term.
 const OTHER_TEXTS: u64 = 10;
 
 /// A document, and where its terms are in [`Candidates::counts`].

@@ -19,11 +19,11 @@ use crate::datoms::codec::{Reader, damaged, put_varint};
 /// The approximate memory of a word, apart from its postings.
 const WORD_BYTES: usize = 96;
 
-/// One assertion or retraction of a text.
+/// One assertion or retraction of a string.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Document {
     pub(crate) e: u64,
-    /// distinguishes the texts of one entity
+    /// distinguishes the strings of one entity
     pub(crate) fingerprint: u64,
     pub(crate) t: u64,
     /// the number of words

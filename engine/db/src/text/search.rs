@@ -1,4 +1,4 @@
-//! A parsed search: its terms, and the condition on them that a text must meet.
+//! A parsed search: its terms, and the condition on them that a string must meet.
 
 use std::ops::Range;
 
@@ -40,7 +40,7 @@ pub(super) enum Expansion {
     OneEdit,
 }
 
-/// A condition on a text.
+/// A condition on a string.
 #[derive(Clone, Debug)]
 pub(super) enum Node {
     /// consecutive words, as indexes of terms; never empty
@@ -57,7 +57,7 @@ pub(super) enum Occurrence {
     Excluded,
 }
 
-/// Whether a text matches. Without the order of its words, that can be unknown.
+/// Whether a string matches. Without the order of its words, that can be unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Outcome {
     No,
@@ -107,7 +107,7 @@ impl Search {
         ranges
     }
 
-    /// Whether a text matches, given only which terms it contains.
+    /// Whether a string matches, given only which terms it contains.
     pub(crate) fn outcome(&self, contains: &impl Fn(u16) -> bool) -> Outcome {
         self.root.outcome(&|phrase| match phrase {
             [term] => contains(*term).into(),
@@ -115,12 +115,12 @@ impl Search {
         })
     }
 
-    /// Estimates the number of matches from the number of texts that contain each term.
+    /// Estimates the number of matches from the number of strings that contain each term.
     pub(crate) fn estimate(&self, texts: &[u64]) -> u64 {
         self.root.estimate(texts)
     }
 
-    /// The read-set keys of the words without which a text cannot affect the result; `None` if they are unknown.
+    /// The read-set keys of the words without which a string cannot affect the result; `None` if they are unknown.
     pub(crate) fn keys(&self) -> Option<Vec<u64>> {
         let of =
             |term: &Term| (term.expansion == Expansion::None).then(|| key(&term.word, term.stem.is_some()));
@@ -138,7 +138,7 @@ impl Search {
     }
 }
 
-/// Where the terms of a search occur in a text.
+/// Where the terms of a search occur in a string.
 struct Locations {
     /// the bytes of each word of the text
     spans: Vec<Range<usize>>,

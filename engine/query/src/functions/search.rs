@@ -92,7 +92,7 @@ pub(crate) fn checked<R>(
     check(unchecked.get(), most.get()).map(|()| result)
 }
 
-/// One column of a match; `None` for a text that was not requested.
+/// One column of a match; `None` for a string that was not requested.
 pub(crate) fn column(found: &Match, column: usize) -> Option<Value> {
     match column {
         ENTITY => Some(Value::Ref(found.e)),

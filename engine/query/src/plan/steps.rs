@@ -249,7 +249,7 @@ pub(crate) struct BindStep {
     pub call: Call,
     /// how its result is bound
     pub binding: Binding,
-    /// a search tests the texts of the bound entities
+    /// a search tests the strings of the bound entities
     pub by_entity: bool,
 }
 

@@ -25,7 +25,7 @@ fn commit(db: &Db, text: &str) -> Db {
 
 /// The normalized discounted cumulative gain of the best ten matches for any of the words of `query`.
 fn ndcg(db: &Db, query: &Value, language: Option<Language>) -> f64 {
-    let words = query["text"].as_str().expect("a text").split(|c: char| !c.is_ascii_alphanumeric());
+    let words = query["text"].as_str().expect("a string").split(|c: char| !c.is_ascii_alphanumeric());
     let search =
         Search::parse(&Vec::from_iter(BTreeSet::from_iter(words)).join(" "), language).expect("only words");
     let a = db.schema().attribute_of(&Keyword::new("doc/text")).expect("it is installed").id;
@@ -49,7 +49,7 @@ fn searches_rank_relevant_documents_first_in_external_data() {
     };
     let schema = "[{:db/ident :doc/text :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/fulltext true}]";
     let form = |it: &Value| {
-        format!("[:db/add {} :doc/text {}]", it["id"], Edn::string(it["text"].as_str().expect("a text")))
+        format!("[:db/add {} :doc/text {}]", it["id"], Edn::string(it["text"].as_str().expect("a string")))
     };
     let db = commit(&Db::empty(Incarnation(1), Options::default()), schema);
     let db = commit(&db, &format!("[{}]", String::from_iter(read("documents.jsonl").iter().map(form))));

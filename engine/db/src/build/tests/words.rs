@@ -40,7 +40,7 @@ fn entity(number: u64) -> u64 {
     EntityId::new(Partition::EXPLICIT, 1 + number).0
 }
 
-/// `:t/one` and `:t/many` are searched. `:t/copy` has the same texts as `:t/many`, without an index.
+/// `:t/one` and `:t/many` are searched. `:t/copy` has the same strings as `:t/many`, without an index.
 fn empty(options: Options) -> Db {
     let attribute = |(name, cardinality, is_indexed)| {
         format!(
@@ -112,7 +112,7 @@ fn by_definition(db: &Db, a: &str, words: &[&str]) -> Vec<Match> {
     matches
 }
 
-/// Hides odd entities, or as a filter the texts of even length.
+/// Hides odd entities, or as a filter the strings of even length.
 struct Half;
 
 impl Restriction for Half {
@@ -235,7 +235,7 @@ fn a_transaction_that_changes_a_search_is_in_its_read_set() {
     assert!(unaffected > 20, "{unaffected}");
 }
 
-/// `count` texts, each with a word of its own.
+/// `count` strings, each with a word of its own.
 fn library(count: u64) -> Db {
     let text = |n| {
         format!(

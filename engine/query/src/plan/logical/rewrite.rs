@@ -1,7 +1,7 @@
 //! Rewrites the logical form into an equivalent one that gives the planner more to work with.
 //!
 //! Every rewrite preserves results and errors. In order: [`constants`] moves clauses with one solution to bind time,
-//! [`searches`] defers reading texts, [`lists`] counts literal lists,
+//! [`searches`] defers reading strings, [`lists`] counts literal lists,
 //! [`comparisons`] normalizes spellings, [`disjunctions`] factors patterns out of
 //! an `or`, [`equality_joins`] turns equalities into joins, [`extremum`] isolates tests for a greater value,
 //! [`composites`] finds the tuples that order a page, and [`implied_bounds`] adds the comparisons that other clauses

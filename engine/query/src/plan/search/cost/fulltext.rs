@@ -1,4 +1,4 @@
-//! Estimates a full-text search: once for the whole run, or by reading the texts of entities that are already bound.
+//! Estimates a full-text search: once for the whole run, or by reading the strings of entities that are already bound.
 
 use annals_edn::Error;
 
