@@ -47,6 +47,6 @@ def test_the_web_listener_with_tls(start, tmp_path):
 
 
 def test_the_nginx_configuration_of_the_manual(server, tmp_path):
-    (location,) = re.findall(r"location = /v1/live \{.*?\}", (ROOT / "docs/web-listener.md").read_text(), re.DOTALL)
+    (location,) = re.findall(r"location = /v1/live \{.*?\}", (ROOT / "docs/http.md").read_text(), re.DOTALL)
     with nginx(tmp_path, server.web.url, location.replace("http://annals", server.web.url)) as proxy:
         check_updates(server, proxy.url, server.key, origin=proxy.url)

@@ -1,4 +1,4 @@
-//! Serializable transactions: functions of the application that read, decide and write (docs/serializable.md).
+//! Serializable transactions: functions of the application that read, decide and write (docs/transactions.md).
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};

@@ -30,5 +30,5 @@ struct ContractPage;
 
 /// The same for the page on serializable transactions.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/serializable.md")]
+#[doc = include_str!("../../../docs/transactions.md")]
 struct SerializablePage;

@@ -149,7 +149,7 @@ peer:
 
 web:
   # -- Open the web listener on the peer servers, and the Service `RELEASE-web` on port 7090. It serves only the HTTP
-  # API, and never asks for a client certificate (docs/web-listener.md)
+  # API, and never asks for a client certificate (docs/http.md)
   enabled: false
   # -- Secret with `tls.crt` and `tls.key` for the web listener, from any CA. If empty, it serves plain HTTP, for an
   # Ingress or a gateway that terminates TLS
@@ -308,7 +308,7 @@ jwt:
   onTransactors: false
 
 audit:
-  # -- What the servers record in their logs (docs/audit.md). `admin`: denied requests and administrative operations.
+  # -- What the servers record in their logs (docs/access.md). `admin`: denied requests and administrative operations.
   # `writes`: transactions too. YAML reads an unquoted `off` as `false`, which means the same
   # @schema {"type": ["string", "boolean"], "enum": ["off", "admin", "writes", "all", false]}
   level: admin
@@ -393,7 +393,7 @@ monitoring:
 
 tracing:
   # -- Base URL of an OTLP collector, such as `http://collector.monitoring:4318`. If empty, tracing is off. Pass
-  # credentials in `OTEL_EXPORTER_OTLP_HEADERS` with `extraEnv` (docs/tracing.md)
+  # credentials in `OTEL_EXPORTER_OTLP_HEADERS` with `extraEnv` (docs/runbooks.md)
   # @schema {"pattern": "^(https?://[^/@]+(/.*)?)?$"}
   endpoint: ""
   # -- OTLP protocol. Collectors usually serve `http/protobuf` on port 4318 and `grpc` on port 4317

@@ -1,4 +1,4 @@
-//! The configuration of the audit log, which records who did what. See docs/audit.md.
+//! The configuration of the audit log, which records who did what. See docs/access.md.
 //!
 //! A process passes an [`Audit`] to its server, whose middleware writes the records. Handlers add what only they know,
 //! with [`note_changes`] and the `note_` functions of [`context`](crate::context).

@@ -1,4 +1,4 @@
-//! Verifies the JWTs of OIDC providers. See docs/security.md.
+//! Verifies the JWTs of OIDC providers. See docs/access.md.
 //!
 //! Without the feature `jwt`, only the configuration remains, and it rejects every issuer.
 

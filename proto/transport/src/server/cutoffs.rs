@@ -3,7 +3,7 @@
 use crate::telemetry::metrics::definitions::CLIENTS_CUT_OFF;
 use crate::telemetry::metrics::{Counter, Report};
 
-/// Why the server ended a connection or a call. docs/connections.md describes each.
+/// Why the server ended a connection or a call. docs/overload.md describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     HandshakeTimeout,

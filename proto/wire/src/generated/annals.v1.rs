@@ -5764,7 +5764,7 @@ pub struct ExplainResponse {
     /// The plan in human-readable form, with one line per step.
     #[prost(string, tag = "3")]
     pub text: ::prost::alloc::string::String,
-    /// The plan as an EDN map. See docs/explain.md.
+    /// The plan as an EDN map. See docs/query-performance.md.
     #[prost(string, tag = "4")]
     pub data: ::prost::alloc::string::String,
 }
@@ -7680,7 +7680,7 @@ pub struct ExplainSubscriptionResponse {
     /// The report in human-readable form.
     #[prost(string, tag = "3")]
     pub text: ::prost::alloc::string::String,
-    /// The report as an EDN map. See docs/explain.md.
+    /// The report as an EDN map. See docs/query-performance.md.
     #[prost(string, tag = "4")]
     pub data: ::prost::alloc::string::String,
 }

@@ -17,8 +17,7 @@ fn the_guides_show_what_is_printed() {
     let guides = [
         "tutorial.md",
         "query.md",
-        "repl.md",
-        "output.md",
+        "command-line.md",
         "import-export.md",
         "transactions.md",
         "functions.md",
@@ -28,11 +27,7 @@ fn the_guides_show_what_is_printed() {
     ];
     for guide in guides {
         let file = docs().join(guide);
-        // Not every guide has examples, or is there.
-        let Ok(text) = std::fs::read_to_string(&file) else { continue };
-        if !text.contains("```console") {
-            continue;
-        }
+        let text = std::fs::read_to_string(&file).expect("the guide exists");
         if text.contains("$ sqlite3") && Command::new("sqlite3").arg("--version").output().is_err() {
             skip_test("install sqlite3");
             continue;

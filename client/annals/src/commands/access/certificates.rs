@@ -59,7 +59,7 @@ fn read(file: &Path) -> Result<(String, String), Error> {
     if is_authority(file)? {
         let message = format!("{} is a CA certificate, which cannot be revoked", shown(file));
         return Err(Error::new(Code::InvalidArgument, message).hint(
-            "revoke the certificates that it issued, or replace the CA (docs/security.md#rotation-and-revocation)",
+            "revoke the certificates that it issued, or replace the CA (docs/access.md#rotation-and-revocation)",
         ));
     }
     Ok((serial, facts.uris.into_iter().chain(facts.hosts).next().unwrap_or_default()))

@@ -101,7 +101,7 @@ const TLS: Table =
 
 const TRACING: Table = table(
     "tracing",
-    "The export of [traces](tracing.md). A key that is not set falls back to the standard `OTEL_*` variables. Use the \
+    "The export of [traces](runbooks.md#tracing). A key that is not set falls back to the standard `OTEL_*` variables. Use the \
      same values on every server.",
     &[
         optional(
@@ -124,7 +124,7 @@ const TRACING: Table = table(
 
 const AUDIT: Table = table(
     "audit",
-    "The [audit log](audit.md).",
+    "The [audit log](access.md#audit-log).",
     &[
         optional(
             "level",
@@ -137,8 +137,8 @@ const AUDIT: Table = table(
 
 const JWT: Table = table(
     "jwt",
-    "The OIDC provider whose [JWTs](security.md#jwts) are accepted, as the principals `jwt:SUBJECT`. Use the same values \
-     on every server. A transactor needs them only for [administration with a JWT](security.md#administration-with-a-jwt).",
+    "The OIDC provider whose [JWTs](access.md#jwts) are accepted, as the principals `jwt:SUBJECT`. Use the same values \
+     on every server. A transactor needs them only for [administration with a JWT](access.md#administration-with-a-jwt).",
     &[
         optional(
             "issuer",
@@ -176,7 +176,7 @@ const JWT: Table = table(
 const JWT_ISSUERS: Table = Table {
     name: "jwt.issuers",
     is_array: true,
-    description: "[Further issuers](security.md#several-issuers). An entry can have every key of `[jwt]`, and inherits none.",
+    description: "[Further issuers](access.md#several-issuers). An entry can have every key of `[jwt]`, and inherits none.",
     keys: &[
         required(
             "name",

@@ -27,7 +27,7 @@ pub(crate) struct Record {
     pub(crate) notes: Notes,
 }
 
-/// A line of the audit log. docs/audit.md describes the fields.
+/// A line of the audit log. docs/access.md describes the fields.
 #[derive(Serialize)]
 struct Line<'a> {
     time: &'a str,

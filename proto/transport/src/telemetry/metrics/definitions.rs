@@ -73,7 +73,7 @@ metrics! {
         CONNECTION_BUFFERS = Gauge "annals_connection_buffer_bytes" []
             "Size of the request and response buffers that the calls of clients hold";
         CLIENTS_CUT_OFF = Counter "annals_clients_cut_off_total" ["reason"]
-            "Connections and calls that the server ended because a client misbehaved or exceeded a limit (see docs/connections.md)";
+            "Connections and calls that the server ended because a client misbehaved or exceeded a limit (see docs/overload.md)";
         AUTHENTICATION_FAILURES = Counter "annals_authentication_failures_total" ["reason"]
             "Requests whose credential was rejected, by reason: missing, invalid (including revoked keys), expired, revoked (certificates), stale or cluster_version";
         ACCESS_REVISION = Gauge "annals_access_revision" []
@@ -86,7 +86,7 @@ metrics! {
         CALL_SECONDS = Durations "annals_call_seconds" ["method"]
             "Call latency from the request headers to the end of the response. For streams, it includes time spent waiting for the client";
         AUDIT_DROPPED = Counter "annals_audit_dropped_total" ["reason"]
-            "Audit records that were not written: rate_limit for a flood of denied requests, output for a blocked or full file or log (see docs/audit.md)";
+            "Audit records that were not written: rate_limit for a flood of denied requests, output for a blocked or full file or log (see docs/access.md)";
         ERRORS = Counter "annals_errors_total" ["code"] "Failed calls, by error code (see docs/errors)";
     }
     "Transactors" {

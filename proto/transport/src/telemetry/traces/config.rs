@@ -154,7 +154,7 @@ impl Variables<'_> {
     fn parsed<T>(&self, name: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
         let value = parse(&self.get(name)?);
         if value.is_none() {
-            tracing::warn!("ignoring {name}, whose value is invalid or not supported; see docs/tracing.md");
+            tracing::warn!("ignoring {name}, whose value is invalid or not supported; see docs/runbooks.md");
         }
         value
     }

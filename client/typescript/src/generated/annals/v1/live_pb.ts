@@ -826,7 +826,7 @@ export type ExplainSubscriptionResponse = Message<"annals.v1.ExplainSubscription
   text: string;
 
   /**
-   * The report as an EDN map. See docs/explain.md.
+   * The report as an EDN map. See docs/query-performance.md.
    *
    * @generated from field: string data = 4;
    */

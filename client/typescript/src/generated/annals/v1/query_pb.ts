@@ -440,7 +440,7 @@ export type ExplainResponse = Message<"annals.v1.ExplainResponse"> & {
   text: string;
 
   /**
-   * The plan as an EDN map. See docs/explain.md.
+   * The plan as an EDN map. See docs/query-performance.md.
    *
    * @generated from field: string data = 4;
    */

@@ -14,11 +14,11 @@ pub(crate) const PEER_SERVER: &[Table] = &[
     ),
     table(
         "limits",
-        "Limits on one query. The error for an exceeded limit names the [plan step](explain.md) that was running, and \
+        "Limits on one query. The error for an exceeded limit names the [plan step](query-performance.md#query-plans) that was running, and \
          its clause.",
         QUERY_LIMITS,
     ),
-    table("queries", "Resources that all [large queries](large-queries.md) share.", QUERIES),
+    table("queries", "Resources that all [large queries](query-performance.md#large-queries) share.", QUERIES),
     table("live", "Limits on [live queries](live-queries.md).", LIVE),
     table("memory", "See [Overload](overload.md#memory).", PEER_MEMORY),
     table("loading", "Which databases are [kept in memory](design/loading.md).", LOADING),
@@ -42,13 +42,13 @@ pub(crate) const PEER_SERVER: &[Table] = &[
             optional("subscription_memory", "Overrides `quotas.subscription_memory`"),
         ],
     },
-    table("slow_queries", "The [slow-query log](slow-queries.md).", SLOW_QUERIES),
+    table("slow_queries", "The [slow-query log](query-performance.md#slow-queries).", SLOW_QUERIES),
     table("auth", "[Authentication](access.md) in addition to certificates, access keys and JWTs.", AUTH),
     JWT,
     JWT_ISSUERS,
     table(
         "web",
-        "The [web listener](web-listener.md), which serves only HTTP and never asks for a client certificate.",
+        "The [web listener](http.md#the-web-listener), which serves only HTTP and never asks for a client certificate.",
         WEB,
     ),
     table("http", "The [HTTP protocols](http.md), on the main port and on the web listener.", HTTP),
@@ -204,7 +204,7 @@ const WEB: &[Definition] = &[
     optional(
         "idle_timeout_seconds",
         "How long an HTTP/1.1 connection that has carried a valid credential waits for its next request. Keep it \
-         above the idle timeout of a [proxy](web-listener.md#behind-a-proxy)",
+         above the idle timeout of a [proxy](http.md#behind-a-proxy)",
     )
     .default("75")
     .unit("s, 1 to 3,600"),
@@ -262,7 +262,7 @@ const QUERY_LIMITS: &[Definition] = &[
         .noted("1 GiB")
         .unit("bytes")
         .exceeded(
-            "The query [spills to disk](large-queries.md#memory), or fails with \
+            "The query [spills to disk](query-performance.md#memory), or fails with \
              [MEMORY_BUDGET_EXCEEDED](errors/MEMORY_BUDGET_EXCEEDED.md)",
         ),
 ];
