@@ -1,7 +1,7 @@
 //! `annals-bench`: benchmarks on standard data sets, and a generator for data of any size.
 //!
 //! `annals-bench SUITE…` runs suites and prints a table, or tab-separated values with `--tsv`. A wrong row count fails
-//! the run. docs/benchmarks.md describes the suites.
+//! the run. tests/bench/README.md describes the method.
 
 #![allow(clippy::print_stdout)]
 

@@ -1,4 +1,4 @@
-//! Query files: one EDN map per query. docs/benchmarks.md describes the keys.
+//! Query files: one EDN map per query. tests/bench/README.md describes the keys.
 
 use annals_edn::{Edn, Forms};
 use anyhow::{Context, Result, bail};
