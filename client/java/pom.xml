@@ -2,10 +2,13 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>annalsdb</groupId>
   <artifactId>annals-client</artifactId>
-  <version>0.0.1</version>
+  <version>0.1.0</version>
   <name>Annals client</name>
   <description>The Java client of Annals, an immutable, time-aware Datalog database.</description>
-  <licenses><license><name>Apache-2.0</name></license></licenses>
+  <licenses>
+    <license><name>Apache-2.0</name><url>https://www.apache.org/licenses/LICENSE-2.0</url></license>
+  </licenses>
+  <developers><developer><name>The Annals authors</name></developer></developers>
 
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
@@ -41,6 +44,13 @@
 
   <build>
     <directory>${output}</directory>
+    <resources>
+      <resource>
+        <directory>${project.basedir}/../..</directory>
+        <includes><include>LICENSE</include></includes>
+        <targetPath>META-INF</targetPath>
+      </resource>
+    </resources>
     <plugins>
       <plugin>
         <!-- Moves the messages into this library's package, so that they cannot clash with a program's own stubs. -->

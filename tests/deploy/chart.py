@@ -12,6 +12,7 @@ import yaml
 from launcher import ROOT
 
 CHART = ROOT / "deploy/helm/annals"
+APP_VERSION: str = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
 # Charts that people may have installed, as `helm package` made them. Nobody edits these.
 RELEASED = sorted(Path(__file__).with_name("released").glob("annals-*.tgz"))
 WORKLOADS = {"transactor": "StatefulSet", "peer": "Deployment"}

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from chart import Object
+from chart import APP_VERSION, Object
 from kubelet import Kubelet
 from kubernetes import PROGRAMS, ApiServer
 from launcher import ROOT, command, wait_for
@@ -115,6 +115,6 @@ def control_plane(folder: Path) -> Iterator[Release]:
     with cluster, ExitStack() as stack:
         server = ApiServer(folder / "server")
         stack.callback(server.stop)
-        kubelet = Kubelet(server, cluster, {"before": before, "0.0.1": current, "next": current})
+        kubelet = Kubelet(server, cluster, {"before": before, APP_VERSION: current, "next": current})
         stack.callback(kubelet.stop)
         yield Release(server, cluster, kubelet)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from chart import Objects
+from chart import APP_VERSION, Objects
 from kubernetes import PROGRAMS
 from launcher import ENVIRONMENT, ROOT, command, run
 
@@ -22,7 +22,8 @@ def test_an_overlay_changes_the_base(tmp_path: Path) -> None:
     (tmp_path / "kustomization.yaml").write_text(yaml.safe_dump(overlay))
     objects = Objects(yaml.safe_load_all(command(PROGRAMS / "kubectl", "kustomize", tmp_path)))
     assert objects.one("Deployment", "annals-peer")["spec"]["replicas"] == 4
-    assert [pod["spec"]["containers"][0]["image"] for pod in objects.pods()] == 2 * ["registry.example/annals:0.0.1"]
+    images = [pod["spec"]["containers"][0]["image"] for pod in objects.pods()]
+    assert images == 2 * [f"registry.example/annals:{APP_VERSION}"]
     assert {item["metadata"]["namespace"] for item in objects} == {"books"}
     assert objects.of("Certificate") and not objects.of("Secret")
 
