@@ -6,6 +6,8 @@
 //! types; `status` preserves the errors that they receive. Once this server is cut off from the transactors
 //! (`contact`), a request fails early, so that its client can move to another peer server.
 
+#[cfg(feature = "http")]
+mod cluster_status;
 mod contact;
 mod fan_out;
 pub(crate) mod status;

@@ -1,4 +1,4 @@
-//! The HTTP front ends: the native API, Datomic's client protocol and Datahike's HTTP API.
+//! The HTTP front ends: the native API, Datomic's client protocol, Datahike's HTTP API and the files of the console.
 //!
 //! Each only translates between its protocol and [`crate::api`], and keeps no state. The transport authenticates and
 //! authorizes a request before a front end sees it, and applies the same limits as to gRPC.
@@ -9,6 +9,7 @@
 pub mod body;
 pub mod buffering;
 pub mod caching;
+mod console;
 pub mod datahike;
 pub mod datomic;
 pub mod media;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use annals_transport::front_end::FrontEnd;
 
+pub(crate) use self::console::Console;
 use crate::api::Api;
 use crate::config;
 

@@ -83,8 +83,9 @@ def test_the_network_policy_admits_the_proxy_only_to_the_web_listener() -> None:
 
 
 def test_the_server_accepts_the_settings(tmp_path: Path) -> None:
-    web = {"enabled": True, "idleTimeoutSeconds": 620, "anonymousIdleTimeoutSeconds": 610}
+    web = {"enabled": True, "idleTimeoutSeconds": 620, "anonymousIdleTimeoutSeconds": 610, "console": True}
     objects = render({"web": web, "http": HTTP})
+    assert settings(objects)["web"]["console"] is True
     assert [settings(objects)["web"][f"{kind}idle_timeout_seconds"] for kind in ("", "anonymous_")] == [620, 610]
     names = ["cors_origins", "cors_origin_patterns", "cache_max_age_seconds", "cache_public"]
     names += ["cache_key_has_authorization", "datahike_at_root"]
@@ -95,6 +96,7 @@ def test_the_server_accepts_the_settings(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("values", "why"),
     [
+        ({"web": {"console": True}}, "web.console requires"),
         ({"web": {"enabled": True, "ingress": {"enabled": True}}}, "web.hostNames"),
         ({"web": {"hostNames": ["a.example"], "route": {"parentRefs": [{"name": "edge"}]}}}, "web.enabled=true"),
         ({"web": {"enabled": True, "service": {"type": "LoadBalancer"}}}, "requires web.tlsSecret"),

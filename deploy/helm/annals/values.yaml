@@ -151,6 +151,8 @@ web:
   # -- Open the web listener on the peer servers, and the Service `RELEASE-web` on port 7090. It serves only the HTTP
   # API, and never asks for a client certificate (docs/http.md)
   enabled: false
+  # -- Also serve the console at `/console/` (docs/console.md). It requires `web.enabled`
+  console: false
   # -- Secret with `tls.crt` and `tls.key` for the web listener, from any CA. If empty, it serves plain HTTP, for an
   # Ingress or a gateway that terminates TLS
   tlsSecret: ""

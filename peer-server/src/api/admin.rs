@@ -63,6 +63,24 @@ impl Api {
         }
     }
 
+    /// Describes every server, as the transactors report them to the caller. If none responds, it describes this server
+    /// and lists the transactors as unreachable, with the cause.
+    #[cfg(feature = "http")]
+    pub(crate) async fn cluster_status(&self, caller: &Caller) -> (v1::StatusResponse, Option<String>) {
+        if !self.peer.is_written() {
+            return (self.status_with(Vec::new()), None);
+        }
+        match self.forward.cluster_status(caller).await {
+            Ok(status) => (status, None),
+            Err(error) => {
+                let unreachable = |endpoint| v1::ProcessStatus { endpoint, ..Default::default() };
+                let members = self.peer.by_likelihood().into_iter().map(unreachable).collect();
+                let status = v1::StatusResponse { members, leader_id: 0, ..self.status_with(Vec::new()) };
+                (status, Some(format!("no transactor reported its status: {}", error.message())))
+            }
+        }
+    }
+
     /// Like [`Api::status`], but first opens all databases in the peer's stores.
     ///
     /// # Errors

@@ -16,10 +16,11 @@ use super::Config;
 use crate::Result;
 
 /// The keys and tables that [`Config`] does not read.
-const OWN_KEYS: [&str; 5] = [
+const OWN_KEYS: [&str; 6] = [
     "jwt",
     "loading",
     "http.cache_key_has_authorization",
+    "web.console",
     "web.idle_timeout_seconds",
     "web.anonymous_idle_timeout_seconds",
 ];
@@ -39,6 +40,8 @@ pub struct ServerConfig {
     pub jwt: JwtIssuers,
     /// Whether all shared caches keep the responses of different credentials apart. `http.cache_public` requires it.
     pub cache_key_has_authorization: bool,
+    /// Whether the web listener serves the console.
+    pub web_console: bool,
     /// How long a connection of the web listener that has carried a valid credential waits for a request.
     pub web_idle_timeout: Duration,
     /// The same for any other connection.
@@ -81,13 +84,14 @@ struct HttpKeys {
 #[derive(Deserialize)]
 #[serde(default)]
 struct WebKeys {
+    console: bool,
     idle_timeout_seconds: u64,
     anonymous_idle_timeout_seconds: u64,
 }
 
 impl Default for WebKeys {
     fn default() -> WebKeys {
-        WebKeys { idle_timeout_seconds: 75, anonymous_idle_timeout_seconds: 5 }
+        WebKeys { console: false, idle_timeout_seconds: 75, anonymous_idle_timeout_seconds: 5 }
     }
 }
 
@@ -115,6 +119,12 @@ impl ServerConfig {
     pub(crate) fn check(&self) -> Result<()> {
         self.core.check()?;
         self.jwt.check()?;
+        if self.web_console && self.core.web.listen.is_none() {
+            let error = Error::new(Code::Config, "web.console is set, but web.listen is not");
+            return Err(error
+                .with("field", "web.listen")
+                .hint("set it to an address such as 127.0.0.1:7090"));
+        }
         let (idle, anonymous) = (self.web_idle_timeout.as_secs(), self.web_anonymous_idle_timeout.as_secs());
         let (key, expected) = if !IDLE_SECONDS.contains(&idle) {
             ("web.idle_timeout_seconds", IDLE_SECONDS.end().to_string())
@@ -143,6 +153,7 @@ impl ServerConfig {
             core,
             jwt,
             cache_key_has_authorization: http.cache_key_has_authorization,
+            web_console: web.console,
             web_idle_timeout: Duration::from_secs(web.idle_timeout_seconds),
             web_anonymous_idle_timeout: Duration::from_secs(web.anonymous_idle_timeout_seconds),
             max_databases: loading.max_databases,

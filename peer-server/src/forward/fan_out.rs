@@ -208,7 +208,7 @@ fn servers_of(status: v1::StatusResponse) -> impl Iterator<Item = v1::ServerRepo
     })
 }
 
-async fn within<T>(timeout: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+pub(super) async fn within<T>(timeout: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
     let expired = |_| Err(Error::new(Code::Unreachable, format!("no response within {timeout:?}")));
     tokio::time::timeout(timeout, work).await.unwrap_or_else(expired)
 }

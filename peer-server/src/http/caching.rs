@@ -8,7 +8,7 @@
 //! `http.cache_key_has_authorization` is set.
 
 use annals_transport::Caller;
-use annals_transport::front_end::{Exchange, Response};
+use annals_transport::front_end::{Exchange, Head, Response};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
@@ -45,10 +45,8 @@ impl Validator {
             return Validator { etag: None, cache_control, is_current: false };
         };
         let etag = etag(&version, request);
-        let mut conditions =
-            head.headers.get_all(IF_NONE_MATCH).into_iter().filter_map(|line| line.to_str().ok());
         Validator {
-            is_current: conditions.any(|condition| matches(condition, &etag)),
+            is_current: is_current(head, &etag),
             etag: HeaderValue::try_from(etag).ok(),
             cache_control: cache_control(shared, caller, is_in_url && prepared.is_pinned()),
         }
@@ -88,6 +86,13 @@ fn etag(version: &[u8], request: &[&[u8]]) -> String {
 /// The weak comparison of RFC 9110. A proxy that compresses a response makes its ETag weak.
 fn matches(condition: &str, etag: &str) -> bool {
     condition.split(',').map(str::trim).any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == etag)
+}
+
+/// Whether the client already has the response with this tag.
+pub(super) fn is_current(head: &Head, etag: &str) -> bool {
+    let mut conditions =
+        head.headers.get_all(IF_NONE_MATCH).into_iter().filter_map(|line| line.to_str().ok());
+    conditions.any(|condition| matches(condition, etag))
 }
 
 fn cache_control(shared: &Shared, caller: &Caller, url_determines_response: bool) -> HeaderValue {

@@ -4,11 +4,12 @@
 //! front end, so it also rejects every path that the others do not claim.
 //!
 //! Layout: [`operations`] is the table that `request` and [`openapi`] read. `request` turns the URL and
-//! the body into a `v1` request, `response` writes results and errors, and `reads`, `transactions`, `changes` and
-//! `catalog` serve the operations. `live` is the WebSocket of live queries, which is a front end of its own.
+//! the body into a `v1` request, `response` writes results and errors, and `reads`, `transactions`, `changes`,
+//! `catalog` and `inspection` serve the operations. `live` is the WebSocket of live queries, which is a front end of its own.
 
 mod catalog;
 mod changes;
+mod inspection;
 mod live;
 pub mod openapi;
 pub mod operations;
@@ -27,7 +28,7 @@ use http::header::{AUTHORIZATION, LOCATION};
 use http::{HeaderValue, StatusCode};
 
 pub use self::live::Live;
-use self::operations::{ACCESS_TOKEN, Action, DOCUMENT_PATH, HTML, JSON, OPERATIONS, PAGE_PATH};
+use self::operations::{ACCESS_TOKEN, Action, DOCUMENT_PATH, HTML, Inspection, JSON, PAGE_PATH};
 use self::request::routing::{self, Target};
 use self::response::problem;
 use super::buffering::whole;
@@ -49,6 +50,9 @@ impl Native {
 
     async fn dispatch(&self, exchange: Exchange) -> Result<Response> {
         let (shared, target) = (&self.shared, Target::of(exchange.head())?);
+        if let Some(inspection) = Inspection::of(target.operation) {
+            return inspection::serve(&shared.api, exchange, target, inspection).await;
+        }
         match target.operation.action {
             Action::Read(read) => reads::serve(shared, exchange, target, read).await,
             Action::Transact => transactions::transact(&shared.api, exchange, target).await,
@@ -72,7 +76,7 @@ impl Native {
 
 impl FrontEnd for Native {
     fn routes(&self) -> Vec<&'static Route> {
-        OPERATIONS.iter().map(|operation| &operation.route).collect()
+        operations::all().map(|operation| &operation.route).collect()
     }
 
     fn route(&self, head: &Head) -> Option<Result<&'static Route>> {

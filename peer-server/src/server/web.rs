@@ -16,6 +16,8 @@ use crate::config::{Auth, Http, ServerConfig};
 pub(super) struct Web {
     http: Http,
     auth: Auth,
+    #[cfg(feature = "http")]
+    has_console: bool,
     pub(super) address: Option<SocketAddr>,
     pub(super) tls: Option<WebTls>,
 }
@@ -32,7 +34,14 @@ impl Web {
             );
             http.cache_public = false;
         }
-        let web = Web { http, auth, address: None, tls: config.web.tls()? };
+        let web = Web {
+            http,
+            auth,
+            #[cfg(feature = "http")]
+            has_console: complete.web_console,
+            address: None,
+            tls: config.web.tls()?,
+        };
         let Some(listen) = &config.web.listen else { return Ok((server, web)) };
         let (server, address) =
             server.with_web(listen, web.tls.clone()).map_err(|error| error.with("field", "web.listen"))?;
@@ -44,7 +53,9 @@ impl Web {
 
     #[cfg(feature = "http")]
     pub(super) fn front_ends(&self, api: Arc<Api>) -> Result<FrontEnds> {
-        FrontEnds::new(crate::http::front_ends(api, &self.http), &self.http.options(&self.auth))
+        let mut all = crate::http::front_ends(api, &self.http);
+        all.insert(0, Arc::new(crate::http::Console::new(self.has_console)));
+        FrontEnds::new(all, &self.http.options(&self.auth))
     }
 
     #[cfg(not(feature = "http"))]

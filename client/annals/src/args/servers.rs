@@ -51,7 +51,7 @@ pub struct DevArguments {
     /// use or --listen is changed]
     #[arg(long, value_name = "HOST:PORT")]
     pub web: Option<String>,
-    /// Load a small music catalogue into a database named 'sample'
+    /// Load a small music catalogue as 'sample', and a shop with a year of history as 'sample-shop'
     #[arg(long)]
     pub sample: bool,
     /// The number of transactors; with more than one, each server runs in its own process

@@ -5,6 +5,7 @@
 {{- $settings := dict }}
 {{- if (.Values.web).enabled }}
 {{- $web := ternary (dict "allow_plaintext" true) (dict "cert" "web.crt" "key" "web.key") (empty .Values.web.tlsSecret) }}
+{{- if .Values.web.console }}{{ $_ := set $web "console" true }}{{ end }}
 {{- with .Values.web.idleTimeoutSeconds }}{{ $_ := set $web "idle_timeout_seconds" . }}{{ end }}
 {{- with .Values.web.anonymousIdleTimeoutSeconds }}{{ $_ := set $web "anonymous_idle_timeout_seconds" . }}{{ end }}
 {{- $_ := set $settings "web" (set $web "listen" (printf "%s:7090" .Values.listenHost)) }}

@@ -5,6 +5,9 @@
 {{- if and (or ($web.ingress).enabled ($web.route).parentRefs) (not (and $web.enabled $web.hostNames)) }}
 {{- fail "web.ingress and web.route require web.enabled=true and web.hostNames" }}
 {{- end }}
+{{- if and $web.console (not $web.enabled) }}
+{{- fail "web.console requires web.enabled=true" }}
+{{- end }}
 {{- if $web.enabled }}
 {{- if and (eq $type "LoadBalancer") (not $web.tlsSecret) }}
 {{- fail "web.service.type=LoadBalancer requires web.tlsSecret, because credentials would otherwise be sent in plain text" }}

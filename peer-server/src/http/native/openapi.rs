@@ -10,7 +10,7 @@ use annals_transport::auth::routes::{Access, ScopeRule};
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::operations::{Action, DATABASE_INPUT, EDN, JSON, OPERATIONS, Operation};
+use super::operations::{self, Action, DATABASE_INPUT, EDN, JSON, Operation};
 use examples::Details;
 use schemas::reference;
 
@@ -25,8 +25,8 @@ pub fn document() -> &'static [u8] {
 fn generate() -> Value {
     let mut document: Value = serde_json::from_str(BASE).expect("base.json is valid");
     document["components"]["schemas"]["DatabaseInput"] = schemas::object(DATABASE_INPUT);
-    for operation in OPERATIONS {
-        let Some(details) = Details::of(operation.action) else { continue };
+    for operation in operations::all() {
+        let Some(details) = Details::of(operation) else { continue };
         // A POST is the usual form of a read, so it comes first.
         for method in operation.methods.iter().rev() {
             document["paths"][operation.path][method.as_str().to_lowercase()] =

@@ -1,10 +1,12 @@
 //! The table of operations, which drives routing, the checks of parameters and the OpenAPI document.
 
+mod inspections;
 mod parameters;
 
 use annals_transport::Role::{self, Admin, Reader, Writer};
 use annals_transport::auth::routes::{Access, Lifetime, Route, ScopeRule};
 use http::Method;
+pub(crate) use inspections::Inspection;
 pub use parameters::{ACCESS_TOKEN, DATABASE_INPUT, Kind, Parameter};
 use parameters::{
     BASIS, CHANGES, DATA, DATOMS, DOCUMENT_FORMAT, ENTITIES, EXPLAIN, FILTERS, INCARNATION, INDEX_PULL, KEYS,
@@ -110,7 +112,7 @@ const DELETE: &[Method] = &[Method::DELETE];
 const ROW_FORMATS: &[&str] = &[JSON, EDN, NDJSON, CSV];
 const DOCUMENT_FORMATS: &[&str] = &[JSON, EDN];
 
-/// Every operation.
+/// The operations on databases, and the documentation. The OpenAPI document also lists those that inspect the cluster.
 pub static OPERATIONS: &[Operation] = &[
     Operation {
         id: "query",
@@ -414,6 +416,11 @@ pub static OPERATIONS: &[Operation] = &[
 pub const DOCUMENT_PATH: &str = "/v1/openapi.json";
 /// The path of the page that shows it, and the directory of the page's files.
 pub const PAGE_PATH: &str = "/v1/docs";
+
+/// Every operation.
+pub(crate) fn all() -> impl Iterator<Item = &'static Operation> {
+    OPERATIONS.iter().chain(inspections::INSPECTIONS.iter().map(|(_, operation)| operation))
+}
 
 const fn needs(name: &'static str, role: Role) -> Route {
     Route::http(name, Access::Needs(role), ScopeRule::Databases, Lifetime::Bounded)

@@ -129,7 +129,7 @@ impl HttpCall {
 
     /// Adds the headers that every response has.
     pub(crate) fn add_headers(&self, headers: &mut HeaderMap, id: Option<RequestId>) {
-        headers.insert(VARY, HeaderValue::from_static(VARIES));
+        headers.append(VARY, HeaderValue::from_static(VARIES));
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
         if let Some(id) = id.and_then(|id| HeaderValue::try_from(id.to_string()).ok()) {

@@ -122,7 +122,7 @@ fn the_definitions_have_every_key_and_no_other() {
                 "jwt.issuers" => known.retain(|name| defined.contains(name)),
                 // `ServerConfig` reads these separately. The test of the defaults shows that it accepts them.
                 "http" => defined.retain(|name| name != "cache_key_has_authorization"),
-                "web" => defined.retain(|name| !name.ends_with("idle_timeout_seconds")),
+                "web" => defined.retain(|name| name != "console" && !name.ends_with("idle_timeout_seconds")),
                 _ => {}
             }
             assert_eq!(defined, known, "{:?} [{}]", kind.kind, table.name);

@@ -18,15 +18,28 @@ pub fn banner(arguments: &DevArguments, ready: &Ready) -> String {
     let url = ready.urls.first().map_or("", String::as_str);
     format!(
         "annals is ready after {:.2} s\n\n  endpoint  {}\n  data      {kept}\n  profile   {}\n  web       {}\n  \
-         API page  {url}/v1/docs\n\nTry these commands in another terminal, from this directory:\n\n{}  {}\n\n\
+         API page  {url}/v1/docs\n  console   {}\n\n\
+         Try these commands in another terminal, from this directory:\n\n{}  {}\n\n\
          Press Ctrl-C to stop.\n",
         ready.elapsed.as_secs_f64(),
         ready.endpoints.join(", "),
         ready.profile_file.display(),
         ready.urls.join(", "),
+        console(url, needs_key.then_some(ready.key.as_str())),
         commands(&ready.profile_file, arguments.sample),
         curl(url, needs_key.then_some(ready.key.as_str()), arguments.sample),
     )
+}
+
+/// A link that signs in. Browsers send a fragment to no server, and the page removes it from the address.
+fn console(url: &str, key: Option<&str>) -> String {
+    let escaped = |byte: u8| match byte {
+        b':' | b'-' | b'_' => char::from(byte).to_string(),
+        _ if byte.is_ascii_alphanumeric() => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    let fragment = key.map(|key| format!("#key={}", key.bytes().map(escaped).collect::<String>()));
+    format!("{url}/console/{}", fragment.unwrap_or_default())
 }
 
 fn commands(profile: &Path, has_sample: bool) -> String {

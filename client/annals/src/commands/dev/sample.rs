@@ -1,8 +1,9 @@
-//! The sample database, loaded through the ordinary client path.
+//! The sample databases, loaded through the ordinary client path.
 
 use std::time::Duration;
 
 use annals_client::{Client, Error, TxId};
+use annals_edn::read_all;
 use annals_wire::v1;
 
 /// The name of the sample database.
@@ -10,14 +11,25 @@ pub const NAME: &str = "sample";
 const SCHEMA: &str = include_str!("../../../sample/schema.edn");
 const COUNTRIES: &str = include_str!("../../../sample/countries.edn");
 const CATALOGUE: &str = include_str!("../../../sample/catalogue.edn");
+/// The name of the sample that has a history.
+const SHOP: &str = "sample-shop";
+const SHOP_HISTORY: &str = include_str!("../../../sample/shop.edn");
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates and loads the sample database. This is idempotent, because its transactions have fixed ids.
+/// Creates and loads the sample databases. This is idempotent, because their transactions have fixed ids.
 pub async fn load(client: &Client) -> Result<(), Error> {
     client.create_database(NAME, v1::DatabaseOptions::default(), true).await?;
     client.transact_as(NAME, SCHEMA.trim_start(), id(b"sample schema 1"), TIMEOUT).await?;
     client.transact_as(NAME, &format!("[{COUNTRIES}]"), id(b"sample countries 1"), TIMEOUT).await?;
     client.transact_as(NAME, &format!("[{CATALOGUE}]"), id(b"sample catalogue 1"), TIMEOUT).await?;
+    load_shop(client).await
+}
+
+async fn load_shop(client: &Client) -> Result<(), Error> {
+    let loaded = client.create_database(SHOP, v1::DatabaseOptions::default(), true).await?.t;
+    for (data, t) in read_all(SHOP_HISTORY)?.iter().zip(1..).filter(|(_, t)| *t > loaded) {
+        client.transact_as(SHOP, &data.to_string(), id(format!("{SHOP} {t}").as_bytes()), TIMEOUT).await?;
+    }
     Ok(())
 }
 

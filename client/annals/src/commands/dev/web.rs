@@ -20,6 +20,7 @@ use crate::args::DEV_LISTEN;
 /// The address of the first web listener.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:7090";
 const ANY_PORT: &str = "127.0.0.1:0";
+const CONSOLE: &str = "web.console";
 /// The file that holds the generated pair.
 const PAIR_FILE: &str = "admin-pair";
 /// The number of hexadecimal digits in a generated secret.
@@ -31,6 +32,8 @@ pub struct Web {
     chosen: Option<String>,
     /// Its address if neither a flag nor its file has one.
     default: &'static str,
+    /// Whether to turn the console on, unless a file sets it.
+    adds_console: bool,
     key: String,
     secret: String,
 }
@@ -48,12 +51,15 @@ impl Web {
             None => stored_pair(layout)?,
         };
         let default = if is_first { DEFAULT_ADDRESS } else { ANY_PORT };
-        Ok(Web { chosen: options.web.clone(), default, key, secret })
+        let sets_console = |set: &String| set.trim_start_matches("peer-server.").starts_with(CONSOLE);
+        let adds_console = options.console && !options.sets.iter().any(sets_console);
+        Ok(Web { chosen: options.web.clone(), default, adds_console, key, secret })
     }
 
     /// The flags of the peer server with this index, counted from 0, and this configuration file.
     pub fn flags(&self, index: usize, file: &Path) -> Result<Vec<String>, Error> {
-        let is_in_file = Settings::file(file)?.lookup("web.listen")?.is_some();
+        let settings = Settings::file(file)?;
+        let is_in_file = settings.lookup("web.listen")?.is_some();
         let address = match (index, self.chosen.as_deref()) {
             (0, Some(chosen)) => Some(chosen),
             _ if is_in_file => None,
@@ -62,6 +68,9 @@ impl Web {
         };
         let mut flags = vec![format!("auth.admin_pairs={},{}", self.key, self.secret)];
         flags.extend(address.map(|address| format!("web.listen={address}")));
+        if self.adds_console && settings.lookup(CONSOLE)?.is_none() {
+            flags.push(format!("{CONSOLE}=true"));
+        }
         Ok(flags)
     }
 

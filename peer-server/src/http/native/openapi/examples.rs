@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::http::native::operations::{Action, Read};
+use crate::http::native::operations::{Action, Inspection, Operation, Read};
 
 const QUERY: &str = "[:find ?title ?price :in $ ?year \
                      :where [?r :release/year ?year] [?r :release/title ?title] [?r :release/price ?price]]";
@@ -25,7 +25,10 @@ pub struct Details {
 
 impl Details {
     /// `None` for the pages, which are not part of the API.
-    pub fn of(action: Action) -> Option<Details> {
+    pub fn of(operation: &Operation) -> Option<Details> {
+        if let Some(inspection) = Inspection::of(operation) {
+            return Some(Details::of_inspection(inspection));
+        }
         let write = |outcome| {
             Details::new("Transactions", "Report", outcome).with(
                 json!({ "data": [{ "label/name": "Night Owl" }] }),
@@ -33,7 +36,7 @@ impl Details {
             )
         };
         let database = |response, outcome| Details::new("Databases", response, outcome);
-        Some(match action {
+        Some(match operation.action {
             Action::Index | Action::Page | Action::Asset => return None,
             Action::Read(read) => Details::of_read(read),
             Action::Transact => {
@@ -60,6 +63,23 @@ impl Details {
             Action::WhoAmI => Details::new("Server", "Caller", "The caller."),
             Action::Document => Details::new("Server", "OpenApi", "This document."),
         })
+    }
+
+    fn of_inspection(inspection: Inspection) -> Details {
+        let (response, outcome) = match inspection {
+            Inspection::Status => ("Status", "The servers, also if no transactor is reachable."),
+            Inspection::Queries => {
+                ("RunningQueries", "The caller's own, and all of the databases that it administers.")
+            }
+            Inspection::Query => {
+                ("RunningQueries", "The matching queries. There are none once they have ended.")
+            }
+            Inspection::Cancel => ("RunningQueries", "The queries and transactions that were cancelled."),
+            Inspection::Statistics => {
+                ("QueryStats", "The caller's own, and all of the databases that it administers.")
+            }
+        };
+        Details::new("Server", response, outcome)
     }
 
     fn of_read(read: Read) -> Details {

@@ -8,13 +8,13 @@ use percent_encoding::percent_decode_str;
 
 use super::{excerpt, invalid, is_get};
 use crate::Result;
-use crate::http::native::operations::{OPERATIONS, Operation, PAGE_PATH};
+use crate::http::native::operations::{self, Operation, PAGE_PATH};
 
 /// An operation, and the decoded variables of its path. A variable that the path does not have is empty.
 pub struct Target {
     pub operation: &'static Operation,
     pub database: String,
-    /// The transaction id or the file name.
+    /// The id of a transaction or a query, or a file name.
     pub item: String,
 }
 
@@ -38,7 +38,7 @@ impl Target {
 pub fn operation(head: &Head) -> Result<&'static Operation> {
     let path = path_of(head);
     let method = if is_get(head) { Method::GET } else { head.method.clone() };
-    let at_path = || OPERATIONS.iter().filter(|operation| matches(operation.path, path));
+    let at_path = || operations::all().filter(|operation| matches(operation.path, path));
     if let Some(operation) = at_path().find(|operation| operation.methods.contains(&method)) {
         return Ok(operation);
     }
@@ -59,7 +59,7 @@ pub fn not_found(path: &str) -> Error {
 
 /// The path of the operation whose last segment is closest to that of `path`.
 fn similar(path: &str) -> Option<&'static str> {
-    let paths = || OPERATIONS.iter().map(|operation| operation.path);
+    let paths = || operations::all().map(|operation| operation.path);
     let found = nearest(last_segment(path), paths().map(last_segment).filter(|name| !is_variable(name)))?;
     paths().find(|known| last_segment(known) == found)
 }

@@ -18,7 +18,11 @@ pub(crate) const PEER_SERVER: &[Table] = &[
          its clause.",
         QUERY_LIMITS,
     ),
-    table("queries", "Resources that all [large queries](query-performance.md#large-queries) share.", QUERIES),
+    table(
+        "queries",
+        "Resources that all [large queries](query-performance.md#large-queries) share.",
+        QUERIES,
+    ),
     table("live", "Limits on [live queries](live-queries.md).", LIVE),
     table("memory", "See [Overload](overload.md#memory).", PEER_MEMORY),
     table("loading", "Which databases are [kept in memory](design/loading.md).", LOADING),
@@ -201,6 +205,7 @@ const WEB: &[Definition] = &[
         "Allow plain HTTP even if `listen` is not a loopback address, for use behind a proxy",
     )
     .default("false"),
+    optional("console", "Serve the [console](console.md) at `/console/`. `annals dev` turns it on").default("false"),
     optional(
         "idle_timeout_seconds",
         "How long an HTTP/1.1 connection that has carried a valid credential waits for its next request. Keep it \

@@ -24,8 +24,12 @@ use crate::operations::plant::Cluster;
 const QUERY: &str = "[:find ?e :where [?e :db/ident :db/doc]]";
 const TRANSIT: &str = "application/transit+json";
 /// The status with which a permitted request is counted, where it is not `OK`.
-const UNFINISHED: [(&str, &str); 3] =
-    [("v1/live", "CANCELLED"), ("v1/changes", "CANCELLED"), ("datomic/request", "INVALID_ARGUMENT")];
+const UNFINISHED: [(&str, &str); 4] = [
+    ("v1/live", "CANCELLED"),
+    ("v1/changes", "CANCELLED"),
+    ("datomic/request", "INVALID_ARGUMENT"),
+    ("console", "INVALID_ARGUMENT"),
+];
 
 /// What a request requires, its method and path, and its body as EDN.
 type Row = (Needs, String, String);
@@ -66,6 +70,12 @@ fn native(Database { name, .. }: &Database) -> Vec<Row> {
         row(Named(Admin), "PUT @-gone", ""),
         row(Named(Admin), "DELETE @-gone", ""),
         row(Somewhere(Reader), "GET /v1/databases", ""),
+        row(Somewhere(Reader), "GET /v1/status", ""),
+        row(Somewhere(Reader), "GET /v1/queries", ""),
+        row(Somewhere(Reader), "GET /v1/queries/0123456789abcdef", ""),
+        row(Somewhere(Reader), "DELETE /v1/queries/0123456789abcdef", ""),
+        row(Somewhere(Reader), "GET /v1/query-stats", ""),
+        row(Nothing, "HEAD /console/", ""),
         row(Credential, "GET /v1/whoami", ""),
         row(Nothing, "GET /v1", ""),
         row(Nothing, "HEAD /v1/openapi.json", ""),

@@ -1,0 +1,111 @@
+// Requests to the public HTTP API (docs/http.md).
+import { reportConnection, reportRejection, session } from "./session.ts";
+
+/** Where an error is in a parameter, in UTF-8 bytes. */
+export interface Place {
+  field: string;
+  line?: number;
+  column?: number;
+  start_byte?: number;
+  end_byte?: number;
+}
+
+interface ProblemBody {
+  code: string;
+  detail: string;
+  hint?: string;
+  place?: Place;
+  request_id?: string;
+}
+
+/** An error of the API. Its status is 0 if no response arrived. */
+export class Problem extends Error {
+  constructor(
+    readonly status: number,
+    readonly body: ProblemBody,
+  ) {
+    super(body.detail);
+  }
+
+  /** Whether the failure is temporary. A write that fails this way may have been committed. */
+  get isTransient(): boolean {
+    return [0, 502, 503, 504].includes(this.status);
+  }
+}
+
+export interface RequestOptions {
+  method?: "PUT" | "DELETE";
+  /** An object is sent as JSON, and a string as EDN. */
+  body?: object | string;
+  headers?: Record<string, string>;
+  signal?: AbortSignal;
+}
+
+/** The pauses before further attempts, which a load balancer can send to another server. */
+const RETRY_PAUSES_MS = [100, 400];
+
+/** The URL of a path below `/v1`. It is relative to the page, which a proxy can serve under a prefix. */
+export const apiUrl = (path: string): string => new URL(`../v1/${path}`, location.href).href;
+
+export const sleep = (milliseconds: number): Promise<void> => new Promise((wake) => setTimeout(wake, milliseconds));
+
+export const request = <T>(path: string, options: RequestOptions = {}): Promise<T> =>
+  withRetries(path, options, (response) => response.json() as Promise<T>);
+
+/** The browser keeps a blob outside the page's memory, and on disk if it is large. */
+export const requestBlob = (path: string, options: RequestOptions): Promise<Blob> =>
+  withRetries(path, options, (response) => response.blob());
+
+async function withRetries<T>(path: string, options: RequestOptions, read: (response: Response) => Promise<T>) {
+  // A repeated deletion could hit a successor of the same name. Transactions have an idempotency key.
+  const pauses = options.method === "DELETE" ? [] : [...RETRY_PAUSES_MS];
+  for (;;) {
+    try {
+      return await read(await send(path, options));
+    } catch (error) {
+      options.signal?.throwIfAborted();
+      const problem = error instanceof Problem ? error : unreachable(0);
+      const pause = problem.isTransient && problem.status !== 504 ? pauses.shift() : undefined;
+      if (pause === undefined) {
+        if (problem.body.code === "DISCONNECTED") reportConnection(false);
+        throw problem;
+      }
+      await sleep(pause);
+    }
+  }
+}
+
+async function send(path: string, { method, body, headers, signal }: RequestOptions): Promise<Response> {
+  const { credential } = session();
+  const isEdn = typeof body === "string";
+  const response = await fetch(apiUrl(path), {
+    method: method ?? (body ? "POST" : "GET"),
+    body: isEdn ? body : JSON.stringify(body),
+    headers: {
+      ...(credential && { Authorization: `Bearer ${encodeHeader(credential)}` }),
+      ...(body && { "Content-Type": isEdn ? "application/edn" : "application/json" }),
+      ...headers,
+    },
+    signal,
+  });
+  const isProblem = response.headers.get("Content-Type")?.startsWith("application/problem+json");
+  if (!response.ok && !isProblem && response.status !== 401) throw unreachable(response.status);
+  reportConnection(true);
+  if (response.ok) return response;
+  const problem = isProblem
+    ? new Problem(response.status, (await response.json()) as ProblemBody)
+    : new Problem(401, { code: "UNAUTHENTICATED", detail: "a proxy has rejected the request" });
+  if (problem.status === 401 && credential === session().credential) reportRejection(problem.message);
+  throw problem;
+}
+
+/** `fetch` throws for a character that no header can have. The server rejects this form with an explanation. */
+const encodeHeader = (text: string): string => text.replace(/[^ -~]/g, "?");
+
+function unreachable(status: number): Problem {
+  if (status !== 0 && status < 502) {
+    return new Problem(status, { code: `HTTP ${status}`, detail: "a proxy has rejected the request" });
+  }
+  const detail = status === 0 ? "the server did not respond" : `a proxy responded with status ${status}`;
+  return new Problem(status, { code: "DISCONNECTED", detail });
+}

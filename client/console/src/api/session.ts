@@ -1,0 +1,58 @@
+// The credential of this tab, and whether the server accepts it and can be reached.
+import { useSyncExternalStore } from "react";
+import { clearSession, store, stored } from "./storage.ts";
+
+export interface Session {
+  credential: string;
+  /** Why the server asks for a credential. */
+  rejection?: string;
+  isDisconnected: boolean;
+  /** Grows with each sign-in and reconnection, after which failed reads are worth repeating. */
+  epoch: number;
+}
+
+const listeners = new Set<() => void>();
+let current: Session = { credential: stored("sessionStorage", "credential") ?? "", isDisconnected: false, epoch: 0 };
+
+export const session = (): Session => current;
+
+export const useSession = (): Session => useSyncExternalStore(subscribe, session);
+
+export function signIn(credential: string): void {
+  store("sessionStorage", "credential", credential);
+  update({ credential, rejection: undefined, epoch: current.epoch + 1 });
+}
+
+/** Reloads the page, so that no result stays in memory. */
+export function signOut(): void {
+  clearSession();
+  location.replace(location.pathname);
+  location.reload();
+}
+
+export function reportRejection(rejection: string): void {
+  if (current.rejection === undefined) update({ rejection });
+}
+
+export function reportConnection(isConnected: boolean): void {
+  if (current.isDisconnected !== isConnected) return;
+  update({ isDisconnected: !isConnected, epoch: current.epoch + Number(isConnected) });
+}
+
+/** Signs in with the link that `annals dev` prints, and removes the key from the address. */
+export function takeCredentialFromAddress(): void {
+  if (!location.hash.startsWith("#key=")) return;
+  const key = new URLSearchParams(location.hash.slice(1)).get("key") ?? "";
+  history.replaceState(null, "", "#/");
+  signIn(key);
+}
+
+function update(change: Partial<Session>): void {
+  current = { ...current, ...change };
+  for (const listener of listeners) listener();
+}
+
+function subscribe(listener: () => void): () => void {
+  listeners.add(listener);
+  return () => listeners.delete(listener);
+}

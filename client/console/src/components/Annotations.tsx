@@ -1,0 +1,52 @@
+import { formatSecond } from "../model/format.ts";
+import type { Transaction } from "../model/transactions.ts";
+import { plain } from "../model/value.ts";
+import { useDatabase } from "../state/database.ts";
+import { AttributeName } from "./Changes.tsx";
+import { ValueView } from "./Value.tsx";
+
+const MAX_SUMMARY_LENGTH = 200;
+
+export function CommitTime({ transaction: { instant } }: { transaction: Transaction }) {
+  return (
+    instant && (
+      <time className="instant" dateTime={instant}>
+        {formatSecond(instant)}
+      </time>
+    )
+  );
+}
+
+/** Who made a transaction and why, as one line of text. */
+export function summary({ principal, annotations }: Transaction): string {
+  const texts = [principal, ...annotations.map(([, value]) => plain(value))];
+  return texts.filter(Boolean).join(" · ").slice(0, MAX_SUMMARY_LENGTH);
+}
+
+export function Annotations({ transaction }: { transaction: Transaction }) {
+  const { schema } = useDatabase();
+  return (
+    <dl className="facts">
+      <dt>Committed</dt>
+      <dd>
+        <CommitTime transaction={transaction} /> UTC
+      </dd>
+      <dt>Principal</dt>
+      <dd>
+        {transaction.principal ?? (
+          <span className="muted" title="A database records it once it has the attribute :annals/principal">
+            Not recorded
+          </span>
+        )}
+      </dd>
+      {transaction.annotations.flatMap(([ident, value]) => [
+        <dt key={`name ${ident}`}>
+          <AttributeName ident={ident} />
+        </dt>,
+        <dd key={`value ${ident}`}>
+          <ValueView value={value} type={schema.byIdent.get(ident)?.type} />
+        </dd>,
+      ])}
+    </dl>
+  );
+}

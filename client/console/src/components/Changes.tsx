@@ -1,0 +1,57 @@
+import type { Change } from "../model/changes.ts";
+import { useDatabase } from "../state/database.ts";
+import { Icon } from "./Icon.tsx";
+import { Paged, Table } from "./Table.tsx";
+import { EntityLink, ValueView } from "./Value.tsx";
+
+/** An old and a new value. One of them can be absent. */
+export function ChangeView({ change: { a, before, after } }: { change: Change }) {
+  const type = useDatabase().schema.byIdent.get(a)?.type;
+  return (
+    <span className="change">
+      {before !== undefined && (
+        <del>
+          <span className="hidden">removed </span>
+          <ValueView value={before} type={type} />
+        </del>
+      )}
+      {before !== undefined && after !== undefined && <Icon name="arrow" />}
+      {after !== undefined && (
+        <ins>
+          <span className="hidden">added </span>
+          <ValueView value={after} type={type} />
+        </ins>
+      )}
+    </span>
+  );
+}
+
+/** Changes, grouped by entity. */
+export function ChangeTable({ changes }: { changes: Change[] }) {
+  const grouped = [...Map.groupBy(changes, ({ e }) => e).values()].flat();
+  return (
+    <Paged items={grouped} size={100}>
+      {(page) => (
+        <Table
+          label="Changes"
+          rows={page}
+          columns={[
+            { name: "Entity", cell: ({ e }, at) => page[at - 1]?.e !== e && <EntityLink id={e} /> },
+            { name: "Attribute", cell: ({ a }) => <AttributeName ident={a} /> },
+            { name: "Change", className: "wide wrap", cell: (change) => <ChangeView change={change} /> },
+          ]}
+        />
+      )}
+    </Paged>
+  );
+}
+
+export function AttributeName({ ident }: { ident: string }) {
+  const split = ident.indexOf("/") + 1;
+  return (
+    <span className="attribute" title={useDatabase().schema.byIdent.get(ident)?.doc || undefined}>
+      <span>:{ident.slice(0, split)}</span>
+      {ident.slice(split)}
+    </span>
+  );
+}

@@ -1,0 +1,65 @@
+// What a part of a screen shows instead of its data: loading, empty or failed.
+import type { ReactNode } from "react";
+import { Problem } from "../api/http.ts";
+import { sentence } from "../model/format.ts";
+import type { Loaded } from "../state/load.ts";
+import { Button } from "./Button.tsx";
+import { Icon, type IconName } from "./Icon.tsx";
+
+export function Async<T>({ loaded, children }: { loaded: Loaded<T>; children: (data: T) => ReactNode }) {
+  const { data, error, isLoading, reload } = loaded;
+  // The banner at the top explains why the data is no longer refreshed.
+  const isExplained = data !== undefined && error instanceof Problem && error.body.code === "DISCONNECTED";
+  return (
+    <div className="async" aria-busy={isLoading}>
+      {error && !isExplained && <Failure error={error} onRetry={reload} />}
+      {data === undefined ? !error && <Skeleton /> : children(data)}
+    </div>
+  );
+}
+
+export function Skeleton() {
+  return (
+    <div className="skeleton" role="status" aria-label="Loading">
+      <div />
+      <div />
+      <div />
+    </div>
+  );
+}
+
+export function Empty({ icon, title, children }: { icon: IconName; title: string; children?: ReactNode }) {
+  return (
+    <div className="empty">
+      <Icon name={icon} />
+      <strong>{title}</strong>
+      {children}
+    </div>
+  );
+}
+
+export function Notice({ kind = "info", children }: { kind?: "info" | "warning" | "success"; children: ReactNode }) {
+  return (
+    <div className={`notice ${kind}`} role="status">
+      {kind !== "info" && <Icon name={kind === "success" ? "check" : "alert"} />}
+      <div>{children}</div>
+    </div>
+  );
+}
+
+export function Failure({ error, onRetry }: { error: Error; onRetry?: () => void }) {
+  const problem = error instanceof Problem ? error : undefined;
+  const { code, hint, place, request_id } = problem?.body ?? {};
+  const position = place?.line && `${place.field}, line ${place.line}, column ${place.column}`;
+  return (
+    <div className="notice error" role="alert">
+      <Icon name="alert" />
+      <div>
+        <strong>{sentence(error.message)}</strong>
+        {hint && <p>{sentence(hint)}</p>}
+        <small>{[code, position, request_id && `request ${request_id}`].filter(Boolean).join(" · ")}</small>
+      </div>
+      {onRetry && problem?.status !== 400 && <Button onClick={onRetry}>Retry</Button>}
+    </div>
+  );
+}

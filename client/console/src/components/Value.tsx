@@ -1,0 +1,93 @@
+// Shows stored values. They only ever become text nodes, or links with a known scheme.
+import { createContext, use, useState } from "react";
+import { formatInstant, plural } from "../model/format.ts";
+import type { Labels } from "../model/labels.ts";
+import { field, type Id, idOf, isNumeric, isObject, plain, toEdn, tOf, typeOf, type Value } from "../model/value.ts";
+import { useRoute } from "../state/route.ts";
+import { Dialog } from "./Dialog.tsx";
+
+const MAX_INLINE_LENGTH = 160;
+const MAX_INLINE_ITEMS = 3;
+
+export const LabelsContext = createContext<Labels>(new Map());
+
+export function ValueView({ value, type }: { value: Value; type?: string | null }) {
+  if (value === null) return <span className="nil">–</span>;
+  const isReference = type === "ref" && typeOf(value) === "long";
+  if (isReference || (field(value, "db/id") !== null && Object.keys(value).length === 1)) {
+    return <EntityLink id={idOf(value)} />;
+  }
+  if (Array.isArray(value) && value.length > 0 && (type === "ref" || value.every(isEntity))) {
+    return <ValueList values={value} type={type} />;
+  }
+  const own = typeOf(value);
+  if (own === "instant")
+    return (
+      <time className="instant" title={plain(value)}>
+        {formatInstant(plain(value))}
+      </time>
+    );
+  if (own === "uri" && /^https?:\/\//i.test(plain(value))) {
+    return (
+      <a href={plain(value)} target="_blank" rel="noreferrer">
+        {plain(value).slice(0, MAX_INLINE_LENGTH)}
+      </a>
+    );
+  }
+  if (own === "string" && value !== "") return <LongText text={plain(value)} className="string" />;
+  if (isNumeric(own)) return <LongText text={plain(value)} className="number" />;
+  return <LongText text={own === "uuid" ? plain(value) : toEdn(value)} className={`literal ${own}`} />;
+}
+
+const isEntity = (value: Value) => isObject(value) && field(value, "db/id") !== null && Object.keys(value).length === 1;
+
+/** The first values of an attribute that has many. */
+export function ValueList({ values, type }: { values: Value[]; type?: string | null }) {
+  return (
+    <span className="values">
+      {values.slice(0, MAX_INLINE_ITEMS).map((value, at) => (
+        <ValueView key={at} value={value} type={type} />
+      ))}
+      {values.length > MAX_INLINE_ITEMS && <span className="muted">and more</span>}
+    </span>
+  );
+}
+
+export function EntityLink({ id }: { id: Id }) {
+  const [route, label, t] = [useRoute(), use(LabelsContext).get(id), tOf(id)];
+  if (t !== undefined) return <TransactionLink t={t} />;
+  return (
+    <a className={label ? "chip" : "chip id"} href={route.to("entity", { e: id })} title={`Entity ${id}`}>
+      {label ?? shortId(id)}
+    </a>
+  );
+}
+
+/** The leading digits of an id are its partition, which most entities share. */
+export const shortId = (id: Id): string => (id.length > 9 ? `…${id.slice(-7)}` : id);
+
+export function TransactionLink({ t }: { t: number }) {
+  return (
+    <a className="chip transaction" href={useRoute().to("transactions", { tx: t })} title={`Transaction ${t}`}>
+      t {t}
+    </a>
+  );
+}
+
+function LongText({ text, className }: { text: string; className: string }) {
+  const [isOpen, setOpen] = useState(false);
+  if (text.length <= MAX_INLINE_LENGTH) return <span className={className}>{text}</span>;
+  return (
+    <span className={className}>
+      {text.slice(0, MAX_INLINE_LENGTH / 2)}…{" "}
+      <button type="button" className="link" onClick={() => setOpen(true)}>
+        Show all
+      </button>
+      {isOpen && (
+        <Dialog title={plural(text.length, "character")} onClose={() => setOpen(false)}>
+          <textarea readOnly rows={16} value={text} aria-label="The whole value" />
+        </Dialog>
+      )}
+    </span>
+  );
+}

@@ -1,0 +1,24 @@
+// Numbers, durations and times as text. All times are in UTC, like those in queries and logs.
+
+export const formatCount = (count: number): string => count.toLocaleString("en-US", { maximumFractionDigits: 0 });
+
+export const plural = (count: number, noun: string, nouns = `${noun}s`): string =>
+  `${formatCount(count)} ${count === 1 ? noun : nouns}`;
+
+export function formatMicroseconds(us: number): string {
+  if (us < 1000) return `${Math.round(us)} µs`;
+  return us < 1e6 ? `${(us / 1000).toFixed(us < 1e4 ? 1 : 0)} ms` : `${(us / 1e6).toFixed(1)} s`;
+}
+
+/** Shortens an RFC 3339 time without losing anything. */
+export const formatInstant = (instant: string): string => instant.replace("T", " ").replace(/(\.000)?Z$/, "");
+
+export const formatSecond = (instant: string): string => formatInstant(instant).replace(/\.\d+$/, "");
+
+/** Server messages start in lower case and have no full stop. */
+export const sentence = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+
+export const shellWord = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`;
+
+export const clip = (text: string, length: number): string =>
+  text.length > length ? `${text.slice(0, length - 1)}…` : text;

@@ -1,0 +1,80 @@
+// The attributes of a database, grouped into the namespaces that the console shows as tables.
+import type { Reader } from "../api/reader.ts";
+import { field, type Id, idOf, plain, type Value } from "./value.ts";
+
+export interface Attribute {
+  id: Id;
+  /** The ident, without its colon. */
+  ident: string;
+  namespace: string;
+  name: string;
+  /** An attribute that its first use has declared has no type. */
+  type?: string;
+  isMany: boolean;
+  isUnique: boolean;
+  /** Whether it is a composite tuple. */
+  isDerived: boolean;
+  /** Such as `indexed` or `component`. */
+  traits: string[];
+  doc: string;
+}
+
+export interface Schema {
+  /** The attributes that users have declared, in that order. */
+  attributes: Attribute[];
+  /** These two include the built-in attributes. */
+  byIdent: Map<string, Attribute>;
+  byId: Map<Id, Attribute>;
+  /** Sorted by name. */
+  namespaces: Map<string, Attribute[]>;
+}
+
+const QUERY = `[:find [(pull ?a [:db/id :db/ident :db/doc :db/index :db/fulltext :db/isComponent :db/noHistory :db/tupleAttrs
+                               {:db/valueType [:db/ident] :db/cardinality [:db/ident] :db/unique [:db/ident]}]) ...]
+                :where [_ :db.install/attribute ?a]]`;
+const TRAITS = {
+  "db/index": "indexed",
+  "db/fulltext": "full text",
+  "db/isComponent": "component",
+  "db/noHistory": "no history",
+};
+/** Stands for the namespace of attributes that have none. No keyword can contain it. */
+const NO_NAMESPACE = "(no namespace)";
+
+export async function loadSchema(reader: Reader): Promise<Schema> {
+  const all = (await reader.query<Value[]>(QUERY)).map(attributeOf).sort((x, y) => Number(x.id) - Number(y.id));
+  const attributes = all.filter((attribute) => !isBuiltIn(attribute));
+  const namespaces = [...Map.groupBy(attributes, ({ namespace }) => namespace)];
+  return {
+    attributes,
+    byIdent: new Map(all.map((attribute) => [attribute.ident, attribute])),
+    byId: new Map(all.map((attribute) => [attribute.id, attribute])),
+    namespaces: new Map(namespaces.sort(([x], [y]) => x.localeCompare(y))),
+  };
+}
+
+export const isBuiltIn = ({ namespace }: Attribute): boolean => /^(db|annals)(\.|$)/.test(namespace);
+
+export const namespaceOf = (ident: string): string => ident.slice(0, Math.max(ident.indexOf("/"), 0)) || NO_NAMESPACE;
+
+function attributeOf(entity: Value): Attribute {
+  const ident = plain(field(entity, "db/ident"));
+  const option = (name: string) => {
+    const value = field(field(entity, name), "db/ident");
+    return value === null ? undefined : plain(value).split("/")[1];
+  };
+  const unique = option("db/unique");
+  const traits = Object.entries(TRAITS).flatMap(([name, trait]) => (field(entity, name) ? [trait] : []));
+  return {
+    id: idOf(entity),
+    ident,
+    namespace: namespaceOf(ident),
+    name: ident.slice(ident.indexOf("/") + 1) || ident,
+    type: option("db/valueType"),
+    isMany: option("db/cardinality") === "many",
+    isUnique: unique !== undefined,
+    isDerived: field(entity, "db/tupleAttrs") !== null,
+    traits: unique ? [`unique ${unique}`, ...traits] : traits,
+    doc: plain(field(entity, "db/doc") ?? ""),
+  };
+}

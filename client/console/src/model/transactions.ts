@@ -1,0 +1,43 @@
+// When transactions were committed, by whom, and their other annotations.
+import { Reader, type Snapshot } from "../api/reader.ts";
+import type { LogEntry, Page } from "../api/types.ts";
+import { parseInput } from "./input.ts";
+import { field, isObject, plain, transactionId, type Value } from "./value.ts";
+
+export interface Transaction {
+  t: number;
+  instant?: string;
+  /** Set if the database records it. */
+  principal?: string;
+  annotations: [attribute: string, value: Value][];
+}
+
+const BUILT_IN = ["db/id", "db/txInstant", "annals/principal", "annals.tx/id"];
+
+export async function loadTransactions(reader: Reader, ts: number[]): Promise<Transaction[]> {
+  const entities = await reader.pull("[*]", ts.map(transactionId));
+  return ts.map((t, at) => {
+    const entity = entities[at];
+    const text = (name: string) => (field(entity, name) === null ? undefined : plain(field(entity, name)));
+    const annotations = Object.entries(isObject(entity) ? entity : {}).filter(([name]) => !BUILT_IN.includes(name));
+    return { t, instant: text("db/txInstant"), principal: text("annals/principal"), annotations };
+  });
+}
+
+/** The t of `count` transactions from `newest` down. There are no gaps. */
+export const countDown = (newest: number, count: number): number[] =>
+  Array.from({ length: Math.max(Math.min(count, newest), 0) }, (_, at) => newest - at);
+
+/** The t that a person has typed, or that of the last transaction at or before a typed time. */
+export async function resolveTime(latest: Snapshot, typed: string): Promise<number> {
+  if (/^\s*\d+\s*$/.test(typed)) {
+    if (Number(typed) > latest.t) throw new Error(`the latest transaction is ${latest.t}`);
+    return Number(typed);
+  }
+  const milliseconds = Date.parse(parseInput("instant", typed).edn?.split('"')[1] ?? "");
+  if (Number.isNaN(milliseconds))
+    throw new Error("enter the number of a transaction, or a time such as 2025-06-30 12:00");
+  const start = new Date(milliseconds + 1).toISOString();
+  const [next] = (await new Reader(latest).read<Page<LogEntry[]>>("log", { start, page_rows: 1 })).result;
+  return next ? Math.max(next.t - 1, 0) : latest.t;
+}

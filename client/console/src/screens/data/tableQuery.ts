@@ -1,0 +1,153 @@
+// The Datalog behind a table. Its rows are the entities that have any attribute of a namespace.
+import { parseInput } from "../../model/input.ts";
+import { labelAttributes } from "../../model/labels.ts";
+import type { Attribute, Schema } from "../../model/schema.ts";
+import { toEdn } from "../../model/value.ts";
+import type { Route } from "../../state/route.ts";
+
+export const PAGE_ROWS = 50;
+/** More columns are shown on request. */
+export const MAX_COLUMNS = 24;
+/** One more than a cell shows. */
+const MAX_VALUES = 4;
+
+export interface Filter {
+  attribute: Attribute;
+  operator: string;
+  text: string;
+}
+
+export interface TableView {
+  attributes: Attribute[];
+  columns: Attribute[];
+  filters: Filter[];
+  search: string;
+  sort?: { attribute: Attribute; isDescending: boolean };
+  offset: number;
+}
+
+const EXISTENCE = ["set", "unset"];
+export const OPERATOR_NAMES = new Map(
+  Object.entries({
+    "=": "is",
+    "!=": "is not",
+    contains: "contains",
+    "<": "<",
+    "<=": "≤",
+    ">": ">",
+    ">=": "≥",
+    set: "is set",
+    unset: "is not set",
+  }),
+);
+
+export function operatorsOf({ type }: Attribute): string[] {
+  const order = type === "ref" || type === "boolean" || type === "bytes" ? [] : ["<", "<=", ">", ">="];
+  return ["=", "!=", ...(type === "string" ? ["contains"] : []), ...order, ...EXISTENCE];
+}
+
+export const takesValue = (operator: string): boolean => !EXISTENCE.includes(operator);
+
+export const filterParameter = ({ attribute, operator, text }: Filter): string =>
+  `${attribute.ident} ${operator} ${text}`;
+
+export const searchable = (attributes: Attribute[]): Attribute[] =>
+  attributes.filter(({ type }) => type === "string" || type === undefined);
+
+/** A filter that cannot be applied is an error, because ignoring it would show rows that it excludes. */
+export function viewOf(route: Route, attributes: Attribute[], schema: Schema): TableView {
+  const filters = route.all("filter").map((parameter) => {
+    const [, ident = "", operator = "", text = ""] = /^(\S+) (\S+) ?(.*)$/s.exec(parameter) ?? [];
+    const attribute = schema.byIdent.get(ident);
+    if (attribute && operatorsOf(attribute).includes(operator)) return { attribute, operator, text };
+    throw new Error(`the filter "${parameter}" does not fit the schema`);
+  });
+  const sorted = schema.byIdent.get(route.get("sort") ?? "");
+  const first = route.count("column") ?? 0;
+  return {
+    attributes,
+    columns: [...new Set([...labelAttributes({ attributes }).slice(0, 1), ...attributes])].slice(
+      first,
+      first + MAX_COLUMNS,
+    ),
+    filters,
+    search: route.get("search")?.trim() ?? "",
+    sort: sorted && !sorted.isMany ? { attribute: sorted, isDescending: route.get("order") === "desc" } : undefined,
+    offset: route.count("offset") ?? 0,
+  };
+}
+
+/** Returns one row more than a page, to show whether another follows. */
+export function pageQuery(view: TableView): string {
+  const end = view.offset + PAGE_ROWS + 1;
+  const { required, excluded } = conditions(view);
+  // An `or` would read all of each attribute. This reads only the start of each.
+  const first = `[:find [?e ...] :in $ ?a :where [?e ?a] ${excluded.join(" ")} :order-by ?e :limit ${end}]`;
+  const union = [`[(ground [${idents(view.attributes)}]) [?a ...]]`, `[(q ${first} $ ?a) [?e ...]]`];
+  const column = ({ ident, isMany, type }: Attribute) => {
+    const limited = isMany ? `(:${ident} :limit ${MAX_VALUES})` : `:${ident}`;
+    return type === "ref" ? `{${limited} [:db/id]}` : limited;
+  };
+  const where = required.length > 0 ? [...required, ...excluded] : union;
+  return query(view, [":db/id", ...view.columns.map(column)], where, `:offset ${view.offset} :limit ${PAGE_ROWS + 1}`);
+}
+
+/** The same rows, as a person would ask for them. */
+export function readableQuery(view: TableView): string {
+  const { required, excluded } = conditions(view);
+  const patterns = view.attributes.map(({ ident }) => `[?e :${ident}]`);
+  const any = patterns.length > 1 ? [`(or ${patterns.join("\n            ")})`] : patterns;
+  return query(view, [idents(view.columns)], [...(required.length > 0 ? required : any), ...excluded], "");
+}
+
+function query({ sort }: TableView, pattern: string[], where: string[], window: string): string {
+  const lines = [
+    `:find ?e (pull ?e [${pattern.join(" ")}])`,
+    sort && ":with ?sort",
+    `:where ${where.join("\n        ")}`,
+    `:order-by ${sort ? `?sort ${sort.isDescending ? ":desc " : ""}` : ""}?e`,
+    window,
+  ];
+  return `[${lines.filter(Boolean).join("\n ")}]`;
+}
+
+function conditions({ attributes, filters, search, sort }: TableView): { required: string[]; excluded: string[] } {
+  const required = filters.flatMap(clauses);
+  if (search) {
+    const options = `{:search ${toEdn(search)} :syntax :plain}`;
+    required.push(
+      `[(ground [${idents(searchable(attributes))}]) [?text ...]]`,
+      `[(fulltext $ ?text ${options}) [[?e]]]`,
+    );
+  }
+  if (sort) required.push(`[?e :${sort.attribute.ident} ?sort]`);
+  const unset = filters.filter(({ operator }) => operator === "unset");
+  return { required, excluded: unset.map(({ attribute }) => `(not [?e :${attribute.ident}])`) };
+}
+
+function clauses(filter: Filter, at: number): string[] {
+  const { operator, text, attribute } = filter;
+  const { ident, type } = attribute;
+  if (!takesValue(operator)) return operator === "set" ? [`[?e :${ident}]`] : [];
+  const { edn, error } = parseInput(type, text);
+  if (edn === undefined) throw new Error(`the filter on :${ident} has an invalid value. ${error}`);
+  // A literal is a double, which never equals a float.
+  const given = type === "float" ? `?given${at + 1}` : edn;
+  return [...(given === edn ? [] : [`[(float ${edn}) ${given}]`]), ...comparison(filter, given, at)];
+}
+
+function comparison({ attribute: { ident }, operator, text }: Filter, edn: string, at: number): string[] {
+  const value = `?value${at + 1}`;
+  const bound = `[?e :${ident} ${value}]`;
+  if (operator === "=") return [`[?e :${ident} ${edn}]`];
+  if (operator === "!=") return [`[?e :${ident}]`, `(not [?e :${ident} ${edn}])`];
+  if (operator !== "contains") return [bound, `[(${operator} ${value} ${edn})]`];
+  const lower = `?lower${at + 1}`;
+  return [
+    bound,
+    `[(clojure.string/lower-case ${value}) ${lower}]`,
+    `[(clojure.string/includes? ${lower} ${toEdn(text.toLowerCase())})]`,
+  ];
+}
+
+const idents = (attributes: Attribute[]): string => attributes.map(({ ident }) => `:${ident}`).join(" ");

@@ -1,0 +1,59 @@
+// An entity: its facts, the references to it, and its timeline.
+import { Card, Page } from "../../components/Page.tsx";
+import { Async, Empty } from "../../components/States.tsx";
+import { LabelsContext } from "../../components/Value.tsx";
+import type { Id } from "../../model/value.ts";
+import { useDatabase, useRead } from "../../state/database.ts";
+import { useRoute } from "../../state/route.ts";
+import { EntityFinder } from "./EntityFinder.tsx";
+import { Facts } from "./Facts.tsx";
+import { loadEntity } from "./load.ts";
+import { References } from "./References.tsx";
+import { Timeline } from "./Timeline.tsx";
+
+export function Entity() {
+  const route = useRoute();
+  const e = route.get("e");
+  if (e !== undefined && /^\d{1,19}$/.test(e)) return <Details key={e} e={e} />;
+  return (
+    <Page title="Entity" actions={<EntityFinder />}>
+      <Empty icon="entity" title="No entity is selected">
+        <p>
+          Click a row of <a href={route.to("data")}>a table</a> or any reference. Or enter an id, an ident such as{" "}
+          <code>:color/red</code>, or a lookup ref such as <code>[:user/name "ana"]</code>.
+        </p>
+      </Empty>
+    </Page>
+  );
+}
+
+function Details({ e }: { e: Id }) {
+  const { snapshot } = useDatabase();
+  const loaded = useRead(e, (reader, schema) => loadEntity(reader, schema, e));
+  const label = loaded.data?.labels.get(e);
+  return (
+    <Page title={label ?? "Entity"} detail={label ? `Entity ${e}` : e} actions={<EntityFinder />}>
+      <div className="columns">
+        <Async loaded={loaded}>
+          {({ facts, references, labels }) => (
+            <LabelsContext value={labels}>
+              <div className="stack">
+                <Card title="Facts" detail={snapshot.isLive ? undefined : `as of t ${snapshot.t}`}>
+                  {facts.length > 0 ? (
+                    <Facts e={e} facts={facts} />
+                  ) : (
+                    <Empty icon="entity" title="No facts at this time">
+                      <p>The entity does not exist yet, has been retracted, or is hidden by a policy.</p>
+                    </Empty>
+                  )}
+                </Card>
+                {references.length > 0 && <References e={e} references={references} />}
+              </div>
+            </LabelsContext>
+          )}
+        </Async>
+        <Timeline e={e} />
+      </div>
+    </Page>
+  );
+}

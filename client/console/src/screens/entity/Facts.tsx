@@ -1,0 +1,57 @@
+import { useState } from "react";
+import { Button } from "../../components/Button.tsx";
+import { AttributeName } from "../../components/Changes.tsx";
+import { Paged, Table } from "../../components/Table.tsx";
+import { TransactionLink, ValueView } from "../../components/Value.tsx";
+import type { Id } from "../../model/value.ts";
+import { useDatabase } from "../../state/database.ts";
+import { useRoute } from "../../state/route.ts";
+import { EditDialog } from "./EditDialog.tsx";
+import { isEditable } from "./edits.ts";
+import { type Fact, MAX_VALUES } from "./load.ts";
+import { RestoreButton } from "./RestoreButton.tsx";
+
+export function Facts({ e, facts }: { e: Id; facts: Fact[] }) {
+  const [route, { isLive }] = [useRoute(), useDatabase().snapshot];
+  const [edited, setEdited] = useState<Fact>();
+  const overflowing = new Set(facts.filter(({ attribute }, at) => facts[at - MAX_VALUES]?.attribute === attribute));
+  const valueOf = (fact: Fact) => {
+    if (!overflowing.has(fact)) return <ValueView value={fact.value} type={fact.attribute.type} />;
+    return (
+      <a href={route.to("query", { q: `[:find ?value :where [${e} :${fact.attribute.ident} ?value]]` })}>All values</a>
+    );
+  };
+  const actionOf = (fact: Fact) => {
+    if (overflowing.has(fact) || !isEditable(fact.attribute)) return null;
+    if (!isLive) return <RestoreButton e={e} attribute={fact.attribute} value={fact.value} />;
+    return <Button icon="edit" kind="quiet" label={`Edit :${fact.attribute.ident}`} onClick={() => setEdited(fact)} />;
+  };
+  return (
+    <>
+      <Paged items={facts} size={100}>
+        {(page) => (
+          <Table
+            label="Facts"
+            rows={page}
+            columns={[
+              {
+                name: "Attribute",
+                cell: ({ attribute }, at) =>
+                  page[at - 1]?.attribute !== attribute && <AttributeName ident={attribute.ident} />,
+              },
+              { name: "Value", className: "wide wrap", cell: valueOf },
+              { name: "Since", cell: (fact) => !overflowing.has(fact) && <TransactionLink t={fact.t} /> },
+              {
+                name: "Actions",
+                header: <span className="hidden">Actions</span>,
+                className: "actions",
+                cell: actionOf,
+              },
+            ]}
+          />
+        )}
+      </Paged>
+      {edited && <EditDialog e={e} fact={edited} onClose={() => setEdited(undefined)} />}
+    </>
+  );
+}

@@ -1,0 +1,73 @@
+// Examples, and the queries that were saved in this browser. Results are never stored.
+import { useState } from "react";
+import { store, stored } from "../../api/storage.ts";
+import { Button } from "../../components/Button.tsx";
+import { Dialog } from "../../components/Dialog.tsx";
+import { Form } from "../../components/Form.tsx";
+import { Failure } from "../../components/States.tsx";
+import { useDatabase } from "../../state/database.ts";
+import { type Parameters, useRoute } from "../../state/route.ts";
+import { ExampleList } from "../start/Overview.tsx";
+
+type Saved = [name: string, parameters: Parameters][];
+
+export function QueryLibrary({ edited }: { edited: Parameters }) {
+  const [open, setOpen] = useState<string>();
+  const close = () => setOpen(undefined);
+  return (
+    <>
+      <Button onClick={() => setOpen("examples")}>Examples</Button>
+      <Button onClick={() => setOpen("saved")}>Saved queries</Button>
+      {open === "examples" && (
+        <Dialog title="Examples" onClose={close}>
+          <div onClick={close}>
+            <ExampleList />
+          </div>
+        </Dialog>
+      )}
+      {open === "saved" && <SavedDialog edited={edited} onClose={close} />}
+    </>
+  );
+}
+
+function SavedDialog({ edited, onClose }: { edited: Parameters; onClose: () => void }) {
+  const route = useRoute();
+  const key = `queries.${useDatabase().snapshot.name}`;
+  const read = () => JSON.parse(stored("localStorage", key) ?? "[]") as Saved;
+  const [saved, setSaved] = useState(read);
+  const [isFull, setFull] = useState(false);
+  // Another tab may have saved a query since this list was read.
+  const change = (name: string, added: Saved) => {
+    setFull(!store("localStorage", key, JSON.stringify([...added, ...read().filter(([other]) => other !== name)])));
+    setSaved(read());
+  };
+  return (
+    <Dialog title="Saved queries" onClose={onClose}>
+      <div className="stack">
+        <Form className="row" onSubmit={(field) => change(field("name"), [[field("name"), edited]])}>
+          <input
+            name="name"
+            className="grow"
+            aria-label="Name"
+            placeholder="A name for the current query"
+            autoComplete="off"
+            required
+          />
+          <Button type="submit" kind="primary" disabled={!edited.q}>
+            Save
+          </Button>
+        </Form>
+        {isFull && <Failure error={new Error("the browser's storage is full or disabled")} />}
+        {saved.map(([name, parameters]) => (
+          <div key={name} className="row spread">
+            <a href={route.to("query", parameters)} onClick={onClose}>
+              {name}
+            </a>
+            <Button icon="trash" kind="quiet" label={`Delete ${name}`} onClick={() => change(name, [])} />
+          </div>
+        ))}
+        <p className="muted">Saved queries stay in this browser. To share a query, run it and copy the address.</p>
+      </div>
+    </Dialog>
+  );
+}

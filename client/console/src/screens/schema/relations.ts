@@ -1,0 +1,29 @@
+// Which namespaces refer to each other. References have no declared target, so a few of each attribute are sampled.
+import type { Reader } from "../../api/reader.ts";
+import { type Attribute, isBuiltIn, namespaceOf, type Schema } from "../../model/schema.ts";
+import { idOf, idValue, plain, typeOf, type Value } from "../../model/value.ts";
+
+export interface Relation {
+  attribute: Attribute;
+  target: string;
+}
+
+const SAMPLES = `[:find ?a ?found :in $ [?a ...] :where
+  [(q [:find ?e ?target :in $ ?a :where [?e ?a ?target] :limit 5] $ ?a) [[_ ?target]]]
+  (or-join [?target ?found]
+    [(q [:find [?found ...] :in $ ?target :where [?target ?found]] $ ?target) [?found ...]]
+    [?target :db/ident ?found])]`;
+
+export async function loadRelations(reader: Reader, schema: Schema): Promise<Relation[]> {
+  const references = schema.attributes.filter(({ type }) => type === "ref");
+  const rows = await reader.query<[Value, Value][]>(SAMPLES, [references.map(({ id }) => idValue(id))]);
+  const byAttribute = Map.groupBy(rows, ([a]) => idOf(a));
+  return references.flatMap((attribute) => {
+    const found = (byAttribute.get(attribute.id) ?? []).map(([, found]) => found);
+    const used = found.flatMap((id) => schema.byId.get(idOf(id)) ?? []).filter((used) => !isBuiltIn(used));
+    // The values of an enumeration have only an ident.
+    const idents = found.filter((value) => typeOf(value) === "keyword").map((ident) => namespaceOf(plain(ident)));
+    const targets = used.length > 0 ? used.map(({ namespace }) => namespace) : idents;
+    return [...new Set(targets)].map((target) => ({ attribute, target }));
+  });
+}

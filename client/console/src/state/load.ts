@@ -1,0 +1,95 @@
+// Loads what a component shows, and keeps it current.
+import { useEffect, useEffectEvent, useRef, useState } from "react";
+import { Problem, sleep } from "../api/http.ts";
+import { useSession } from "../api/session.ts";
+
+export interface Loaded<T> {
+  /** While another key loads, this is still the result of the previous one. */
+  data?: T;
+  error?: Error;
+  isLoading: boolean;
+  reload: () => void;
+}
+
+/**
+ * A new `key` aborts the request and starts another. A new `version` refreshes the result in the background, after the
+ * running request and a pause of the same length, so that frequent changes neither starve it nor overload the server.
+ */
+export function useLoad<T>(key: string, load: (signal: AbortSignal) => Promise<T>, version = 0): Loaded<T> {
+  const [attempt, setAttempt] = useState(0);
+  const [outcome, setOutcome] = useState<{ request: string; data?: T; error?: Error }>();
+  const { epoch } = useSession();
+  const request = `${attempt} ${key}`;
+  const start = useEffectEvent(load);
+  const wanted = useEffectEvent(() => `${epoch} ${version}`);
+  const refresh = useRef<() => void>(undefined);
+
+  useEffect(() => {
+    const controller = new AbortController();
+    const { signal } = controller;
+    let loaded: string | undefined;
+    let isBusy = false;
+    refresh.current = async () => {
+      if (isBusy) return;
+      isBusy = true;
+      while (!signal.aborted && loaded !== wanted()) {
+        loaded = wanted();
+        const started = performance.now();
+        try {
+          const data = await start(signal);
+          if (!signal.aborted) setOutcome({ request, data });
+        } catch (error) {
+          if (signal.aborted) return;
+          const isTransient = error instanceof Problem && (error.isTransient || error.status === 401);
+          const kept = (last: typeof outcome) => (isTransient && last?.request === request ? last.data : undefined);
+          setOutcome((last) => ({ request, data: kept(last), error: error as Error }));
+        }
+        await sleep(performance.now() - started);
+      }
+      isBusy = false;
+    };
+    return () => controller.abort();
+  }, [request]);
+  useEffect(() => void refresh.current?.(), [request, epoch, version]);
+
+  const isLoading = outcome?.request !== request;
+  return {
+    data: outcome?.data,
+    error: isLoading ? undefined : outcome.error,
+    isLoading,
+    reload: () => setAttempt((last) => last + 1),
+  };
+}
+
+/** A number that grows at this interval while the tab is visible. */
+export function useTicks(intervalMs: number): number {
+  const [ticks, setTicks] = useState(0);
+  useEffect(() => {
+    const timer = setInterval(() => document.hidden || setTicks((last) => last + 1), intervalMs);
+    return () => clearInterval(timer);
+  }, [intervalMs]);
+  return ticks;
+}
+
+/** Follows `value` once it has not changed for this long. */
+export function useDebounced<T>(value: T, delayMs: number): T {
+  const [settled, setSettled] = useState(value);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(value), delayMs);
+    return () => clearTimeout(timer);
+  }, [value, delayMs]);
+  return settled;
+}
+
+/** The state of something that the user starts, such as a download. */
+export function useAction(): { run: (action: () => Promise<void>) => void; isBusy: boolean; error?: Error } {
+  const [state, setState] = useState<{ isBusy: boolean; error?: Error }>({ isBusy: false });
+  const run = (action: () => Promise<void>) => {
+    setState({ isBusy: true });
+    action().then(
+      () => setState({ isBusy: false }),
+      (error: Error) => setState({ isBusy: false, error }),
+    );
+  };
+  return { run, ...state };
+}

@@ -1,0 +1,77 @@
+// Signing in, and every screen with fewer rights than an admin has.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { attribute, button, column, eventually, open, shopViews, startServer, views, visit } from "./browser.js";
+
+const server = await startServer("--memory", "--sample");
+const createKey = (name, ...flags) => server.annals("access", "key", "create", name, ...flags);
+
+async function signIn(page, key) {
+  await page.getByLabel("Access key").fill(key);
+  await page.keyboard.press("Enter");
+}
+
+test("a reader sees every screen, and why it cannot write", async () => {
+  const page = await open({ url: server.url });
+  await signIn(page, "wrong é");
+  await page.getByRole("alert").waitFor();
+  await signIn(page, ` ${await createKey("reader", "--role", "reader", "--database", "sample-*")} `);
+  await eventually(() => page.locator(".tile strong").allTextContents(), ["sample-shop"]);
+  assert.ok(await button(page, "New database").isDisabled());
+  for (const [screen, parameters] of await shopViews(server)) {
+    await visit(page, screen, parameters);
+    assert.deepEqual(await page.locator("[role=alert], .warning").allTextContents(), [], page.url());
+    if (screen !== "transact") continue;
+    await page.getByText("This needs the role writer for sample-shop").waitFor();
+    assert.ok(await button(page, "Commit").isDisabled());
+  }
+  await visit(page, "data", { db: "sample" });
+  await page.getByText("ROLE_MISSING").waitFor();
+});
+
+test("under a policy, every screen works and none receives a hidden fact", async () => {
+  const schema = [attribute("doc/tenant", "string"), attribute("doc/title", "string"), attribute("doc/link", "ref")];
+  const predicate = "{:db/ident :doc/of? :db/fn {:params [?e ?tenant] :where [[?e :doc/tenant ?tenant]]}}";
+  const documents = `[{:db/id "a" :doc/tenant "acme" :doc/title "Anvils"} {:doc/tenant "globex" :doc/title "Secret" :doc/link "a"}]`;
+  await server.create("docs", `[${schema.join(" ")} ${predicate}]`, documents);
+  const key = await createKey("acme", "--role", "writer", "--database", "docs", "--read-policy", '(doc/of? ?e "acme")');
+  const find = (title) => server.query("docs", `[:find ?e . :where [?e :doc/title "${title}"]]`);
+  const [e, hidden] = [await find("Anvils"), await find("Secret")];
+  const page = await open({ url: server.url, key });
+  const bodies = [];
+  page.on("response", (response) => response.url().includes("/v1/") && bodies.push(response.text().catch(() => "")));
+  const q = "[:find ?title (count ?e) :where [?e :doc/title ?title]]";
+  const all = views({ db: "docs", e, table: "doc", q, data: `[[:db/add ${e} :doc/title "Axes"]]` });
+  for (const [screen, parameters] of [...all, ["entity", { db: "docs", e: hidden }]]) {
+    await visit(page, screen, parameters);
+    assert.deepEqual(await page.locator("[role=alert], .warning").allTextContents(), [], page.url());
+    if (parameters.view === "plan") await page.getByText("Plans are not available under a policy").waitFor();
+    if (screen === "data") assert.deepEqual(await column(page, "Rows", 1), ["Anvils"]);
+  }
+  const received = (await Promise.all(bodies)).join("\n");
+  assert.ok(received.includes("Anvils"));
+  assert.doesNotMatch(received, /Secret|globex/);
+  await visit(page, "transact", { db: "docs", data: '[{:doc/tenant "globex"}]' });
+  await page.getByText("POLICY_DENIED").waitFor();
+});
+
+test("a revoked key asks for another, and the editor keeps its text", async () => {
+  const page = await open({ url: server.url, key: await createKey("first", "--role", "reader") });
+  await visit(page, "query", { db: "sample", q: "[:find ?n :where [_ :label/name ?n]]" });
+  await page.getByRole("textbox", { name: "Query" }).fill("[:find ?unfinished");
+  await server.annals("access", "key", "revoke", "first");
+  await button(page, "Sign in").waitFor();
+  assert.ok(!(await page.getByText("Blue Kite").isVisible()));
+  await signIn(page, server.key);
+  await page.getByText("admin-pair:dev").waitFor();
+  await eventually(() => page.getByRole("textbox", { name: "Query" }).textContent(), "[:find ?unfinished");
+  await button(page, "Sign out").click();
+  await button(page, "Sign in").waitFor();
+  assert.deepEqual(await page.evaluate(() => [sessionStorage.length, document.cookie]), [0, ""]);
+});
+
+test("without authentication, there is no form", async () => {
+  const page = await open({ url: (await startServer("--memory", "--no-auth")).url });
+  await page.getByText("No databases yet").waitFor();
+  assert.ok(await button(page, "New database").isEnabled());
+});

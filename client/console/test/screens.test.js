@@ -1,0 +1,354 @@
+// The controls of each screen, on the samples.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readFile } from "node:fs/promises";
+import { test } from "node:test";
+import {
+  assertAccessible,
+  attribute,
+  button,
+  cells,
+  column,
+  eventually,
+  link,
+  open,
+  settled,
+  shopViews,
+  startServer,
+  visit,
+} from "./browser.js";
+
+const server = await startServer("--memory", "--sample");
+const db = "sample-shop";
+const NOTES = `[${attribute("note/text", "string")} ${attribute("note/rank", "long")} ${attribute("note/tags", "keyword", "many")}]`;
+
+for (const [colorScheme, width] of [
+  ["light", 1280],
+  ["dark", 820],
+]) {
+  test(`every screen is accessible and fits, ${colorScheme} at ${width} pixels`, async () => {
+    const page = await open(server, { colorScheme, viewport: { width, height: 900 } });
+    const others = [
+      ["data", { db, t: 5 }],
+      ["query", { db, q: "[:find" }],
+      ["query", { db }],
+      ["entity", { db }],
+      ["data", { db: "missing" }],
+    ];
+    for (const [screen, parameters] of [...(await shopViews(server)), ...others]) {
+      await visit(page, screen, parameters);
+      await assertAccessible(page);
+      assert.ok(await page.locator("main").evaluate((main) => main.scrollWidth <= main.clientWidth), page.url());
+    }
+    await visit(page, "overview", { db });
+    await button(page, "Delete database").click();
+    await assertAccessible(page);
+    await page.keyboard.press("Escape");
+    await button(page, "Sign out").click();
+    await button(page, "Sign in").waitFor();
+    await assertAccessible(page);
+  });
+}
+
+test("a value can be changed with the keyboard alone", async () => {
+  await server.create("keys", NOTES, '[{:note/text "a" :note/rank 1}]');
+  const page = await open(server);
+  const activate = async (target) => {
+    await target.waitFor();
+    for (let presses = 0; !(await target.evaluate((element) => element === document.activeElement)); presses++) {
+      assert.ok(presses < 60, `${target} cannot be reached`);
+      await page.keyboard.press("Tab");
+    }
+    await page.keyboard.press("Enter");
+  };
+  await activate(page.getByRole("link", { name: /^keys/ }));
+  await activate(link(page, "Data"));
+  await eventually(() => column(page, "Rows", 1), ["a"]);
+  await page.keyboard.press("[");
+  await page.getByText("There were no rows at t 1").waitFor();
+  await activate(button(page, "Live"));
+  await activate(page.getByRole("cell").getByRole("link"));
+  await activate(button(page, "Edit :note/rank"));
+  await page.keyboard.press("Escape");
+  assert.ok(await button(page, "Edit :note/rank").evaluate((element) => element === document.activeElement));
+  await page.keyboard.press("Enter");
+  await page.keyboard.press("End");
+  await page.keyboard.type("2\n");
+  await page.getByText("1 change").waitFor();
+  await activate(button(page, "Commit"));
+  await eventually(() => server.query("keys", "[:find ?n . :where [_ :note/rank ?n]]"), 12);
+});
+
+test("every example runs", async () => {
+  await server.create("examples", NOTES, '[{:note/text "a"}]');
+  const page = await open(server);
+  for (const name of [db, "sample", "examples"]) {
+    await visit(page, "query", { db: name });
+    const links = await page.locator(".list a").evaluateAll((all) => all.map(({ href }) => href));
+    assert.ok(links.length >= 2);
+    for (const href of links) {
+      await page.goto(href);
+      await settled(page);
+      assert.equal(await page.locator("svg.chart, table").count(), 1, href);
+    }
+  }
+});
+
+test("the editor completes attributes, and underlines an error after non-ASCII text", async () => {
+  const page = await open(server);
+  await visit(page, "query", { db });
+  const editor = page.getByRole("textbox", { name: "Query" });
+  await editor.pressSequentially("[:find ?p :where [_ :product/pri");
+  await page.getByRole("option", { name: /:product\/price/ }).click();
+  await editor.pressSequentially(" ?p");
+  await editor.press("Control+Enter");
+  await eventually(async () => (await cells(page, "Results")).length, 9);
+  await editor.fill('[:find ?e :where [?e :product/name "é😀"] [?e :product/prize]]');
+  await button(page, "Run").click();
+  assert.equal(await page.locator(".cm-lintRange-error").textContent(), ":product/prize");
+  await page.getByText("Did you mean :product/price?").waitFor();
+  await page.goBack();
+  await eventually(() => editor.textContent(), "[:find ?p :where [_ :product/price ?p]]");
+});
+
+test("every shape of result is a table", async () => {
+  const page = await open(server);
+  const where = ':where [?e :supplier/country "Kenya"] [?e :supplier/name ?n] [(ground [1 2]) ?v]';
+  const name = "Two Rivers Estate";
+  for (const [q, rows] of [
+    [`[:find ?n . ${where}]`, [[name]]],
+    [`[:find ?v . ${where}]`, [["[1 2]"]]],
+    [`[:find [?v ...] ${where}]`, [["[1 2]"]]],
+    [`[:find [?n ?v] ${where}]`, [[name, "[1 2]"]]],
+    [`[:find ?v ?n :keys z a ${where}]`, [["[1 2]", name]]],
+    [`[:find ?v ?n :strs z a ${where}]`, [["[1 2]", name]]],
+    [`; a [comment\n{:find [[?e ...]] :where [[?e :supplier/country "Kenya"]]}`, [[name]]],
+    [`[:find (pull ?e [:supplier/name :supplier/country]) ${where}]`, [[name, "Kenya"]]],
+    ['[:find ?n . :where [?e :supplier/country "Mars"] [?e :supplier/name ?n]]', []],
+  ]) {
+    await visit(page, "query", { db, q });
+    assert.deepEqual([await page.getByRole("alert").allTextContents(), await cells(page, "Results")], [[], rows], q);
+  }
+});
+
+test("a query takes inputs and the time, also in its download and its curl command", async () => {
+  const page = await open(server);
+  const q = "[:find ?price :in $ ?name :where [?p :product/name ?name] [?p :product/price ?price]] ; it's $HOME";
+  await visit(page, "query", { db, q, t: 24 });
+  await page.getByText("The input ?name needs one EDN value").waitFor();
+  await page.getByLabel("?name").fill('"Yirgacheffe"');
+  await page.keyboard.press("Enter");
+  await eventually(() => cells(page, "Results"), [["26.50"]]);
+  await button(page, "Download").click();
+  const [download] = await Promise.all([page.waitForEvent("download"), button(page, "CSV").click()]);
+  assert.deepEqual((await readFile(await download.path(), "utf8")).split(/\s+/), ["?price", "26.50", ""]);
+  await button(page, "curl").click();
+  const command = await page.getByLabel("Command").inputValue();
+  assert.ok(!command.includes(server.key));
+  const output = execFileSync("sh", ["-c", command], {
+    env: { PATH: process.env.PATH, KEY: server.key },
+    stdio: "pipe",
+  });
+  assert.deepEqual(JSON.parse(output).result, [["26.50"]]);
+  await button(page, "Close").click();
+
+  await button(page, "Saved queries").click();
+  await page.getByLabel("Name", { exact: true }).fill("price");
+  await button(page, "Save").click();
+  await page.goto("about:blank");
+  await page.goto(`${server.url}/console/#/query?db=${db}`);
+  await button(page, "Saved queries").click();
+  await link(page, "price").click();
+  await eventually(() => cells(page, "Results"), [["2.75"]]);
+  assert.ok(!(await page.evaluate(() => JSON.stringify(localStorage))).includes(server.key));
+});
+
+test("a watched query, a table and the log follow new transactions", async () => {
+  await server.create("live", NOTES);
+  const page = await open(server);
+  await visit(page, "query", { db: "live", q: "[:find ?text :where [_ :note/text ?text]]" });
+  await server.transact("live", '[{:note/text "one"}]');
+  await page.getByText("There are newer transactions").waitFor();
+  assert.deepEqual(await cells(page, "Results"), []);
+  await page.getByRole("switch", { name: "Watch" }).click();
+  await server.transact("live", '[{:note/text "two"}]');
+  await eventually(() => column(page, "Results", 0), ["one", "two"]);
+  await visit(page, "data", { db: "live" });
+  await server.transact("live", '[{:note/text "three"}]');
+  await eventually(() => column(page, "Rows", 1), ["one", "two", "three"]);
+  await visit(page, "transactions", { db: "live" });
+  await server.transact("live", '[{:note/text "four"}]');
+  await eventually(() => column(page, "Changes", 2), ["added four"]);
+});
+
+test("a table has the entities with any of its attributes, and filters, sorts and searches them", async () => {
+  const rows = Array.from(
+    { length: 120 },
+    (_, n) => `{${n % 2 ? `:note/text "Note ${n}"` : ""} ${n % 3 ? `:note/rank ${n}` : ":note/tags [:x]"}}`,
+  );
+  await server.create("table", NOTES, `[${rows.join(" ")}]`);
+  const page = await open(server);
+  await visit(page, "data", { db: "table" });
+  const ids = [];
+  for (const range of ["1–50", "51–100", "101–120"]) {
+    await page.getByText(`Rows ${range}`).waitFor();
+    ids.push(...(await column(page, "Rows", 0)));
+    await button(page, "Next page").click({ force: true });
+  }
+  assert.equal(new Set(ids).size, 120);
+
+  await button(page, "Add filter").click();
+  await page.getByLabel("Attribute").selectOption("rank");
+  await page.getByLabel("Operator").selectOption("<");
+  await page.getByLabel("Value").fill("ten");
+  await button(page, "Apply").click();
+  await page.getByText("Enter a whole number").waitFor();
+  await page.getByLabel("Value").fill("10");
+  await button(page, "Apply").click();
+  await page.getByRole("link", { name: /^rank/ }).click();
+  await page
+    .getByRole("columnheader", { name: /^rank/ })
+    .and(page.locator("[aria-sort=ascending]"))
+    .getByRole("link")
+    .click();
+  await eventually(() => column(page, "Rows", 2), ["8", "7", "5", "4", "2", "1"]);
+  await link(page, "Open as query").click();
+  await eventually(
+    async () => (await cells(page, "Results")).map((row) => row.find((cell) => /^\d$/.test(cell))),
+    ["8", "7", "5", "4", "2", "1"],
+  );
+
+  for (const [parameters, count] of [
+    [{ search: "note 11" }, 6],
+    [{ search: '"( +' }, 0],
+    [{ filter: "note/text contains TE 11" }, 6],
+    [{ filter: ["note/text unset", "note/rank unset"] }, 20],
+    [{ filter: ["note/tags = :x", "note/text != Note 3"] }, 19],
+    [{ filter: 'note/text = "] [?x' }, 0],
+  ]) {
+    await visit(page, "data", { db: "table", ...parameters });
+    assert.deepEqual(
+      [await page.getByRole("alert").count(), (await cells(page, "Rows")).length],
+      [0, count],
+      page.url(),
+    );
+  }
+  await visit(page, "data", { db: "table", filter: "note/gone = 1" });
+  await page.getByText("does not fit the schema").waitFor();
+});
+
+test("a time selects the last transaction until then, and a diff has only net changes", async () => {
+  const page = await open(server);
+  await visit(page, "transactions", { db });
+  await page.getByLabel("From").fill("2025-03-03 05:59:59");
+  await page.getByLabel("to", { exact: true }).fill("2025-11-03 06:00");
+  await button(page, "Compare").click();
+  await page.getByText("Net changes from t 6 to t 25").waitFor();
+  await settled(page);
+  const changes = await column(page, "Changes", 2);
+  assert.ok(changes.includes("removed 24.50added 2.75") && !changes.some((change) => change.includes("26.50")));
+  await page.getByTitle("Go to a time").click();
+  await page.getByRole("dialog").getByRole("textbox").fill("2025-01-07");
+  await button(page, "Go").click();
+  await link(page, "Schema").click();
+  await page.waitForURL(/schema.*t=1$/);
+  await button(page, "Count facts").click();
+  await eventually(
+    async () => (await cells(page, "Attributes")).find(([name]) => name === ":product/name").slice(4),
+    ["0", "0", "0"],
+  );
+});
+
+test("the diagram shows the neighbors of a namespace", async () => {
+  const page = await open(server);
+  await visit(page, "schema", { db, view: "diagram", table: "order" });
+  assert.deepEqual((await page.locator(".box .name").allTextContents()).sort(), [
+    "customer",
+    "line",
+    "order",
+    "status",
+  ]);
+});
+
+test("an edit does not overwrite a concurrent change, and a lost response does not commit twice", async () => {
+  await server.create("writes", NOTES, "[{:note/rank 1}]");
+  const e = await server.query("writes", "[:find ?e . :where [?e :note/rank]]");
+  const page = await open(server);
+  await visit(page, "entity", { db: "writes", e });
+  await button(page, "Edit :note/rank").click();
+  await page.getByRole("dialog").getByRole("textbox").fill("2");
+  await server.transact("writes", `[[:db/add ${e} :note/rank 7]]`);
+  await button(page, "Preview").click();
+  await page.getByText("CAS_FAILED").waitFor();
+  assert.ok(await button(page, "Commit").isDisabled());
+
+  await visit(page, "transact", { db: "writes", data: '[{:note/text "once"}]' });
+  await page.route("**/transact?*", async (route) => (await route.fetch(), route.abort()));
+  await button(page, "Commit").click();
+  await page.getByText("may have been committed").waitFor();
+  await page.unrouteAll();
+  await button(page, "Send again").click();
+  await page.getByText("Committed as transaction 4.").waitFor();
+  assert.equal((await server.api("databases/writes")).t, 4);
+});
+
+test("an excision and a deletion need the name of the database", async () => {
+  const page = await open(server);
+  await button(page, "New database").click();
+  await page.getByLabel("Name").fill("doomed");
+  await button(page, "Create").click();
+  await page.getByText("This database is empty").waitFor();
+  await link(page, "declare a first attribute").click();
+  await button(page, "Commit").click();
+  await page.getByText("Committed as transaction 1.").waitFor();
+  await server.transact("doomed", '[{:note/text "secret"}]');
+  await visit(page, "transact", { db: "doomed", data: "[{:db/excise :note/text}]" });
+  await button(page, "Commit").click();
+  await page.getByLabel("Type doomed").fill("doome");
+  await page.keyboard.press("Enter");
+  assert.equal((await server.api("databases/doomed")).t, 2);
+  await page.keyboard.type("d\n");
+  await page.getByText("Committed as transaction 3.").waitFor();
+  await visit(page, "transactions", { db: "doomed", tx: 2 });
+  await page.getByText("No visible fact has changed").waitFor();
+
+  await link(page, "Overview").click();
+  await button(page, "Delete database").click();
+  assert.ok(await button(page, "Delete").isDisabled());
+  await page.keyboard.type("doomed\n");
+  await page.getByRole("heading", { name: "Databases" }).waitFor();
+  assert.ok(!(await server.api("databases")).databases.some(({ name }) => name === "doomed"));
+});
+
+test("a query can be cancelled from its editor and from the activity screen", async () => {
+  const q =
+    "[:find (count ?c) :with ?a ?b :where [(range 3000) [?a ...]] [(range 3000) [?b ...]] [(range 3000) [?c ...]] [(+ ?a ?b ?c) ?s] [(< ?s 0)]]";
+  const running = async () =>
+    (await server.api("queries")).servers.flatMap(({ queries }) => queries).filter(({ text }) => text === q).length;
+  const page = await open(server);
+  await page.goto(`${server.url}/console/#/query?${new URLSearchParams({ db, q })}`);
+  await eventually(running, 1);
+  await button(page, "Cancel").click();
+  await eventually(running, 0);
+  await button(page, "Run").click();
+  const other = await open(server);
+  await visit(other, "activity");
+  await other.getByRole("row", { name: /range/ }).getByRole("button", { name: "Details" }).click();
+  await other.getByRole("dialog").getByText(/steps/).waitFor();
+  await assertAccessible(other);
+  await button(other, "Close").click();
+  await other.getByRole("row", { name: /range/ }).getByRole("button", { name: "Cancel" }).click();
+  await page.getByText("The query was cancelled by admin-pair:dev").waitFor();
+  await eventually(running, 0);
+});
+
+test("a file that another release lacks leads to a reload", async () => {
+  const page = await open(server);
+  await page.route("**/Diagram-*.js", (route) => route.fulfill({ status: 404 }));
+  await page.evaluate(() => (console.error = () => {}));
+  await visit(page, "schema", { db, view: "diagram" });
+  await page.getByText("This part of the console did not load").waitFor();
+  await page.unrouteAll();
+  await button(page, "Reload").click();
+  await page.locator(".diagram").waitFor();
+});
