@@ -62,12 +62,28 @@ test("a revoked key asks for another, and the editor keeps its text", async () =
   await server.annals("access", "key", "revoke", "first");
   await button(page, "Sign in").waitFor();
   assert.ok(!(await page.getByText("Blue Kite").isVisible()));
+  await page.context().setOffline(true);
+  await signIn(page, "garbage");
+  await page.getByText("The server did not respond").filter({ visible: true }).waitFor();
+  assert.ok(!(await page.getByText("Blue Kite").isVisible()));
+  await page.context().setOffline(false);
   await signIn(page, server.key);
   await page.getByText("admin-pair:dev").waitFor();
   await eventually(() => page.getByRole("textbox", { name: "Query" }).textContent(), "[:find ?unfinished");
   await button(page, "Sign out").click();
   await button(page, "Sign in").waitFor();
-  assert.deepEqual(await page.evaluate(() => [sessionStorage.length, document.cookie]), [0, ""]);
+  assert.deepEqual(await page.evaluate(() => [sessionStorage.length, document.cookie, location.hash]), [0, "", "#/"]);
+});
+
+test("an open edit survives the renewal of a key", async () => {
+  const page = await open(server);
+  const [, entity] = (await shopViews(server)).find(([screen]) => screen === "entity");
+  await visit(page, "entity", entity);
+  await button(page, "Edit :product/stock").click();
+  await page.getByRole("dialog").getByRole("textbox").fill("123");
+  await page.route("**/v1/databases/*", (route) => route.fulfill({ status: 401 }), { times: 1 });
+  await signIn(page, server.key);
+  assert.equal(await page.getByRole("dialog").getByRole("textbox").inputValue(), "123");
 });
 
 test("without authentication, there is no form", async () => {

@@ -62,6 +62,7 @@ test("typed text becomes one EDN value or an error, whatever it contains", () =>
     true,
     true,
   ]);
+  assert.ok(!isSingleForm("[1 ;\u2028[[\n]] :as-of 2 [ ;\u2028]\n]") && !isSingleForm("[1 ;\r]]\n]"));
 });
 
 test("an outline has the shape and the inputs of a query", () => {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { createReadStream } from "node:fs";
 import { test } from "node:test";
-import { attribute, button, cells, column, eventually, open, startServer, views, visit } from "./browser.js";
+import { attribute, button, cells, column, eventually, link, open, startServer, views, visit } from "./browser.js";
 
 const [ROWS, ATTRIBUTES, DATABASES] = [1_000_000, 2000, 10_000];
 const [MAX_HEAP_BYTES, MAX_ELEMENTS] = [50e6, 6000];
@@ -82,7 +82,7 @@ test("2,000 attributes, a string of 1 MiB and an attribute with many values", as
   await server.create(
     db,
     `[${schema.join("")}]`,
-    `[{:db/id "it" :wide/a0 "${long}" :wide/a1 [${range(5000, (n) => `"${n}"`)}] ${facts.join(" ")}}]`,
+    `[{:db/id "it" :wide/a0 "${long}" :wide/a1 [${range(30_000, (n) => `"${n}"`)}] ${facts.join(" ")}}]`,
   );
   const e = await server.query(db, "[:find ?e . :where [?e :wide/a0]]");
   const page = await open(server);
@@ -93,6 +93,16 @@ test("2,000 attributes, a string of 1 MiB and an attribute with many values", as
   }
   await visit(page, "entity", { db, e });
   assert.ok((await column(page, "Facts", 0)).includes(":wide/a2"), "many values hide no other attribute");
+  const shapes = (await server.api("query-stats")).servers.flatMap(({ shapes }) => shapes);
+  const isOfEntity = ({ database, operation, text }) =>
+    database === db && (operation === "datoms" || text.includes("?added"));
+  assert.ok(shapes.some(isOfEntity));
+  assert.deepEqual(
+    shapes.filter((shape) => isOfEntity(shape) && shape.rows_scanned / shape.calls > 10_000),
+    [],
+  );
+  await link(page, "Read all of it").click();
+  await page.getByText("This transaction may have more changes").waitFor();
   await page.getByRole("table", { name: "Facts" }).getByRole("button", { name: "Show all" }).click();
   assert.equal((await page.getByLabel("The whole value").inputValue()).length, long.length);
   await visit(page, "schema", { db, search: "a1999" });

@@ -287,9 +287,54 @@ test("an edit does not overwrite a concurrent change, and a lost response does n
   await button(page, "Commit").click();
   await page.getByText("may have been committed").waitFor();
   await page.unrouteAll();
+  await page.reload();
   await button(page, "Send again").click();
   await page.getByText("Committed as transaction 4.").waitFor();
   assert.equal((await server.api("databases/writes")).t, 4);
+});
+
+test("a slow commit keeps newer text, and does not interrupt another screen", async () => {
+  await server.create("slow", NOTES);
+  const page = await open(server);
+  const editor = page.getByRole("textbox", { name: "Transaction" });
+  const commitWhile = async (meanwhile) => {
+    const held = new Promise((resolve) => page.route("**/transact?*", resolve, { times: 1 }));
+    await button(page, "Commit").click();
+    await meanwhile();
+    await Promise.all([page.waitForResponse("**/transact?*"), (await held).continue()]);
+  };
+  await visit(page, "transact", { db: "slow", data: "[{:note/rank 1}]" });
+  await commitWhile(() => editor.fill("[{:note/rank 2}]"));
+  await page.getByText("Committed as transaction 2.").waitFor();
+  await page.reload();
+  await eventually(() => editor.textContent(), "[{:note/rank 2}]");
+  await commitWhile(() => link(page, "Schema").click());
+  await page.getByText("t 3").waitFor();
+  assert.match(page.url(), /schema/);
+  await link(page, "Transact").click();
+  await button(page, "Send again").click();
+  await page.getByText("Committed as transaction 3.").waitFor();
+});
+
+test("a failing query is not repeated, and a failing poll keeps the screen", async () => {
+  const page = await open(server);
+  const polls = async (count) => {
+    while (count-- > 0) await page.waitForResponse(`**/databases/${db}?*`);
+  };
+  let sent = 0;
+  await page.route("**/query?*", (route) =>
+    route.request().postData().includes("?slow") ? (sent++, route.fulfill({ status: 504 })) : route.fallback(),
+  );
+  await visit(page, "query", { db, q: "[:find ?slow :where [?slow :product/name]]" });
+  await button(page, "Examples").click();
+  const overloaded = {
+    status: 429,
+    contentType: "application/problem+json",
+    json: { code: "OVERLOADED", detail: "busy" },
+  };
+  await page.route(`**/databases/${db}?*`, (route) => route.fulfill(overloaded), { times: 1 });
+  await polls(4);
+  assert.deepEqual([sent, await page.getByRole("dialog").count()], [1, 1]);
 });
 
 test("an excision and a deletion need the name of the database", async () => {

@@ -106,6 +106,25 @@ test("a database without declared attributes or history works", async () => {
   await page.getByText("This database keeps no history").waitFor();
 });
 
+test("the past marks what it does not keep, and loses what is excised", async () => {
+  const schema = `[${attribute("item/name", "string")} ${attribute("item/stock", "long", ":db/noHistory true")}]`;
+  await server.create("gaps", schema, '[{:item/name "secret" :item/stock 5}]');
+  const e = await server.query("gaps", "[:find ?e . :where [?e :item/name]]");
+  await server.transact("gaps", `[[:db/add ${e} :item/stock 6]]`);
+  const page = await open(server);
+  for (const [screen, view] of [
+    ["data"],
+    ["query", { q: "[:find ?n :where [_ :item/stock ?n]]" }],
+    ["entity", { e }],
+  ]) {
+    await visit(page, screen, { db: "gaps", t: 2, ...view });
+    await page.getByText("without history: :item/stock").waitFor();
+  }
+  assert.deepEqual(await column(page, "Facts", 1), ["secret"]);
+  await server.transact("gaps", `[{:db/excise ${e}}]`);
+  await eventually(() => page.getByText("secret").count(), 0);
+});
+
 test("a recreated database replaces the old one on the screen", async () => {
   await server.create("again", `[${attribute("a/x", "long")}]`, "[{:a/x 1}]");
   const page = await open(server);

@@ -27,9 +27,14 @@ export class Problem extends Error {
     super(body.detail);
   }
 
-  /** Whether the failure is temporary. A write that fails this way may have been committed. */
+  /** Whether another server, or the same one a moment later, may succeed. */
   get isTransient(): boolean {
     return [0, 502, 503, 504].includes(this.status);
+  }
+
+  /** Whether the server has judged the request itself, so that repeating it would not help. */
+  get isDefinite(): boolean {
+    return [400, 403, 404, 409, 413].includes(this.status);
   }
 }
 
@@ -39,6 +44,8 @@ export interface RequestOptions {
   body?: object | string;
   headers?: Record<string, string>;
   signal?: AbortSignal;
+  /** Whether its failure means that the server cannot be reached. That of a query can be a proxy's timeout. */
+  isProbe?: boolean;
 }
 
 /** The pauses before further attempts, which a load balancer can send to another server. */
@@ -67,7 +74,7 @@ async function withRetries<T>(path: string, options: RequestOptions, read: (resp
       const problem = error instanceof Problem ? error : unreachable(0);
       const pause = problem.isTransient && problem.status !== 504 ? pauses.shift() : undefined;
       if (pause === undefined) {
-        if (problem.body.code === "DISCONNECTED") reportConnection(false);
+        if (options.isProbe && problem.body.code === "DISCONNECTED") reportConnection(false);
         throw problem;
       }
       await sleep(pause);

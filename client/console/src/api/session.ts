@@ -7,12 +7,18 @@ export interface Session {
   /** Why the server asks for a credential. */
   rejection?: string;
   isDisconnected: boolean;
-  /** Grows with each sign-in and reconnection, after which failed reads are worth repeating. */
+  signIns: number;
+  /** Grows with each reconnection, after which failed reads are worth repeating. */
   epoch: number;
 }
 
 const listeners = new Set<() => void>();
-let current: Session = { credential: stored("sessionStorage", "credential") ?? "", isDisconnected: false, epoch: 0 };
+let current: Session = {
+  credential: stored("sessionStorage", "credential") ?? "",
+  isDisconnected: false,
+  signIns: 0,
+  epoch: 0,
+};
 
 export const session = (): Session => current;
 
@@ -20,13 +26,13 @@ export const useSession = (): Session => useSyncExternalStore(subscribe, session
 
 export function signIn(credential: string): void {
   store("sessionStorage", "credential", credential);
-  update({ credential, rejection: undefined, epoch: current.epoch + 1 });
+  update({ credential, rejection: undefined, signIns: current.signIns + 1 });
 }
 
 /** Reloads the page, so that no result stays in memory. */
 export function signOut(): void {
   clearSession();
-  location.replace(location.pathname);
+  history.replaceState(null, "", "#/");
   location.reload();
 }
 
@@ -44,7 +50,7 @@ export function takeCredentialFromAddress(): void {
   if (!location.hash.startsWith("#key=")) return;
   const key = new URLSearchParams(location.hash.slice(1)).get("key") ?? "";
   history.replaceState(null, "", "#/");
-  signIn(key);
+  if (key) signIn(key);
 }
 
 function update(change: Partial<Session>): void {

@@ -3,6 +3,7 @@ import type { Value } from "../model/value.ts";
 
 export interface Caller {
   principal: string;
+  claims?: object;
   grants: { role: "none" | "reader" | "writer" | "admin"; databases: string[]; policy: object | null }[];
 }
 

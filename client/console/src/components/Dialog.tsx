@@ -18,7 +18,7 @@ function open(dialog: HTMLDialogElement | null) {
 export function Dialog({ title, onClose, children }: Props) {
   const id = useId();
   return (
-    <dialog ref={open} onClose={(event) => event.currentTarget.open || onClose()} aria-labelledby={id}>
+    <dialog ref={open} onCancel={onClose} aria-labelledby={id}>
       <div className="row spread">
         <h2 id={id}>{title}</h2>
         <Button icon="close" kind="quiet" label="Close" onClick={onClose} />

@@ -1,6 +1,7 @@
 // What a part of a screen shows instead of its data: loading, empty or failed.
 import type { ReactNode } from "react";
 import { Problem } from "../api/http.ts";
+import { useSession } from "../api/session.ts";
 import { sentence } from "../model/format.ts";
 import type { Loaded } from "../state/load.ts";
 import { Button } from "./Button.tsx";
@@ -9,7 +10,7 @@ import { Icon, type IconName } from "./Icon.tsx";
 export function Async<T>({ loaded, children }: { loaded: Loaded<T>; children: (data: T) => ReactNode }) {
   const { data, error, isLoading, reload } = loaded;
   // The banner at the top explains why the data is no longer refreshed.
-  const isExplained = data !== undefined && error instanceof Problem && error.body.code === "DISCONNECTED";
+  const isExplained = useSession().isDisconnected && data !== undefined;
   return (
     <div className="async" aria-busy={isLoading}>
       {error && !isExplained && <Failure error={error} onRetry={reload} />}

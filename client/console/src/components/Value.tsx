@@ -1,6 +1,6 @@
 // Shows stored values. They only ever become text nodes, or links with a known scheme.
 import { createContext, use, useState } from "react";
-import { formatInstant, plural } from "../model/format.ts";
+import { clip, formatInstant, plural } from "../model/format.ts";
 import type { Labels } from "../model/labels.ts";
 import { field, type Id, idOf, isNumeric, isObject, plain, toEdn, tOf, typeOf, type Value } from "../model/value.ts";
 import { useRoute } from "../state/route.ts";
@@ -30,7 +30,7 @@ export function ValueView({ value, type }: { value: Value; type?: string | null 
   if (own === "uri" && /^https?:\/\//i.test(plain(value))) {
     return (
       <a href={plain(value)} target="_blank" rel="noreferrer">
-        {plain(value).slice(0, MAX_INLINE_LENGTH)}
+        {clip(plain(value), MAX_INLINE_LENGTH)}
       </a>
     );
   }

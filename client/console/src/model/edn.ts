@@ -1,7 +1,7 @@
 // Enough of EDN to highlight it and to outline a query. The server does the parsing.
 
 /** A comment, a string, a character, a bracket, or any other run of characters. */
-export const TOKEN = /;.*|"(?:[^"\\]+|\\[^])*"?|\\[^]\w*|#?\{|#_|[()[\]}]|[^\s,;"\\()[\]{}]+|\\/g;
+export const TOKEN = /;[^\n]*|"(?:[^"\\]+|\\[^])*"?|\\[^]\w*|#?\{|#_|[()[\]}]|[^\s,;"\\()[\]{}]+|\\/g;
 
 interface Form {
   text: string;
@@ -31,7 +31,7 @@ export function outline(query: string): Outline {
   return { shape, inputs: (sections.get(":in") ?? []).map((form) => form.text).filter((name) => name !== "$") };
 }
 
-/** Whether the text is one complete value, so that it cannot affect what surrounds it. */
+/** Whether the text is one complete value without comments, so that it cannot affect what surrounds it. */
 export function isSingleForm(text: string): boolean {
   const { forms, isComplete } = read(text);
   const isTagged = /^#[a-z]/i.test(forms[0]?.text ?? "");
@@ -53,7 +53,7 @@ function read(text: string): { forms: Form[]; isComplete: boolean } {
       collection.siblings.push({ text: text.slice(collection.start, index + 1), items: withoutDiscarded(forms) });
       forms = collection.siblings;
     } else if (token.startsWith(";")) {
-      isComplete &&= open.length > 0;
+      isComplete = false;
     } else {
       isComplete &&= !token.startsWith('"') || /^".*"$/s.test(token.replace(/\\[^]/g, ""));
       forms.push({ text: token });
@@ -64,6 +64,9 @@ function read(text: string): { forms: Form[]; isComplete: boolean } {
 
 const withoutDiscarded = (forms: Form[]): Form[] =>
   forms.filter(({ text }, at) => text !== "#_" && forms[at - 1]?.text !== "#_");
+
+export const withoutComments = (text: string): string =>
+  text.replace(TOKEN, (token) => (token.startsWith(";") ? "" : token));
 
 /** Converts an offset in UTF-8 bytes, as errors have it, to one in the UTF-16 units of a string. */
 export function offsetOfByte(text: string, byte: number): number {

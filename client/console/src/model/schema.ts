@@ -12,6 +12,7 @@ export interface Attribute {
   type?: string;
   isMany: boolean;
   isUnique: boolean;
+  keepsHistory: boolean;
   /** Whether it is a composite tuple. */
   isDerived: boolean;
   /** Such as `indexed` or `component`. */
@@ -73,6 +74,7 @@ function attributeOf(entity: Value): Attribute {
     type: option("db/valueType"),
     isMany: option("db/cardinality") === "many",
     isUnique: unique !== undefined,
+    keepsHistory: !field(entity, "db/noHistory"),
     isDerived: field(entity, "db/tupleAttrs") !== null,
     traits: unique ? [`unique ${unique}`, ...traits] : traits,
     doc: plain(field(entity, "db/doc") ?? ""),

@@ -32,12 +32,12 @@ export function useDatabase(): Database {
   return database;
 }
 
-/** Loads something at the selected time, and again after each transaction if that is the present. */
+/** Loads something at the selected time, and again after each transaction: an excision also changes the past. */
 export function useRead<T>(key: string, read: (reader: Reader, schema: Schema) => Promise<T>): Loaded<T> {
-  const { snapshot, schema } = useDatabase();
+  const { snapshot, latest, schema } = useDatabase();
   const time = snapshot.isLive ? "live" : snapshot.t;
   const load = (signal: AbortSignal) => read(new Reader(snapshot, signal), schema);
-  return useLoad(`${time} ${schema.attributes.length} ${key}`, load, snapshot.t);
+  return useLoad(`${time} ${schema.attributes.length} ${key}`, load, latest.t);
 }
 
 /** Follows the latest t of a database. Without `t`, that is also the selected time. */
@@ -46,7 +46,7 @@ export function useOpenDatabase(name: string | undefined, t: number | undefined)
   const cache = useRef<{ of: string; t: number; time: number; schema: Schema }>(undefined);
   const poll = async (signal: AbortSignal) => {
     if (name === undefined) return undefined;
-    const info = await request<DatabaseInfo>(`${databasePath(name)}?timeout_ms=3000`, { signal });
+    const info = await request<DatabaseInfo>(`${databasePath(name)}?timeout_ms=3000`, { signal, isProbe: true });
     const [of, last] = [`${info.incarnation} ${commits}`, cache.current];
     const isFresh = last?.of === of && (last.t === info.t || performance.now() - last.time < SCHEMA_MAX_AGE_MS);
     if (isFresh) return { ...info, schema: last.schema };

@@ -14,6 +14,7 @@ export interface Loaded<T> {
 /**
  * A new `key` aborts the request and starts another. A new `version` refreshes the result in the background, after the
  * running request and a pause of the same length, so that frequent changes neither starve it nor overload the server.
+ * A failed request is also repeated after a reconnection.
  */
 export function useLoad<T>(key: string, load: (signal: AbortSignal) => Promise<T>, version = 0): Loaded<T> {
   const [attempt, setAttempt] = useState(0);
@@ -21,28 +22,30 @@ export function useLoad<T>(key: string, load: (signal: AbortSignal) => Promise<T
   const { epoch } = useSession();
   const request = `${attempt} ${key}`;
   const start = useEffectEvent(load);
-  const wanted = useEffectEvent(() => `${epoch} ${version}`);
+  const wanted = useEffectEvent(() => ({ epoch, version }));
   const refresh = useRef<() => void>(undefined);
 
   useEffect(() => {
     const controller = new AbortController();
     const { signal } = controller;
-    let loaded: string | undefined;
+    let last: { epoch: number; version: number; hasFailed?: boolean } | undefined;
+    const isDue = () => last?.version !== wanted().version || (last.hasFailed && last.epoch !== wanted().epoch);
     let isBusy = false;
     refresh.current = async () => {
       if (isBusy) return;
       isBusy = true;
-      while (!signal.aborted && loaded !== wanted()) {
-        loaded = wanted();
+      while (!signal.aborted && isDue()) {
+        last = wanted();
         const started = performance.now();
         try {
           const data = await start(signal);
           if (!signal.aborted) setOutcome({ request, data });
         } catch (error) {
           if (signal.aborted) return;
-          const isTransient = error instanceof Problem && (error.isTransient || error.status === 401);
-          const kept = (last: typeof outcome) => (isTransient && last?.request === request ? last.data : undefined);
-          setOutcome((last) => ({ request, data: kept(last), error: error as Error }));
+          last.hasFailed = true;
+          const mayPass = error instanceof Problem && !error.isDefinite;
+          const kept = (shown: typeof outcome) => (mayPass && shown?.request === request ? shown.data : undefined);
+          setOutcome((shown) => ({ request, data: kept(shown), error: error as Error }));
         }
         await sleep(performance.now() - started);
       }

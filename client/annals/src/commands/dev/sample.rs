@@ -25,9 +25,12 @@ pub async fn load(client: &Client) -> Result<(), Error> {
     load_shop(client).await
 }
 
+/// Its transactions are backdated, which only an empty database accepts.
 async fn load_shop(client: &Client) -> Result<(), Error> {
-    let loaded = client.create_database(SHOP, v1::DatabaseOptions::default(), true).await?.t;
-    for (data, t) in read_all(SHOP_HISTORY)?.iter().zip(1..).filter(|(_, t)| *t > loaded) {
+    if client.create_database(SHOP, v1::DatabaseOptions::default(), true).await?.t > 0 {
+        return Ok(());
+    }
+    for (data, t) in read_all(SHOP_HISTORY)?.iter().zip(1..) {
         client.transact_as(SHOP, &data.to_string(), id(format!("{SHOP} {t}").as_bytes()), TIMEOUT).await?;
     }
     Ok(())

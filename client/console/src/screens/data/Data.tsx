@@ -1,5 +1,6 @@
 // One table per namespace.
 import type { Reader } from "../../api/reader.ts";
+import { HistoryGaps } from "../../components/HistoryGaps.tsx";
 import { NamespacePicker, useNamespace } from "../../components/NamespacePicker.tsx";
 import { Card, Page } from "../../components/Page.tsx";
 import { SearchField } from "../../components/SearchField.tsx";
@@ -32,7 +33,7 @@ export function Data() {
 }
 
 function DataTable({ namespace }: { namespace: string }) {
-  const [route, { schema }] = [useRoute(), useDatabase()];
+  const [route, { snapshot, schema }] = [useRoute(), useDatabase()];
   const attributes = schema.namespaces.get(namespace);
   if (!attributes) return <Empty icon="table" title={`No attribute has the namespace ${namespace}`} />;
   let view, query, readable;
@@ -58,6 +59,7 @@ function DataTable({ namespace }: { namespace: string }) {
   return (
     <Card title={namespace} actions={actions}>
       <Filters view={view} />
+      {!snapshot.isLive && <HistoryGaps attributes={attributes} />}
       <LoadedRows view={view} query={query} />
     </Card>
   );

@@ -1,4 +1,5 @@
 // An entity: its facts, the references to it, and its timeline.
+import { HistoryGaps } from "../../components/HistoryGaps.tsx";
 import { Card, Page } from "../../components/Page.tsx";
 import { Async, Empty } from "../../components/States.tsx";
 import { LabelsContext } from "../../components/Value.tsx";
@@ -28,11 +29,14 @@ export function Entity() {
 }
 
 function Details({ e }: { e: Id }) {
-  const { snapshot } = useDatabase();
+  const { snapshot, schema } = useDatabase();
   const loaded = useRead(e, (reader, schema) => loadEntity(reader, schema, e));
+  const namespaces = new Set(loaded.data?.facts.map(({ attribute }) => attribute.namespace));
+  const related = schema.attributes.filter(({ namespace }) => namespaces.size === 0 || namespaces.has(namespace));
   const label = loaded.data?.labels.get(e);
   return (
     <Page title={label ?? "Entity"} detail={label ? `Entity ${e}` : e} actions={<EntityFinder />}>
+      {loaded.data && <HistoryGaps attributes={related} />}
       <div className="columns">
         <Async loaded={loaded}>
           {({ facts, references, labels }) => (

@@ -8,21 +8,20 @@ import { useDatabase } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
 import { EditDialog } from "./EditDialog.tsx";
 import { isEditable } from "./edits.ts";
-import { type Fact, MAX_VALUES } from "./load.ts";
+import type { Fact } from "./load.ts";
 import { RestoreButton } from "./RestoreButton.tsx";
 
 export function Facts({ e, facts }: { e: Id; facts: Fact[] }) {
   const [route, { isLive }] = [useRoute(), useDatabase().snapshot];
   const [edited, setEdited] = useState<Fact>();
-  const overflowing = new Set(facts.filter(({ attribute }, at) => facts[at - MAX_VALUES]?.attribute === attribute));
   const valueOf = (fact: Fact) => {
-    if (!overflowing.has(fact)) return <ValueView value={fact.value} type={fact.attribute.type} />;
+    if (!fact.isRemainder) return <ValueView value={fact.value} type={fact.attribute.type} />;
     return (
       <a href={route.to("query", { q: `[:find ?value :where [${e} :${fact.attribute.ident} ?value]]` })}>All values</a>
     );
   };
   const actionOf = (fact: Fact) => {
-    if (overflowing.has(fact) || !isEditable(fact.attribute)) return null;
+    if (fact.isRemainder || !isEditable(fact.attribute)) return null;
     if (!isLive) return <RestoreButton e={e} attribute={fact.attribute} value={fact.value} />;
     return <Button icon="edit" kind="quiet" label={`Edit :${fact.attribute.ident}`} onClick={() => setEdited(fact)} />;
   };
@@ -40,7 +39,7 @@ export function Facts({ e, facts }: { e: Id; facts: Fact[] }) {
                   page[at - 1]?.attribute !== attribute && <AttributeName ident={attribute.ident} />,
               },
               { name: "Value", className: "wide wrap", cell: valueOf },
-              { name: "Since", cell: (fact) => !overflowing.has(fact) && <TransactionLink t={fact.t} /> },
+              { name: "Since", cell: (fact) => !fact.isRemainder && <TransactionLink t={fact.t} /> },
               {
                 name: "Actions",
                 header: <span className="hidden">Actions</span>,

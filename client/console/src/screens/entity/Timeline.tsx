@@ -9,33 +9,44 @@ import type { Id } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
 import { isEditable } from "./edits.ts";
-import { loadTimeline } from "./load.ts";
+import { hasLongHistory, loadTimeline } from "./load.ts";
 import { RestoreButton } from "./RestoreButton.tsx";
 
 export function Timeline({ e }: { e: Id }) {
   const route = useRoute();
   const until = route.count("until");
-  const { keepsHistory } = useDatabase();
-  const loaded = useRead(`${e} ${until}`, (reader, schema) => loadTimeline(reader, schema, e, until ?? Infinity));
+  const { keepsHistory, snapshot } = useDatabase();
+  const loaded = useRead(`${e} ${until}`, async (reader, schema) => {
+    const isDeferred = until === undefined && (await hasLongHistory(reader, e));
+    return isDeferred ? null : loadTimeline(reader, schema, e, until ?? Infinity);
+  });
   const newest = until !== undefined && <a href={route.with({ until: undefined })}>Newest changes</a>;
   return (
     <Card title="Timeline" detail={keepsHistory ? undefined : "Replaced values are not kept"} actions={newest}>
       <Async loaded={loaded}>
-        {({ entries, labels, older }) => (
-          <LabelsContext value={labels}>
-            {entries.length === 0 && <Empty icon="history" title="No changes until this time" />}
-            <ol className="timeline">
-              {entries.map((entry) => (
-                <Entry key={entry.transaction.t} {...entry} />
-              ))}
-            </ol>
-            {older !== undefined && (
-              <div className="pager">
-                <a href={route.with({ until: older })}>Older changes</a>
-              </div>
-            )}
-          </LabelsContext>
-        )}
+        {(timeline) =>
+          timeline === null ? (
+            <Empty icon="history" title="This entity has a long history">
+              <a className="button" href={route.with({ until: snapshot.t })}>
+                Read all of it
+              </a>
+            </Empty>
+          ) : (
+            <LabelsContext value={timeline.labels}>
+              {timeline.entries.length === 0 && <Empty icon="history" title="No changes until this time" />}
+              <ol className="timeline">
+                {timeline.entries.map((entry) => (
+                  <Entry key={entry.transaction.t} {...entry} />
+                ))}
+              </ol>
+              {timeline.older !== undefined && (
+                <div className="pager">
+                  <a href={route.with({ until: timeline.older })}>Older changes</a>
+                </div>
+              )}
+            </LabelsContext>
+          )
+        }
       </Async>
     </Card>
   );

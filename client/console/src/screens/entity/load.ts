@@ -1,12 +1,16 @@
-// The reads of the entity screen. Each is bounded, however many values and references an entity has.
+// The reads of the entity screen. What they return is bounded, however many values and references an entity has.
 import type { Reader } from "../../api/reader.ts";
+import type { DatomRow, Page } from "../../api/types.ts";
 import { type Change, entitiesOf, netChanges } from "../../model/changes.ts";
 import { loadLabels } from "../../model/labels.ts";
 import type { Attribute, Schema } from "../../model/schema.ts";
 import { loadTransactions } from "../../model/transactions.ts";
 import { type Id, idOf, idValue, keyword, plain, tOf, type Value } from "../../model/value.ts";
 
-export const MAX_VALUES = 50;
+const MAX_VALUES = 50;
+const FACTS_PER_REQUEST = 1000;
+/** Sorting a longer history by time is left to the user to request. */
+const LONG_HISTORY_DATOMS = 5000;
 export const MAX_REFERENCES = 12;
 const MAX_HISTORY_DATOMS = 500;
 const MAX_HISTORY_TRANSACTIONS = 20;
@@ -15,12 +19,10 @@ export interface Fact {
   attribute: Attribute;
   value: Value;
   t: number;
+  /** Whether this stands for the values that are not listed. */
+  isRemainder?: boolean;
 }
 
-const FACTS = `[:find ?a ?v ?tx :in $ ?e :where
-  [(q [:find [?a ...] :in $ ?e :where [?e ?a]] $ ?e) [?a ...]]
-  [(q [:find ?v ?tx :in $ ?e ?a :where [?e ?a ?v ?tx] :limit ${MAX_VALUES + 1}] $ ?e ?a) [[?v ?tx]]]
-  :order-by ?a ?v]`;
 const REFERENCES = `[:find ?a ?from :in $ ?e [?a ...] :where
   [(q [:find [?from ...] :in $ ?e ?a :where [?from ?a ?e] :limit ${MAX_REFERENCES + 1}] $ ?e ?a) [?from ...]]
   :order-by ?a ?from]`;
@@ -29,18 +31,51 @@ const HISTORY = `[:find ?tx ?a ?v ?added :in $ ?e :where [?e ?a ?v ?tx ?added]
 
 export async function loadEntity(reader: Reader, schema: Schema, e: Id) {
   const referring = schema.attributes.filter(({ type }) => type === "ref").map(({ ident }) => keyword(ident));
-  const [rows, incoming] = await Promise.all([
-    reader.query<[Value, Value, Value][]>(FACTS, [idValue(e)]),
+  const [facts, incoming] = await Promise.all([
+    loadFacts(reader, schema, e),
     reader.query<[Value, Value][]>(REFERENCES, [idValue(e), referring]),
   ]);
-  const facts = rows.flatMap(([a, value, tx]): Fact[] => {
-    const attribute = schema.byId.get(idOf(a));
-    return attribute ? [{ attribute, value, t: tOf(idOf(tx)) ?? 0 }] : [];
-  });
   const references = incoming.map(([a, from]) => ({ ident: plain(a), from: idOf(from) }));
   const targets = facts.filter(({ attribute }) => attribute.type === "ref").map(({ value }) => idOf(value));
   const labels = await loadLabels(reader, schema, [e, ...targets, ...references.map(({ from }) => from)]);
   return { facts, references, labels };
+}
+
+/** Reads the first values of each attribute, and seeks past the others. */
+async function loadFacts(reader: Reader, schema: Schema, e: Id): Promise<Fact[]> {
+  const attributes = [...schema.byIdent.values()];
+  const facts: Fact[] = [];
+  for (let from: Attribute | undefined; ;) {
+    const start = from ? { mode: "seek", components: [idValue(e), keyword(from.ident)] } : { components: [idValue(e)] };
+    const page = await reader.read<Page<DatomRow[]>>("datoms", {
+      index: "eavt",
+      ...start,
+      page_rows: FACTS_PER_REQUEST,
+      typed: true,
+    });
+    const rows = page.result.filter(([entity]) => idOf(entity) === e);
+    const isCut = !!page.next && rows.length === page.result.length;
+    const groups = [...Map.groupBy(rows, ([, a]) => plain(a))];
+    const last = schema.byIdent.get(groups.at(-1)?.[0] ?? "");
+    // An attribute that the page has cut is read again, unless it has filled the page.
+    const isRepeated = isCut && groups.length > 1;
+    for (const [ident, datoms] of isRepeated ? groups.slice(0, -1) : groups) {
+      const attribute = schema.byIdent.get(ident);
+      if (!attribute) continue;
+      facts.push(
+        ...datoms.slice(0, MAX_VALUES).map(([, , value, tx]) => ({ attribute, value, t: tOf(idOf(tx)) ?? 0 })),
+      );
+      const hasMore = datoms.length > MAX_VALUES || (isCut && attribute === last && attribute.isMany);
+      if (hasMore) facts.push({ attribute, value: null, t: 0, isRemainder: true });
+    }
+    from = isRepeated || !last ? last : attributes[attributes.indexOf(last) + 1];
+    if (!isCut || !from) return facts;
+  }
+}
+
+export async function hasLongHistory(reader: Reader, e: Id): Promise<boolean> {
+  const probe = { index: "eavt", components: [idValue(e)], history: true, offset: LONG_HISTORY_DATOMS, limit: 1 };
+  return (await reader.read<Page<DatomRow[]>>("datoms", probe)).result.length > 0;
 }
 
 /** The changes of an entity by transaction, from `until` backward. `older` is where the next page starts. */

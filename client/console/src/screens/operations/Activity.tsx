@@ -44,7 +44,7 @@ export function Activity() {
 }
 
 function RunningQueries() {
-  const loaded = useLoad("", (signal) => request<Running>("queries", { signal }), useTicks(1000));
+  const loaded = useLoad("", (signal) => request<Running>("queries", { signal, isProbe: true }), useTicks(1000));
   const action = useAction();
   const [shown, setShown] = useState<string>();
   const cancel = (id: string) => action.run(() => request(`queries/${id}`, { method: "DELETE" }).then(loaded.reload));

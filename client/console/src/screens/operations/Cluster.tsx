@@ -15,7 +15,16 @@ const COLUMNS: TableColumn<Process>[] = [
   { name: "State", cell: (process) => <State {...process} /> },
   { name: "Address", className: "wide", cell: ({ endpoint }) => <code>{endpoint}</code> },
   { name: "Version", cell: ({ version }) => version },
-  { name: "Transactions behind", className: "numeric", cell: ({ lag }) => countOrUnknown(lag) },
+  {
+    name: "Transactions behind",
+    header: (
+      <span title="In the databases that you can read. Unknown with more than 1,000 databases">
+        Transactions behind
+      </span>
+    ),
+    className: "numeric",
+    cell: ({ lag }) => countOrUnknown(lag),
+  },
 ];
 const LOG_LAG: TableColumn<Process> = {
   name: "Log entries behind",
@@ -24,7 +33,7 @@ const LOG_LAG: TableColumn<Process> = {
 };
 
 export function Cluster() {
-  const loaded = useLoad("", (signal) => request<Status>("status", { signal }), useTicks(2000));
+  const loaded = useLoad("", (signal) => request<Status>("status", { signal, isProbe: true }), useTicks(2000));
   return (
     <Page title="Cluster" detail={loaded.data?.cluster_id}>
       <Async loaded={loaded}>

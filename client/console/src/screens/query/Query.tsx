@@ -1,6 +1,7 @@
 // A query editor with its results, chart and plan. The address holds the query that was run.
 import { useState } from "react";
 import { Button } from "../../components/Button.tsx";
+import { HistoryGaps } from "../../components/HistoryGaps.tsx";
 import { Card, Page, Tabs, useView } from "../../components/Page.tsx";
 import { Editor, type EditorProps } from "../../editor/Editor.tsx";
 import { outline } from "../../model/edn.ts";
@@ -17,7 +18,7 @@ import { QueryLibrary } from "./QueryLibrary.tsx";
 const VIEWS = ["Table", "Chart", "Plan"] as const;
 
 export function Query() {
-  const [route, { snapshot }, view] = [useRoute(), useDatabase(), useView(VIEWS)];
+  const [route, { snapshot, schema }, view] = [useRoute(), useDatabase(), useView(VIEWS)];
   const linked = route.get("q");
   const [text, setText] = useDraft(`query.${snapshot.name}`, linked);
   const [inputs, setInputs] = useInputs(route.all("in"));
@@ -65,6 +66,9 @@ export function Query() {
       {spec ? (
         <Card>
           <Tabs views={VIEWS} />
+          {(history || !snapshot.isLive) && (
+            <HistoryGaps attributes={schema.attributes.filter(({ ident }) => spec.text.includes(`:${ident}`))} />
+          )}
           {view === "Plan" ? (
             <PlanView key={key} spec={spec} onError={onError} />
           ) : (

@@ -3,7 +3,7 @@ import { apiUrl, requestBlob } from "../../api/http.ts";
 import { databasePath, type Reader, type Snapshot } from "../../api/reader.ts";
 import { session } from "../../api/session.ts";
 import type { Column, Page } from "../../api/types.ts";
-import { isSingleForm, outline } from "../../model/edn.ts";
+import { isSingleForm, outline, withoutComments } from "../../model/edn.ts";
 import { shellWord } from "../../model/format.ts";
 import { type Labels, loadLabels } from "../../model/labels.ts";
 import type { Schema } from "../../model/schema.ts";
@@ -31,7 +31,7 @@ export interface ResultPage {
 /** The body is EDN, so that inputs can be typed as such. The query is a string, in which errors are then located. */
 export function bodyOf({ text, inputs, history }: QuerySpec, more = ""): string {
   const values = outline(text).inputs.map((name, at) => {
-    const value = inputs[at]?.trim() ?? "";
+    const value = withoutComments(inputs[at] ?? "").trim();
     if (isSingleForm(value)) return value;
     throw new Error(`the input ${name} needs one EDN value, such as 42, "text" or :a/keyword`);
   });

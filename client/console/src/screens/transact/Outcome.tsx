@@ -8,7 +8,7 @@ import { plural } from "../../model/format.ts";
 import { useDatabase } from "../../state/database.ts";
 import type { Loaded } from "../../state/load.ts";
 import { TransactionDetails } from "../transactions/Difference.tsx";
-import type { Preview } from "./commit.ts";
+import type { Preview } from "./preview.ts";
 
 export function PreviewCard({ loaded }: { loaded: Loaded<Preview | undefined> }) {
   const { data, error, isLoading } = loaded;
@@ -36,12 +36,12 @@ function Changes({ changes, labels, excises }: Preview) {
   );
 }
 
-export function Committed({ report: { t } }: { report: Report }) {
+export function Committed({ report: { t }, hasDetails }: { report: Report; hasDetails: boolean }) {
   const { snapshot } = useDatabase();
   return (
     <>
       <Notice kind="success">Committed as transaction {t}.</Notice>
-      {t <= snapshot.t && <TransactionDetails key={t} t={t} />}
+      {hasDetails && t <= snapshot.t && <TransactionDetails key={t} t={t} />}
     </>
   );
 }

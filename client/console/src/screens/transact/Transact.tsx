@@ -10,8 +10,9 @@ import { useCaller, useDatabase } from "../../state/database.ts";
 import { useDraft } from "../../state/draft.ts";
 import { useDebounced, useLoad } from "../../state/load.ts";
 import { replace, useRoute } from "../../state/route.ts";
-import { loadPreview, useCommit } from "./commit.ts";
+import { useCommit } from "./commit.ts";
 import { Committed, PreviewCard } from "./Outcome.tsx";
+import { loadPreview } from "./preview.ts";
 
 const PREVIEW_DELAY_MS = 300;
 
@@ -58,11 +59,8 @@ export function Transact() {
         </Notice>
       )}
       {commit.error && <Failure error={commit.error} />}
-      {commit.report && !text ? (
-        <Committed report={commit.report} />
-      ) : (
-        !commit.isUncertain && <PreviewCard loaded={preview} />
-      )}
+      {commit.report && <Committed report={commit.report} hasDetails={!text} />}
+      {!commit.isUncertain && (text || !commit.report) && <PreviewCard loaded={preview} />}
       {isConfirming && (
         <ConfirmDialog
           title="Erase data permanently"

@@ -1,81 +1,66 @@
-// Previews and commits a transaction.
-import { useRef, useState } from "react";
+// Commits a transaction at most once, also across lost responses and reloads.
+import { useEffect, useRef, useState } from "react";
 import { Problem, request } from "../../api/http.ts";
-import { databasePath, Reader, type Snapshot } from "../../api/reader.ts";
+import { store, stored } from "../../api/storage.ts";
 import type { Report } from "../../api/types.ts";
-import { type Change, datomOf, entitiesOf, netChanges } from "../../model/changes.ts";
-import { labelAttributes, type Labels, loadLabels } from "../../model/labels.ts";
-import type { Schema } from "../../model/schema.ts";
-import { idOf, plain, tOf } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
+import { pathOf } from "./preview.ts";
 
-export interface Preview {
-  text: string;
-  changes: Change[];
-  labels: Labels;
-  excises: boolean;
-}
-
-interface Attempt {
-  text: string;
-  isBusy?: boolean;
-  /** Whether an attempt may have been committed, although no report has arrived. */
-  isUncertain?: boolean;
+interface Commit {
+  send: () => void;
+  isBusy: boolean;
+  /** Whether this text was sent, and no definite outcome has been shown. Sending it again uses the same id. */
+  isUncertain: boolean;
   error?: Error;
   report?: Report;
 }
 
-export async function loadPreview(
-  latest: Snapshot,
-  schema: Schema,
-  text: string,
-  signal: AbortSignal,
-): Promise<Preview | undefined> {
-  if (!text.trim()) return undefined;
-  const report = await request<Report>(pathOf(latest, "speculate"), { body: { data: text }, signal });
-  const datoms = report.datoms.map(datomOf);
-  const isAutomatic = ({ e, a }: Change) => tOf(e) === report.t && ["db/txInstant", "annals/principal"].includes(a);
-  const changes = netChanges(datoms, schema).filter((change) => !isAutomatic(change));
-  const existing = await loadLabels(new Reader(latest, signal), schema, entitiesOf(changes, schema));
-  // New entities get their names from this transaction.
-  const naming = new Set(labelAttributes(schema).map(({ ident }) => ident));
-  const names = datoms.filter(({ a, added }) => added && naming.has(a)).map(({ e, v }) => [e, plain(v)] as const);
-  const tempids = Object.entries(report.tempids).map(([tempid, id]) => [idOf(id), tempid] as const);
-  const labels = new Map(
-    [...tempids, ...names.reverse(), ...existing].map(([id, name]) => [id, name.slice(0, 80) || id]),
-  );
-  return { text, changes, labels, excises: datoms.some(({ a }) => a === "db/excise") };
-}
-
-/** Commits `text`. Each text keeps its id until it is committed, so that no retry applies it twice. */
-export function useCommit(text: string, onCommitted: () => void): Omit<Attempt, "text"> & { send: () => void } {
+/** `onCommitted` is called if the editor still has the text that was committed. */
+export function useCommit(text: string, onCommitted: () => void): Commit {
   const { latest, refresh } = useDatabase();
-  const [attempt, setAttempt] = useState<Attempt>({ text });
-  const ids = useRef(new Map<string, string>());
-  const current: Attempt = attempt.text === text ? attempt : { text, isBusy: attempt.isBusy, report: attempt.report };
+  const key = `unconfirmed.${latest.incarnation}`;
+  const [ids, setIds] = useState(
+    () => new Map(JSON.parse(stored("sessionStorage", key) ?? "[]") as [string, string][]),
+  );
+  const [attempt, setAttempt] = useState<{ text?: string; isBusy?: boolean; error?: Error; report?: Report }>({});
+  const editor = useRef<{ text: string; onCommitted: () => void }>(undefined);
+  useEffect(() => {
+    editor.current = { text, onCommitted };
+    return () => (editor.current = undefined);
+  });
+
+  const remember = (id: string | undefined) => {
+    const others = [...ids].filter(([other]) => other !== text);
+    const next = new Map(id ? [...others, [text, id] as const] : others);
+    store("sessionStorage", key, JSON.stringify([...next]));
+    setIds(next);
+  };
   const send = async () => {
-    const id = ids.current.get(text) ?? randomUuid();
-    ids.current.set(text, id);
-    setAttempt({ text, isBusy: true, isUncertain: current.isUncertain });
+    const id = ids.get(text) ?? randomUuid();
+    remember(id);
+    setAttempt({ text, isBusy: true });
     try {
       const options = { body: { data: text }, headers: { "Idempotency-Key": id } };
       setAttempt({ text, report: await request<Report>(`${pathOf(latest, "transact")}&omit_datoms`, options) });
-      ids.current.delete(text);
       refresh();
-      onCommitted();
+      // A user who has left the screen has not seen the outcome, and finds the same text there later.
+      if (editor.current) remember(undefined);
+      if (editor.current?.text === text) editor.current.onCommitted();
     } catch (error) {
-      const isRejected = error instanceof Problem && [400, 409].includes(error.status);
-      const isUncertain =
-        !isRejected &&
-        (current.isUncertain || !(error instanceof Problem) || error.isTransient || error.status === 500);
-      setAttempt({ text, error: error as Error, isUncertain });
+      // Any other error can follow an attempt that was committed.
+      if (error instanceof Problem && [400, 409].includes(error.status)) remember(undefined);
+      setAttempt({ text, error: error as Error });
     }
   };
-  return { ...current, send };
+  const { isBusy = false, error, report } = attempt;
+  return {
+    send,
+    isBusy,
+    isUncertain: !isBusy && ids.has(text),
+    error: attempt.text === text ? error : undefined,
+    report,
+  };
 }
-
-const pathOf = ({ name, incarnation }: Snapshot, operation: string): string =>
-  `${databasePath(name)}/${operation}?incarnation=${incarnation}&typed`;
 
 /** `crypto.randomUUID` does not exist on a page that is served over plain HTTP. */
 function randomUuid(): string {

@@ -16,7 +16,7 @@ const PAGE_SIZE = 20;
 
 export function Transactions() {
   const [route, { snapshot }] = [useRoute(), useDatabase()];
-  const [from, to] = [route.count("from"), route.count("to")];
+  const [from, to] = [route.count("from"), route.count("to")].sort((x = 0, y = 0) => x - y);
   const isComparing = from !== undefined && to !== undefined;
   const selected = route.count("tx") ?? snapshot.t;
   if (snapshot.t === 0) {
