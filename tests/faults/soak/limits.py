@@ -1,0 +1,116 @@
+"""Judges the measurements: memory, descriptors and latency are flat, and disk use follows the data."""
+
+from statistics import median
+
+from soak.cluster import BACKUP, MEMORY_LIMIT, MIB, NODES, PEERS
+from soak.monitor import CACHE, COLLECTED, INDEX_JOBS, Monitor, Sample, mib
+from soak.state import Run, percentile
+
+OPERATIONS = ["write", "query", "search", "live"]
+# A shorter run is all warm-up, so its trends are printed but not judged.
+SHORTEST_SECONDS = 20 * 60
+# The windows that are compared, as fractions of the run for latency, and otherwise of a process's lifetime.
+EARLY, LATE = (0.2, 0.4), (0.75, 0.95)
+LONG_LIFETIME = 0.4
+MEMORY_FACTOR, MEMORY_SLACK = 1.1, 16 * MIB
+DESCRIPTOR_SLACK = 8
+# By percentile: the factor and the slack in seconds.
+LATENCY_LIMITS = {0.5: (1.5, 0.001), 0.99: (2.0, 0.020)}
+# A transactor keeps this much of its newest log, in memory and on disk, and as many transactions for lagging peers.
+RETAINED_BYTES = MEMORY_LIMIT // 48
+# Random updates make each index job rewrite much of an index. A store retains the last few, and the backup those of
+# more than ten minutes.
+STORE_FACTOR, BACKUP_FACTOR, STORE_SLACK = 4, 16, 8 * MIB
+LOG_FACTOR, LOG_SLACK = 2, 4 * MIB
+# The chart's limit for the backup container.
+BACKUP_MEMORY_LIMIT = 1024 * MIB
+
+
+def judge(run: Run, monitor: Monitor) -> None:
+    _judge_activity(run, monitor)
+    _judge_disk(run, monitor)
+    for operation in OPERATIONS:
+        _judge_latency(run, operation)
+    long_lived = set()
+    for (name, _), samples in monitor.lifetimes.items():
+        if samples[-1].at - samples[0].at >= LONG_LIFETIME * run.seconds:
+            long_lived.add(name)
+            _judge_lifetime(run, monitor, name, samples)
+    run.check("a transactor and a peer server stay up", {NODES[0], PEERS[0]} <= long_lived, long_lived)
+
+
+def judge_peaks(run: Run, monitor: Monitor) -> None:
+    peaks = {name: max(sample.peak for sample in monitor.last_samples(name)) for name in [*NODES, *PEERS, BACKUP]}
+    print("peak memory, MiB:", ", ".join(f"{name} {mib(peak)}" for name, peak in peaks.items()))
+    for name, peak in peaks.items():
+        limit = BACKUP_MEMORY_LIMIT if name == BACKUP else MEMORY_LIMIT
+        run.check("peak memory is under the limit", peak < limit, f"{name}: {mib(peak)} MiB")
+
+
+def _judge_activity(run: Run, monitor: Monitor) -> None:
+    for name, (done, planned) in run.steps.items():
+        run.check("the load keeps 80% of its rate", done >= 0.8 * planned, f"{name}: {done} of {planned:.0f} steps")
+    jobs = monitor.total(INDEX_JOBS)
+    run.check("an index job runs at least every minute", jobs >= run.seconds / 60, jobs)
+    # A member deletes nothing soon after its start, so in a short run only one that stays up does.
+    for name in NODES if run.seconds >= SHORTEST_SECONDS else NODES[:1]:
+        run.check("garbage collection deletes segments", monitor.total(COLLECTED, name) > 0, name)
+
+
+def _judge_disk(run: Run, monitor: Monitor) -> None:
+    for each in monitor.disk:
+        for name, size in each.stores.items():
+            evidence = f"{name} at {each.at:.0f} s: {mib(size)} MiB for {mib(each.data)} MiB of data"
+            run.check("stores follow the data", size <= STORE_FACTOR * each.data + STORE_SLACK, evidence)
+        evidence = f"at {each.at:.0f} s: {mib(each.backup)} MiB for {mib(each.data)} MiB of data"
+        run.check("the backup follows the data", each.backup <= BACKUP_FACTOR * each.data + STORE_SLACK, evidence)
+        for name, size in each.logs.items():
+            limit = LOG_FACTOR * min(each.data, RETAINED_BYTES) + LOG_SLACK
+            run.check("Raft logs are bounded", size <= limit, f"{name} at {each.at:.0f} s: {mib(size)} MiB")
+    last = monitor.disk[-1]
+    sizes = last.stores | {BACKUP: last.backup, "largest Raft log": max(last.logs.values())}
+    print("disk, as a multiple of the data:", ", ".join(f"{name} {n / last.data:.2f}" for name, n in sizes.items()))
+
+
+def _judge_latency(run: Run, operation: str) -> None:
+    for fraction, (factor, slack) in LATENCY_LIMITS.items():
+        early, late = (_typical(run, operation, window, fraction) for window in (EARLY, LATE))
+        what = f"{operation} p{fraction * 100:.0f}, ms"
+        _trend(run, "latency is flat", what, early * 1000, late * 1000, (early * factor + slack) * 1000)
+
+
+def _typical(run: Run, operation: str, window: tuple[float, float], fraction: float) -> float:
+    """The median of a percentile over twelve parts of a window, so that a single fault does not decide it."""
+    start, step = window[0] * run.seconds, (window[1] - window[0]) * run.seconds / 12
+    parts = (run.durations(operation, start + number * step, start + (number + 1) * step) for number in range(12))
+    return median(percentile(part, fraction) if part else float("inf") for part in parts)
+
+
+def _judge_lifetime(run: Run, monitor: Monitor, name: str, samples: list[Sample]) -> None:
+    windows = [samples[int(start * len(samples)) : int(end * len(samples))] for start, end in (EARLY, LATE)]
+    who = f"{name} (minutes {samples[0].at / 60:.0f} to {samples[-1].at / 60:.0f})"
+    early, late = (median(each.resident - each.metrics[CACHE] for each in window) for window in windows)
+    limit = early * MEMORY_FACTOR + MEMORY_SLACK
+    if name in NODES:
+        before, after = (_retained(monitor, name, window[len(window) // 2].at) for window in windows)
+        limit += 2 * max(0, after - before)
+    _trend(run, "memory is flat", f"{who} memory without the cache, MiB", early / MIB, late / MIB, limit / MIB)
+    early, late = (median(each.descriptors for each in window) for window in windows)
+    _trend(run, "descriptors are flat", f"{who} descriptors", early, late, early + DESCRIPTOR_SLACK)
+    # Other work on the host raises latency much more than it raises this, which helps to find the cause of a failure.
+    early, late = (100 * (each[-1].cpu_seconds - each[0].cpu_seconds) / (each[-1].at - each[0].at) for each in windows)
+    print(f"{who} CPU, % of a core: early {early:.1f}, late {late:.1f}")
+
+
+def _retained(monitor: Monitor, name: str, at: float) -> int:
+    """How far each of a transactor's two buffers of transactions has filled, judging by the size of its log."""
+    return min(RETAINED_BYTES, min(monitor.disk, key=lambda each: abs(each.at - at)).logs[name])
+
+
+def _trend(run: Run, claim: str, what: str, early: float, late: float, limit: float) -> None:
+    figures = f"{what}: early {early:.1f}, late {late:.1f}, limit {limit:.1f}"
+    print(figures)
+    if run.seconds >= SHORTEST_SECONDS:
+        run.check(claim, late <= limit < float("inf"), figures)
+    else:
+        run.skipped[claim] = f"run for at least {SHORTEST_SECONDS // 60} minutes"
