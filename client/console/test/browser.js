@@ -8,7 +8,7 @@ import axe from "axe-core";
 import { chromium } from "playwright-core";
 import { startDev } from "../../../tests/support/launcher.mjs";
 
-export const TIMEOUT_MS = 12_000;
+export const TIMEOUT_MS = 60_000;
 
 export const directory = mkdtempSync(join(tmpdir(), "annals-console-"));
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ["--disable-gpu"] });

@@ -283,13 +283,15 @@ test("an edit does not overwrite a concurrent change, and a lost response does n
   assert.ok(await button(page, "Commit").isDisabled());
 
   await visit(page, "transact", { db: "writes", data: '[{:note/text "once"}]' });
-  await page.route("**/transact?*", async (route) => (await route.fetch(), route.abort()));
+  await page.route("**/transact?*", (route) => route.abort());
   await button(page, "Commit").click();
-  await page.getByText("may have been committed").waitFor();
-  await page.unrouteAll();
+  await page.getByText("has not been confirmed").waitFor();
+  await page.getByRole("textbox", { name: "Transaction" }).press("Enter");
+  assert.ok(await button(page, "Commit").isDisabled());
+  await page.route("**/transact?*", async (route) => (await route.fetch(), route.abort()));
   await page.reload();
   await button(page, "Send again").click();
-  await page.getByText("Committed as transaction 4.").waitFor();
+  await page.getByText("committed earlier, as transaction 4.").waitFor();
   assert.equal((await server.api("databases/writes")).t, 4);
 });
 
@@ -312,8 +314,15 @@ test("a slow commit keeps newer text, and does not interrupt another screen", as
   await page.getByText("t 3").waitFor();
   assert.match(page.url(), /schema/);
   await link(page, "Transact").click();
-  await button(page, "Send again").click();
-  await page.getByText("Committed as transaction 3.").waitFor();
+  await page.getByText("committed earlier, as transaction 3.").waitFor();
+  await button(page, "Dismiss").click();
+  await page.getByText("Write a transaction to see").waitFor();
+
+  await editor.fill("[{:note/rank 3}]");
+  await visit(page, "transact", { db: "slow", data: "[{:note/rank 4}]" });
+  await button(page, "Commit").click();
+  await page.getByText("Committed as transaction 4.").waitFor();
+  await eventually(() => editor.textContent(), "[{:note/rank 3}]");
 });
 
 test("a failing query is not repeated, and a failing poll keeps the screen", async () => {
@@ -348,6 +357,10 @@ test("an excision and a deletion need the name of the database", async () => {
   await page.getByText("Committed as transaction 1.").waitFor();
   await server.transact("doomed", '[{:note/text "secret"}]');
   await visit(page, "transact", { db: "doomed", data: "[{:db/excise :note/text}]" });
+  await button(page, "Commit").click();
+  await page.goBack();
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  await page.goForward();
   await button(page, "Commit").click();
   await page.getByLabel("Type doomed").fill("doome");
   await page.keyboard.press("Enter");

@@ -87,6 +87,9 @@ test("a renamed attribute keeps its history", async () => {
   await eventually(() => cells(page, "Changes"), [[":it", ":new/total", "removed 2added 1"]]);
   await visit(page, "transactions", { db: "renamed", tx: 3 });
   assert.deepEqual(await cells(page, "Changes"), [[":it", ":new/total", "removed 1added 2"]]);
+  await page.getByRole("cell").getByRole("link").click();
+  await server.transact("renamed", "[{:db/id :new/total :db/ident :new/sum}]");
+  await eventually(() => column(page, "Facts", 0), [":db/ident", ":new/sum"]);
 });
 
 test("a database without declared attributes or history works", async () => {
@@ -114,7 +117,7 @@ test("the past marks what it does not keep, and loses what is excised", async ()
   const page = await open(server);
   for (const [screen, view] of [
     ["data"],
-    ["query", { q: "[:find ?n :where [_ :item/stock ?n]]" }],
+    ["query", { q: "[:find (pull ?e [*]) :where [?e :item/name]]" }],
     ["entity", { e }],
   ]) {
     await visit(page, screen, { db: "gaps", t: 2, ...view });

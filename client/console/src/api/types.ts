@@ -3,7 +3,6 @@ import type { Value } from "../model/value.ts";
 
 export interface Caller {
   principal: string;
-  claims?: object;
   grants: { role: "none" | "reader" | "writer" | "admin"; databases: string[]; policy: object | null }[];
 }
 

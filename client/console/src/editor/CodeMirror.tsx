@@ -2,6 +2,7 @@ import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap } 
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { bracketMatching } from "@codemirror/language";
 import { type Diagnostic, setDiagnostics } from "@codemirror/lint";
+import { Transaction } from "@codemirror/state";
 import { drawSelection, EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view";
 import { useEffect, useEffectEvent, useRef } from "react";
 import { Problem } from "../api/http.ts";
@@ -35,7 +36,10 @@ export default function CodeMirror({ label, text, placeholder: hint = "", failur
         autocompletion({ override: [(context) => completions(context, latest().schema)], icons: false }),
         keymap.of([...own, ...closeBracketsKeymap, ...defaultKeymap, ...historyKeymap]),
         EditorView.contentAttributes.of({ "aria-label": label, tabindex: "0" }),
-        EditorView.updateListener.of(({ docChanged, state }) => docChanged && latest().onChange(state.doc.toString())),
+        EditorView.updateListener.of(({ docChanged, state, transactions }) => {
+          if (docChanged && !transactions.some((change) => change.annotation(Transaction.remote)))
+            latest().onChange(state.doc.toString());
+        }),
       ],
     });
     view.current = editor;
@@ -45,7 +49,10 @@ export default function CodeMirror({ label, text, placeholder: hint = "", failur
   useEffect(() => {
     const current = view.current?.state.doc.toString();
     if (current !== undefined && current !== text) {
-      view.current?.dispatch({ changes: { from: 0, to: current.length, insert: text } });
+      view.current?.dispatch({
+        changes: { from: 0, to: current.length, insert: text },
+        annotations: Transaction.remote.of(true),
+      });
     }
   }, [text]);
 

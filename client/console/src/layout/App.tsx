@@ -33,10 +33,7 @@ export function App() {
       )}
       {/* An expired credential only hides the screen. It returns as it was if the next one has the same rights. */}
       {caller && (
-        <Activity
-          key={JSON.stringify([caller.principal, caller.grants, caller.claims])}
-          mode={confirmed ? "visible" : "hidden"}
-        >
+        <Activity key={JSON.stringify([caller.principal, caller.grants])} mode={confirmed ? "visible" : "hidden"}>
           <CallerContext value={caller}>
             <Shell />
           </CallerContext>

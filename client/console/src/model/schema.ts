@@ -21,6 +21,8 @@ export interface Attribute {
 }
 
 export interface Schema {
+  /** When it was read. */
+  t: number;
   /** The attributes that users have declared, in that order. */
   attributes: Attribute[];
   /** These two include the built-in attributes. */
@@ -47,6 +49,7 @@ export async function loadSchema(reader: Reader): Promise<Schema> {
   const attributes = all.filter((attribute) => !isBuiltIn(attribute));
   const namespaces = [...Map.groupBy(attributes, ({ namespace }) => namespace)];
   return {
+    t: reader.snapshot.t,
     attributes,
     byIdent: new Map(all.map((attribute) => [attribute.ident, attribute])),
     byId: new Map(all.map((attribute) => [attribute.id, attribute])),

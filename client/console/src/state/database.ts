@@ -37,7 +37,7 @@ export function useRead<T>(key: string, read: (reader: Reader, schema: Schema) =
   const { snapshot, latest, schema } = useDatabase();
   const time = snapshot.isLive ? "live" : snapshot.t;
   const load = (signal: AbortSignal) => read(new Reader(snapshot, signal), schema);
-  return useLoad(`${time} ${schema.attributes.length} ${key}`, load, latest.t);
+  return useLoad(`${time} ${key}`, load, latest.t + schema.t);
 }
 
 /** Follows the latest t of a database. Without `t`, that is also the selected time. */

@@ -8,8 +8,13 @@ interface Draft {
   text: string;
 }
 
-/** The text of an editor. It starts as that of the address, or else as it was left in this tab. It survives a reload. */
-export function useDraft(key: string, linked: string | undefined): [string, (text: string) => void] {
+type Change = (text: string) => void;
+
+/**
+ * The text of an editor. It starts as that of the address, or else as it was last typed in this tab, and survives a
+ * reload. `discard` forgets a text if it is still the draft.
+ */
+export function useDraft(key: string, linked: string | undefined): [text: string, change: Change, discard: Change] {
   const [draft, setDraft] = useState<Draft>(() => {
     const saved = read(key);
     return { linked, text: linked === undefined || linked === saved.linked ? saved.text : linked };
@@ -24,7 +29,11 @@ export function useDraft(key: string, linked: string | undefined): [string, (tex
     write(key, { linked, text });
     setDraft({ linked, text });
   };
-  return [draft.text, change];
+  const discard = (text: string) => {
+    if (read(key).text === text) write(key, { text: "" });
+    if (draft.text === text) setDraft({ linked, text: "" });
+  };
+  return [draft.text, change, discard];
 }
 
 const read = (key: string) => JSON.parse(stored("sessionStorage", key) ?? '{"text":""}') as Draft;

@@ -67,7 +67,7 @@ export function Query() {
         <Card>
           <Tabs views={VIEWS} />
           {(history || !snapshot.isLive) && (
-            <HistoryGaps attributes={schema.attributes.filter(({ ident }) => spec.text.includes(`:${ident}`))} />
+            <HistoryGaps attributes={schema.attributes.filter(({ ident }) => mayRead(spec.text, ident))} />
           )}
           {view === "Plan" ? (
             <PlanView key={key} spec={spec} onError={onError} />
@@ -83,6 +83,10 @@ export function Query() {
     </Page>
   );
 }
+
+/** Whether a query names an attribute, or has a wildcard or a variable in the place of one. */
+const mayRead = (query: string, ident: string): boolean =>
+  query.includes(`:${ident}`) || /[[\s]\*[\s\]]|\[[^\s[\]():]+\s+[?_]/.test(query);
 
 function Option({ name, label, title }: { name: string; label: string; title: string }) {
   const route = useRoute();

@@ -10,9 +10,9 @@ export function useQueryLoad<T>(
   read: (reader: Reader) => Promise<T>,
   onError: (error?: Error) => void,
 ): Loaded<T> {
-  const { snapshot } = useDatabase();
+  const { snapshot, latest } = useDatabase();
   const load = (signal: AbortSignal) => read(new Reader(snapshot, signal));
-  const loaded = useLoad(`${snapshot.isLive || snapshot.t} ${key}`, load, isWatched ? snapshot.t : -1);
+  const loaded = useLoad(`${snapshot.isLive || snapshot.t} ${key}`, load, isWatched ? latest.t : -1);
   const report = useEffectEvent(onError);
   useEffect(() => report(loaded.error), [loaded.error]);
   return loaded;

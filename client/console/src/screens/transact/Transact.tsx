@@ -13,24 +13,28 @@ import { replace, useRoute } from "../../state/route.ts";
 import { useCommit } from "./commit.ts";
 import { Committed, PreviewCard } from "./Outcome.tsx";
 import { loadPreview } from "./preview.ts";
+import { Unconfirmed } from "./Unconfirmed.tsx";
 
 const PREVIEW_DELAY_MS = 300;
 
 export function Transact() {
   const [route, { snapshot, latest, schema }] = [useRoute(), useDatabase()];
-  const [text, setText] = useDraft(`transact.${latest.name}`, route.get("data"));
+  const [text, setText, discard] = useDraft(`transact.${latest.name}`, route.get("data"));
   const settled = useDebounced(text, PREVIEW_DELAY_MS);
   const preview = useLoad(settled, (signal) => loadPreview(latest, schema, settled, signal), latest.t);
-  const [isConfirming, setConfirming] = useState(false);
-  const commit = useCommit(text, () => {
-    setText("");
-    replace(route.to("transact", { t: undefined }));
-  });
+  const [confirming, setConfirming] = useState<string>();
+  if (confirming !== undefined && confirming !== text) setConfirming(undefined);
+  const onCommitted = (committed: string) => {
+    discard(committed);
+    if (committed === text) replace(route.to("transact", { t: undefined }));
+  };
+  const commit = useCommit(onCommitted);
+  const { unconfirmed, failure } = commit;
 
   const obstacle = missingRole(useCaller(), latest.name, "writer");
   const previewed = preview.data?.text === text && !preview.error ? preview.data : undefined;
-  const canCommit = !obstacle && !commit.isBusy && previewed !== undefined && !commit.isUncertain;
-  const submit = () => canCommit && (previewed.excises ? setConfirming(true) : commit.send());
+  const canCommit = !obstacle && !commit.isBusy && previewed !== undefined && !unconfirmed;
+  const submit = () => canCommit && (previewed.excises ? setConfirming(text) : commit.send(text));
   return (
     <Page title="Transact" detail="Nothing changes until you commit.">
       {!snapshot.isLive && <Notice kind="warning">A transaction applies to the present, not to t {snapshot.t}.</Notice>}
@@ -50,24 +54,24 @@ export function Transact() {
           <span className="muted">{obstacle ?? <kbd>Ctrl+Enter</kbd>}</span>
         </div>
       </Card>
-      {commit.isUncertain && (
-        <Notice kind="warning">
-          <p>The transaction may have been committed. Sending it again is safe, because it is applied at most once.</p>
-          <Button disabled={commit.isBusy} onClick={commit.send}>
-            Send again
-          </Button>
-        </Notice>
+      {failure && (failure.text === text || unconfirmed) && <Failure error={failure.error} />}
+      {unconfirmed && (
+        <Unconfirmed
+          key={unconfirmed.id}
+          sent={unconfirmed}
+          onResend={() => commit.send(unconfirmed.text)}
+          onDismiss={(isCommitted) => (commit.dismiss(), isCommitted && onCommitted(unconfirmed.text))}
+        />
       )}
-      {commit.error && <Failure error={commit.error} />}
-      {commit.report && <Committed report={commit.report} hasDetails={!text} />}
-      {!commit.isUncertain && (text || !commit.report) && <PreviewCard loaded={preview} />}
-      {isConfirming && (
+      {commit.report && !unconfirmed && <Committed report={commit.report} hasDetails={!text} />}
+      {!unconfirmed && (text || !commit.report) && <PreviewCard loaded={preview} />}
+      {confirming !== undefined && (
         <ConfirmDialog
           title="Erase data permanently"
           database={latest.name}
           action="Commit the excision"
-          onConfirm={() => (setConfirming(false), commit.send())}
-          onClose={() => setConfirming(false)}
+          onConfirm={() => (setConfirming(undefined), commit.send(confirming))}
+          onClose={() => setConfirming(undefined)}
         >
           <p>This transaction excises data from the present and from all of history. That cannot be undone.</p>
         </ConfirmDialog>

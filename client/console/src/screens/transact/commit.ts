@@ -6,60 +6,60 @@ import type { Report } from "../../api/types.ts";
 import { useDatabase } from "../../state/database.ts";
 import { pathOf } from "./preview.ts";
 
+export interface Sent {
+  text: string;
+  id: string;
+}
+
 interface Commit {
-  send: () => void;
+  send: (text: string) => void;
   isBusy: boolean;
-  /** Whether this text was sent, and no definite outcome has been shown. Sending it again uses the same id. */
-  isUncertain: boolean;
-  error?: Error;
+  /** A transaction whose outcome the user has not seen. No other is sent until it is sent again or dismissed. */
+  unconfirmed?: Sent;
+  dismiss: () => void;
+  failure?: { text: string; error: Error };
   report?: Report;
 }
 
-/** `onCommitted` is called if the editor still has the text that was committed. */
-export function useCommit(text: string, onCommitted: () => void): Commit {
+export function useCommit(onCommitted: (text: string) => void): Commit {
   const { latest, refresh } = useDatabase();
   const key = `unconfirmed.${latest.incarnation}`;
-  const [ids, setIds] = useState(
-    () => new Map(JSON.parse(stored("sessionStorage", key) ?? "[]") as [string, string][]),
+  const [sent, setSent] = useState(
+    () => (JSON.parse(stored("sessionStorage", key) ?? "null") as Sent | null) ?? undefined,
   );
-  const [attempt, setAttempt] = useState<{ text?: string; isBusy?: boolean; error?: Error; report?: Report }>({});
-  const editor = useRef<{ text: string; onCommitted: () => void }>(undefined);
+  const [state, setState] = useState<Pick<Commit, "isBusy" | "failure" | "report">>({ isBusy: false });
+  // Unset while the screen is not shown.
+  const notify = useRef<typeof onCommitted>(undefined);
   useEffect(() => {
-    editor.current = { text, onCommitted };
-    return () => (editor.current = undefined);
+    notify.current = onCommitted;
+    return () => (notify.current = undefined);
   });
 
-  const remember = (id: string | undefined) => {
-    const others = [...ids].filter(([other]) => other !== text);
-    const next = new Map(id ? [...others, [text, id] as const] : others);
-    store("sessionStorage", key, JSON.stringify([...next]));
-    setIds(next);
+  const remember = (sent: Sent | undefined) => {
+    store("sessionStorage", key, sent && JSON.stringify(sent));
+    setSent(sent);
   };
-  const send = async () => {
-    const id = ids.get(text) ?? randomUuid();
-    remember(id);
-    setAttempt({ text, isBusy: true });
+  const send = async (text: string) => {
+    const id = sent?.text === text ? sent.id : randomUuid();
+    remember({ text, id });
+    setState({ isBusy: true });
     try {
       const options = { body: { data: text }, headers: { "Idempotency-Key": id } };
-      setAttempt({ text, report: await request<Report>(`${pathOf(latest, "transact")}&omit_datoms`, options) });
+      setState({ isBusy: false, report: await request<Report>(`${pathOf(latest, "transact")}&omit_datoms`, options) });
       refresh();
-      // A user who has left the screen has not seen the outcome, and finds the same text there later.
-      if (editor.current) remember(undefined);
-      if (editor.current?.text === text) editor.current.onCommitted();
+      if (notify.current) remember(undefined);
+      notify.current?.(text);
     } catch (error) {
       // Any other error can follow an attempt that was committed.
-      if (error instanceof Problem && [400, 409].includes(error.status)) remember(undefined);
-      setAttempt({ text, error: error as Error });
+      if (notify.current && error instanceof Problem && [400, 409].includes(error.status)) remember(undefined);
+      setState({ isBusy: false, failure: { text, error: error as Error } });
     }
   };
-  const { isBusy = false, error, report } = attempt;
-  return {
-    send,
-    isBusy,
-    isUncertain: !isBusy && ids.has(text),
-    error: attempt.text === text ? error : undefined,
-    report,
+  const dismiss = () => {
+    remember(undefined);
+    setState({ isBusy: false });
   };
+  return { ...state, send, dismiss, unconfirmed: state.isBusy ? undefined : sent };
 }
 
 /** `crypto.randomUUID` does not exist on a page that is served over plain HTTP. */

@@ -21,7 +21,7 @@ export async function loadPreview(
   signal: AbortSignal,
 ): Promise<Preview | undefined> {
   if (!text.trim()) return undefined;
-  const report = await request<Report>(pathOf(latest, "speculate"), { body: { data: text }, signal });
+  const report = await request<Report>(`${pathOf(latest, "speculate")}&typed`, { body: { data: text }, signal });
   const datoms = report.datoms.map(datomOf);
   const isAutomatic = ({ e, a }: Change) =>
     tOf(e) === report.t && ["db/txInstant", "annals/principal"].includes(a) && !text.includes(a);
@@ -38,4 +38,4 @@ export async function loadPreview(
 }
 
 export const pathOf = ({ name, incarnation }: Snapshot, operation: string): string =>
-  `${databasePath(name)}/${operation}?incarnation=${incarnation}&typed`;
+  `${databasePath(name)}/${operation}?incarnation=${incarnation}`;
