@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from cluster import Server
 from launcher import wait_for
 
-ENDLESS = """[:find (count ?c) :with ?a ?b :where [(range 9000) [?a ...]] [(range 9000) [?b ...]] [(range 9000) [?c ...]]
-                                                  [(+ ?a ?b ?c) ?sum] [(< ?sum 0)]]"""
+ENDLESS = """[:find (count ?c) :with ?a ?b
+              :where [(range 9000) [?a ...]] [(range 9000) [?b ...]] [(range 9000) [?c ...]]
+                     [(+ ?a ?b ?c) ?sum] [(< ?sum 0)]]"""
 
 
 def listed(response, field):
@@ -27,7 +28,8 @@ def test_the_files_need_no_credential_and_are_compressed_and_cached(server):
     assert web.get("/console").headers["location"] == "console/"
     page = web.get("/console/")
     assert page.headers["cache-control"] == "no-cache"
-    assert page.headers["content-security-policy"].startswith("default-src 'none'; script-src 'self'; style-src 'self';")
+    policy = page.headers["content-security-policy"]
+    assert policy.startswith("default-src 'none'; script-src 'self'; style-src 'self';")
     names = re.findall(r'(?:src|href)="([^"]*)"', page.text)
     assert len(names) >= 3 and all(name.startswith("./") for name in names)
     for path in (f"/console{name[1:]}" for name in names):

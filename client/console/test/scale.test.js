@@ -26,8 +26,9 @@ test("with a million rows, no screen scans an attribute, and a result is paged a
     attribute("item/id", "long", ":db/unique :db.unique/identity"),
     attribute("item/kind", "ref"),
     attribute("item/size", "long"),
+    attribute("other/kind", "ref"),
   ];
-  await server.create(db, `[${schema.join(" ")} {:db/ident :kind/plain}]`);
+  await server.create(db, `[${schema.join(" ")} {:db/ident :kind/plain}]`, "[{:other/kind :kind/plain}]");
   for (let first = 0; first < ROWS; first += 20_000) {
     await server.transact(
       db,
@@ -51,7 +52,8 @@ test("with a million rows, no screen scans an attribute, and a result is paged a
   for (const [screen, parameters] of [...all, ...more]) {
     await visit(page, screen, parameters);
     await assertSmall(page);
-    if (screen === "transactions") await page.getByText("Incomplete").waitFor();
+    if (screen === "entity") assert.deepEqual(await column(page, "References", 0), [":item/kind", ":other/kind"]);
+    if (screen === "transactions" && !parameters.from) await page.getByText("Incomplete").waitFor();
   }
   const shapes = (await server.api("query-stats")).servers.flatMap(({ shapes }) => shapes);
   assert.ok(shapes.some(({ text, rows_scanned }) => text.includes(":item/size") && rows_scanned > 0));

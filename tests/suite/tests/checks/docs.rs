@@ -128,3 +128,33 @@ fn links_and_paths_lead_to_files() {
     }
     assert!(wrong.is_empty(), "no such file:\n{}", wrong.join("\n"));
 }
+
+/// The anchors that GitHub gives the headings of a page.
+fn anchors(page: &Path) -> Vec<String> {
+    let text = std::fs::read_to_string(page).unwrap_or_default();
+    let prose: String = text.split("```").step_by(2).collect();
+    let headings = prose.lines().filter(|line| line.starts_with('#'));
+    let anchor = |heading: &str| {
+        let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        words.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect()
+    };
+    headings.map(anchor).collect()
+}
+
+#[test]
+fn links_to_sections_lead_to_headings() {
+    let (mut checked, mut wrong) = (0, Vec::new());
+    for page in pages(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")) {
+        let text = std::fs::read_to_string(&page).expect("the page is readable");
+        let prose: String = text.split("```").step_by(2).collect();
+        let links = prose.split("](").skip(1).filter_map(|rest| rest.split(')').next()?.split_once('#'));
+        for (file, anchor) in links.filter(|(file, _)| !file.contains("://")) {
+            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            checked += 1;
+            if !anchors(&target).iter().any(|known| known == anchor) {
+                wrong.push(format!("{} links to {file}#{anchor}", page.display()));
+            }
+        }
+    }
+    assert!(checked > 100 && wrong.is_empty(), "of {checked} links:\n{}", wrong.join("\n"));
+}

@@ -2,32 +2,31 @@ import { AttributeName } from "../../components/Changes.tsx";
 import { Card } from "../../components/Page.tsx";
 import { Paged, Table } from "../../components/Table.tsx";
 import { EntityLink } from "../../components/Value.tsx";
-import { namespaceOf } from "../../model/schema.ts";
 import type { Id } from "../../model/value.ts";
 import { useRoute } from "../../state/route.ts";
-import { MAX_REFERENCES } from "./load.ts";
+import type { Referrers } from "./load.ts";
 
-export function References({ e, references }: { e: Id; references: { ident: string; from: Id }[] }) {
+export function References({ e, references }: { e: Id; references: Referrers[] }) {
   const route = useRoute();
-  const entitiesOf = ([ident, all]: [string, typeof references]) => (
+  const entitiesOf = ({ attribute: { ident, namespace }, ids, hasMore }: Referrers) => (
     <span className="values">
-      {all.slice(0, MAX_REFERENCES).map(({ from }) => (
+      {ids.map((from) => (
         <EntityLink key={from} id={from} />
       ))}
-      <a href={route.to("data", { table: namespaceOf(ident), filter: `${ident} = ${e}` })}>
-        {all.length > MAX_REFERENCES ? "Show all" : "Show as table"}
+      <a href={route.to("data", { table: namespace, filter: `${ident} = ${e}` })}>
+        {hasMore ? "Show all" : "Show as table"}
       </a>
     </span>
   );
   return (
     <Card title="Referenced by">
-      <Paged items={[...Map.groupBy(references, ({ ident }) => ident)]} size={20}>
+      <Paged items={references} size={20}>
         {(page) => (
           <Table
             label="References"
             rows={page}
             columns={[
-              { name: "Attribute", cell: ([ident]) => <AttributeName ident={ident} /> },
+              { name: "Attribute", cell: ({ attribute }) => <AttributeName ident={attribute.ident} /> },
               { name: "Entities", className: "wide wrap", cell: entitiesOf },
             ]}
           />

@@ -8,10 +8,10 @@ import { loadTransactions } from "../../model/transactions.ts";
 import { type Id, idOf, idValue, keyword, plain, tOf, type Value } from "../../model/value.ts";
 
 const MAX_VALUES = 50;
-const FACTS_PER_REQUEST = 1000;
+const DATOMS_PER_REQUEST = 1000;
 /** Sorting a longer history by time is left to the user to request. */
 const LONG_HISTORY_DATOMS = 5000;
-export const MAX_REFERENCES = 12;
+const MAX_REFERENCES = 12;
 const MAX_HISTORY_DATOMS = 500;
 const MAX_HISTORY_TRANSACTIONS = 20;
 
@@ -23,37 +23,48 @@ export interface Fact {
   isRemainder?: boolean;
 }
 
-const REFERENCES = `[:find ?a ?from :in $ ?e [?a ...] :where
-  [(q [:find [?from ...] :in $ ?e ?a :where [?from ?a ?e] :limit ${MAX_REFERENCES + 1}] $ ?e ?a) [?from ...]]
-  :order-by ?a ?from]`;
+/** The first entities that refer to another one with an attribute. */
+export interface Referrers {
+  attribute: Attribute;
+  ids: Id[];
+  hasMore: boolean;
+}
+
 const HISTORY = `[:find ?tx ?a ?v ?added :in $ ?e :where [?e ?a ?v ?tx ?added]
   :order-by ?tx :desc ?a ?v :limit ${MAX_HISTORY_DATOMS}]`;
 
 export async function loadEntity(reader: Reader, schema: Schema, e: Id) {
-  const referring = schema.attributes.filter(({ type }) => type === "ref").map(({ ident }) => keyword(ident));
-  const [facts, incoming] = await Promise.all([
-    loadFacts(reader, schema, e),
-    reader.query<[Value, Value][]>(REFERENCES, [idValue(e), referring]),
+  const [own, incoming] = await Promise.all([
+    firstDatoms(reader, schema, "eavt", e, MAX_VALUES),
+    firstDatoms(reader, schema, "vaet", e, MAX_REFERENCES),
   ]);
-  const references = incoming.map(([a, from]) => ({ ident: plain(a), from: idOf(from) }));
+  const facts = own.flatMap(({ attribute, datoms, hasMore }): Fact[] => [
+    ...datoms.map(([, , value, tx]) => ({ attribute, value, t: tOf(idOf(tx)) ?? 0 })),
+    ...(hasMore && attribute.isMany ? [{ attribute, value: null, t: 0, isRemainder: true }] : []),
+  ]);
+  const references = incoming.map(({ attribute, datoms, hasMore }): Referrers => ({
+    attribute,
+    ids: datoms.map(([from]) => idOf(from)),
+    hasMore,
+  }));
   const targets = facts.filter(({ attribute }) => attribute.type === "ref").map(({ value }) => idOf(value));
-  const labels = await loadLabels(reader, schema, [e, ...targets, ...references.map(({ from }) => from)]);
+  const labels = await loadLabels(reader, schema, [e, ...targets, ...references.flatMap(({ ids }) => ids)]);
   return { facts, references, labels };
 }
 
-/** Reads the first values of each attribute, and seeks past the others. */
-async function loadFacts(reader: Reader, schema: Schema, e: Id): Promise<Fact[]> {
-  const attributes = [...schema.byIdent.values()];
-  const facts: Fact[] = [];
+/** Reads the first datoms of each attribute from an index that starts with this entity, and seeks past the others. */
+async function firstDatoms(reader: Reader, schema: Schema, index: "eavt" | "vaet", e: Id, limit: number) {
+  const attributes = [...schema.byIdent.values()].filter(({ type }) => index === "eavt" || type === "ref");
+  const found: { attribute: Attribute; datoms: DatomRow[]; hasMore: boolean }[] = [];
   for (let from: Attribute | undefined; ;) {
     const start = from ? { mode: "seek", components: [idValue(e), keyword(from.ident)] } : { components: [idValue(e)] };
     const page = await reader.read<Page<DatomRow[]>>("datoms", {
-      index: "eavt",
+      index,
       ...start,
-      page_rows: FACTS_PER_REQUEST,
+      page_rows: DATOMS_PER_REQUEST,
       typed: true,
     });
-    const rows = page.result.filter(([entity]) => idOf(entity) === e);
+    const rows = page.result.filter(([entity, , value]) => idOf(index === "eavt" ? entity : value) === e);
     const isCut = !!page.next && rows.length === page.result.length;
     const groups = [...Map.groupBy(rows, ([, a]) => plain(a))];
     const last = schema.byIdent.get(groups.at(-1)?.[0] ?? "");
@@ -61,15 +72,11 @@ async function loadFacts(reader: Reader, schema: Schema, e: Id): Promise<Fact[]>
     const isRepeated = isCut && groups.length > 1;
     for (const [ident, datoms] of isRepeated ? groups.slice(0, -1) : groups) {
       const attribute = schema.byIdent.get(ident);
-      if (!attribute) continue;
-      facts.push(
-        ...datoms.slice(0, MAX_VALUES).map(([, , value, tx]) => ({ attribute, value, t: tOf(idOf(tx)) ?? 0 })),
-      );
-      const hasMore = datoms.length > MAX_VALUES || (isCut && attribute === last && attribute.isMany);
-      if (hasMore) facts.push({ attribute, value: null, t: 0, isRemainder: true });
+      const hasMore = datoms.length > limit || (isCut && !isRepeated);
+      if (attribute) found.push({ attribute, datoms: datoms.slice(0, limit), hasMore });
     }
     from = isRepeated || !last ? last : attributes[attributes.indexOf(last) + 1];
-    if (!isCut || !from) return facts;
+    if (!isCut || !from) return found;
   }
 }
 
