@@ -295,6 +295,29 @@ test("an edit does not overwrite a concurrent change, and a lost response does n
   assert.equal((await server.api("databases/writes")).t, 4);
 });
 
+test("a dismissed transaction keeps its id, also when the browser's storage is full", async () => {
+  await server.create("dismissed", NOTES);
+  const page = await open(server);
+  const view = { db: "dismissed", data: "[{:note/rank 1}]" };
+  await visit(page, "transact", view);
+  await page.evaluate(() => {
+    Storage.prototype.setItem = () => {
+      throw new DOMException("full", "QuotaExceededError");
+    };
+  });
+  await page.route("**/transact?*", async (route) => (await route.fetch(), route.abort()));
+  await page.route("**/transactions/*", (route) => route.abort());
+  await button(page, "Commit").click();
+  await page.getByText("could not be looked up").waitFor();
+  await button(page, "Dismiss").click();
+  await page.unrouteAll();
+  await visit(page, "schema", { db: "dismissed" });
+  await visit(page, "transact", view);
+  await button(page, "Commit").click();
+  await page.getByText("already been committed as transaction 2").waitFor();
+  assert.equal((await server.api("databases/dismissed")).t, 2);
+});
+
 test("a slow commit keeps newer text, and does not interrupt another screen", async () => {
   await server.create("slow", NOTES);
   const page = await open(server);

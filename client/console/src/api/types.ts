@@ -35,6 +35,7 @@ export interface LogEntry {
 export interface Report {
   t: number;
   datoms: DatomRow[];
+  replayed?: boolean;
   tempids: Record<string, Value>;
 }
 

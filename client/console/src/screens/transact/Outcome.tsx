@@ -36,11 +36,15 @@ function Changes({ changes, labels, excises }: Preview) {
   );
 }
 
-export function Committed({ report: { t }, hasDetails }: { report: Report; hasDetails: boolean }) {
+export function Committed({ report: { t, replayed }, hasDetails }: { report: Report; hasDetails: boolean }) {
   const { snapshot } = useDatabase();
   return (
     <>
-      <Notice kind="success">Committed as transaction {t}.</Notice>
+      <Notice kind="success">
+        {replayed
+          ? `It had already been committed as transaction ${t}, and was not applied again.`
+          : `Committed as transaction ${t}.`}
+      </Notice>
       {hasDetails && t <= snapshot.t && <TransactionDetails key={t} t={t} />}
     </>
   );

@@ -54,13 +54,14 @@ export function Transact() {
           <span className="muted">{obstacle ?? <kbd>Ctrl+Enter</kbd>}</span>
         </div>
       </Card>
-      {failure && (failure.text === text || unconfirmed) && <Failure error={failure.error} />}
+      {failure?.text === text && !unconfirmed && <Failure error={failure.error} />}
       {unconfirmed && (
         <Unconfirmed
           key={unconfirmed.id}
           sent={unconfirmed}
+          error={failure?.error}
           onResend={() => commit.send(unconfirmed.text)}
-          onDismiss={(isCommitted) => (commit.dismiss(), isCommitted && onCommitted(unconfirmed.text))}
+          onDismiss={(isCommitted) => (commit.dismiss(isCommitted), isCommitted && onCommitted(unconfirmed.text))}
         />
       )}
       {commit.report && !unconfirmed && <Committed report={commit.report} hasDetails={!text} />}

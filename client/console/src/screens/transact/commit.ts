@@ -9,6 +9,8 @@ import { pathOf } from "./preview.ts";
 export interface Sent {
   text: string;
   id: string;
+  /** It no longer blocks the editor, but the same text is still sent with the same id. */
+  isDismissed?: boolean;
 }
 
 interface Commit {
@@ -16,7 +18,7 @@ interface Commit {
   isBusy: boolean;
   /** A transaction whose outcome the user has not seen. No other is sent until it is sent again or dismissed. */
   unconfirmed?: Sent;
-  dismiss: () => void;
+  dismiss: (isCommitted: boolean) => void;
   failure?: { text: string; error: Error };
   report?: Report;
 }
@@ -55,11 +57,11 @@ export function useCommit(onCommitted: (text: string) => void): Commit {
       setState({ isBusy: false, failure: { text, error: error as Error } });
     }
   };
-  const dismiss = () => {
-    remember(undefined);
+  const dismiss = (isCommitted: boolean) => {
+    remember(sent && !isCommitted ? { ...sent, isDismissed: true } : undefined);
     setState({ isBusy: false });
   };
-  return { ...state, send, dismiss, unconfirmed: state.isBusy ? undefined : sent };
+  return { ...state, send, dismiss, unconfirmed: state.isBusy || sent?.isDismissed ? undefined : sent };
 }
 
 /** `crypto.randomUUID` does not exist on a page that is served over plain HTTP. */
