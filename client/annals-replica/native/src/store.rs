@@ -39,7 +39,14 @@ pub(crate) struct Store {
     queued: Vec<Bytes>,
     /// The ids of the other transactions in the file `queue`.
     dequeued: Vec<Bytes>,
-    _lock: File,
+    lock: File,
+}
+
+impl Drop for Store {
+    /// Closing the file is not enough: a child process that another thread is starting briefly shares it.
+    fn drop(&mut self) {
+        let _ = self.lock.unlock();
+    }
 }
 
 /// What a directory contained when it was opened.
@@ -70,8 +77,7 @@ impl Store {
             .hint("the replica loads the missing data from the server; check the disk")
         });
         let damage = queue.has_tail.then(|| torn_queue(&queue)).or(damage);
-        let mut store =
-            Store { records, queue, queued: queue_frames.payloads, dequeued: Vec::new(), _lock: lock };
+        let mut store = Store { records, queue, queued: queue_frames.payloads, dequeued: Vec::new(), lock };
         store.dequeue(split.iter().flat_map(|(ids, _)| ids.chunks(ID_BYTES)).collect());
         let read = StoreRead {
             is_whole: true,

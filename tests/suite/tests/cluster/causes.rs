@@ -51,3 +51,10 @@ fn transact_reads_input_of_any_size_and_rejects_a_form_past_the_limit() {
     assert!(error.starts_with("error TX_TOO_LARGE"), "{error}");
     assert_eq!(folder.ok(&["log", "notes"]).matches(":db/doc").count(), 5);
 }
+
+#[test]
+fn a_member_that_exits_at_startup_is_reported_instead_of_those_that_wait_for_it() {
+    let folder = Folder::empty();
+    folder.write("node-3", "a file in place of its data directory");
+    folder.shell().fails(&folder.dev_arguments(&["--nodes", "3"]), "node-3 exited before it was ready");
+}

@@ -105,3 +105,13 @@ fn a_directory_that_is_in_use_foreign_or_newer_is_rejected() {
     fs::remove_file(directory.path().join("format")).unwrap();
     assert_eq!(code("shop"), Some(Code::DataDirInvalid));
 }
+
+#[test]
+fn a_closed_store_is_unlocked_while_a_child_process_still_has_the_file() {
+    let directory = filled();
+    let (store, _) = Store::open(directory.path(), "shop").unwrap();
+    let _inherited = store.lock.try_clone().unwrap();
+    assert_eq!(contents(&directory).unwrap_err().code(), Code::DataDirLocked);
+    drop(store);
+    assert!(contents(&directory).is_ok());
+}

@@ -11,6 +11,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use annals_transport::process::settings::{Kind, variable};
 use annals_transport::{CancellationToken, NonBlockingWriter};
+use futures_util::future::try_join_all;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::watch;
@@ -75,9 +76,11 @@ pub fn start(
 impl Children {
     /// Waits until every process has reported that it is ready.
     pub async fn ready(&mut self) -> Result<(), Error> {
-        for process in self.transactors.iter_mut().chain(&mut self.peers) {
-            process.member.address = process.report(READY_PREFIX).await?;
-        }
+        // All at once, because the others would wait in vain for one that has exited.
+        let ready = self.transactors.iter_mut().chain(&mut self.peers).map(|process| async move {
+            process.report(READY_PREFIX).await.map(|address| process.member.address = address)
+        });
+        try_join_all(ready).await?;
         for process in &mut self.peers {
             self.urls.push(process.report(WEB_PREFIX).await?);
         }

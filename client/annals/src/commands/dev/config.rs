@@ -2,11 +2,12 @@
 //! addresses in a peer server's file and the paths of a moved directory are updated, and each such change is reported.
 
 use std::fmt::Write;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Code, Error};
 use annals_transport::{NonBlockingWriter, TlsFiles};
+use tokio::net::TcpSocket;
 
 use super::layout::{CLUSTER, Layout};
 
@@ -221,10 +222,20 @@ pub fn check_free(listen: &str, flag: &str) -> Result<(), Error> {
     })
 }
 
-/// An address that is currently free. If another process binds it first, the child reports the error.
+/// An address for a server that has yet to start.
+///
+/// Linux lets that server listen on a port that stays bound here, and assigns it to nobody else meanwhile. Other systems
+/// would lock the server out too.
 fn free_address() -> Result<String, Error> {
-    TcpListener::bind("127.0.0.1:0")
-        .and_then(|listener| listener.local_addr())
-        .map(|address| address.to_string())
-        .map_err(|error| Error::new(Code::Config, format!("cannot find a free port: {error}")))
+    let reserve = || {
+        let holder = TcpSocket::new_v4()?;
+        holder.set_reuseaddr(true)?;
+        holder.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+        let address = holder.local_addr()?;
+        if cfg!(target_os = "linux") {
+            std::mem::forget(holder);
+        }
+        std::io::Result::Ok(address.to_string())
+    };
+    reserve().map_err(|error| Error::new(Code::Config, format!("cannot find a free port: {error}")))
 }
