@@ -136,9 +136,11 @@ function clauses(filter: Filter, at: number): string[] {
   return [...(given === edn ? [] : [`[(float ${edn}) ${given}]`]), ...comparison(filter, given, at)];
 }
 
-function comparison({ attribute: { ident }, operator, text }: Filter, edn: string, at: number): string[] {
+function comparison({ attribute: { ident, type }, operator, text }: Filter, edn: string, at: number): string[] {
   const value = `?value${at + 1}`;
   const bound = `[?e :${ident} ${value}]`;
+  // A pattern cannot look bytes up by value.
+  if (type === "bytes") return [bound, `[(${operator} ${value} ${edn})]`];
   if (operator === "=") return [`[?e :${ident} ${edn}]`];
   if (operator === "!=") return [`[?e :${ident}]`, `(not [?e :${ident} ${edn}])`];
   if (operator !== "contains") return [bound, `[(${operator} ${value} ${edn})]`];
