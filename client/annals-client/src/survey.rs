@@ -8,6 +8,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use annals_transport::Channel;
 use annals_transport::client::LINEARIZABLE;
+use annals_wire::lag::knowledge;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{fill_lag, v1};
 use tonic::metadata::MetadataValue;
@@ -170,13 +171,6 @@ impl Client {
 
 fn admin(channel: Channel) -> AdminServiceClient<Channel> {
     AdminServiceClient::new(channel).max_decoding_message_size(MAX_REPORT_BYTES)
-}
-
-/// Ranks status responses. A member without data knows nothing about the group, and the leader knows more than
-/// followers.
-fn knowledge(answer: &v1::StatusResponse) -> (bool, usize, u64) {
-    let known = answer.members.iter().filter(|member| member.log_lag.is_some()).count();
-    (answer.leader_id != 0, known, answer.term)
 }
 
 fn unreachable(pool: &Pool, role: v1::ProcessRole) -> Vec<v1::ProcessStatus> {

@@ -1,7 +1,20 @@
 // Signing in, and every screen with fewer rights than an admin has.
 import assert from "node:assert/strict";
+import { generateKeyPairSync, sign } from "node:crypto";
+import { writeFileSync } from "node:fs";
 import { test } from "node:test";
-import { attribute, button, column, eventually, open, shopViews, startServer, views, visit } from "./browser.js";
+import {
+  attribute,
+  button,
+  column,
+  directory,
+  eventually,
+  open,
+  shopViews,
+  startServer,
+  views,
+  visit,
+} from "./browser.js";
 
 const server = await startServer("--memory", "--sample");
 const createKey = (name, ...flags) => server.annals("access", "key", "create", name, ...flags);
@@ -84,6 +97,29 @@ test("an open edit survives the renewal of a key", async () => {
   await page.route("**/v1/databases/*", (route) => route.fulfill({ status: 401 }), { times: 1 });
   await signIn(page, server.key);
   assert.equal(await page.getByRole("dialog").getByRole("textbox").inputValue(), "123");
+});
+
+test("a JWT signs in from the form, and without it if a proxy adds the header", async () => {
+  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
+  const [file, iss] = [`${directory}/keys.json`, "https://issuer.example"];
+  writeFileSync(file, JSON.stringify({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1" }] }));
+  const settings = [`issuer=${iss}`, "audience=annals", `jwks_file=${file}`].map((setting) => `--set=jwt.${setting}`);
+  const { url, annals } = await startServer("--memory", "--sample", ...settings);
+  await annals("access", "grant", "create", "users", "--principal", "jwt:*", "--role", "reader");
+  const parts = [
+    { alg: "EdDSA", kid: "1" },
+    { iss, aud: "annals", sub: "user", exp: Math.floor(Date.now() / 1000) + 600 },
+  ];
+  const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  const token = `${signed}.${sign(null, Buffer.from(signed), privateKey).toString("base64url")}`;
+
+  const typed = await open({ url });
+  await signIn(typed, token);
+  for (const page of [typed, await open({ url }, { extraHTTPHeaders: { Authorization: `Bearer ${token}` } })]) {
+    await page.getByText("jwt:user").waitFor();
+    await visit(page, "data", { db: "sample", table: "label" });
+    assert.equal((await column(page, "Rows", 1)).length, 4);
+  }
 });
 
 test("without authentication, there is no form", async () => {

@@ -191,8 +191,16 @@ async fn send(caller: &Caller, call: Inquiry<'_>, (server, channel): Reached) ->
 }
 
 async fn status(channel: Channel, whole_group: bool) -> Result<v1::StatusResponse> {
+    let request = v1::StatusRequest { whole_group, detail: v1::StatusDetail::NoDatabases.into() };
+    request_status(channel, Request::new(request)).await
+}
+
+pub(super) async fn request_status(
+    channel: Channel,
+    request: Request<v1::StatusRequest>,
+) -> Result<v1::StatusResponse> {
     let mut client = AdminServiceClient::new(channel).max_decoding_message_size(super::MESSAGE_BYTES);
-    let sent = client.status(v1::StatusRequest { whole_group, detail: v1::StatusDetail::NoDatabases.into() });
+    let sent = client.status(request);
     Ok(within(STATUS_TIMEOUT, async { sent.await.map_err(|status| from_status(&status)) })
         .await?
         .into_inner())
@@ -208,7 +216,7 @@ fn servers_of(status: v1::StatusResponse) -> impl Iterator<Item = v1::ServerRepo
     })
 }
 
-pub(super) async fn within<T>(timeout: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+async fn within<T>(timeout: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
     let expired = |_| Err(Error::new(Code::Unreachable, format!("no response within {timeout:?}")));
     tokio::time::timeout(timeout, work).await.unwrap_or_else(expired)
 }

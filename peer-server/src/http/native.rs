@@ -5,7 +5,8 @@
 //!
 //! Layout: [`operations`] is the table that `request` and [`openapi`] read. `request` turns the URL and
 //! the body into a `v1` request, `response` writes results and errors, and `reads`, `transactions`, `changes`,
-//! `catalog` and `inspection` serve the operations. `live` is the WebSocket of live queries, which is a front end of its own.
+//! `catalog` and `inspection` serve the operations. `live` is the WebSocket of live queries, which is a front end
+//! of its own.
 
 mod catalog;
 mod changes;

@@ -1,8 +1,17 @@
-//! Computes the replication lag of the processes in a status response.
+//! Computes the replication lag of the processes in a status response, and ranks such responses.
 
 use std::collections::HashMap;
 
 use crate::v1;
+
+/// A key by which the best of several transactors' responses is the greatest. A member without data knows no leader, a
+/// deposed leader has an older term, and only a leader knows the lag of the other members.
+#[doc(hidden)]
+#[must_use]
+pub fn knowledge(status: &v1::StatusResponse) -> impl Ord + use<> {
+    let known = status.members.iter().filter(|member| member.log_lag.is_some()).count();
+    (status.leader_id != 0, status.term, known)
+}
 
 /// Sets the lag of each database relative to the latest t of any process in the response, unless a greater lag is
 /// already reported.

@@ -11,7 +11,7 @@ from annalsdb import Client, Edn, attribute
 from launcher import wait_for
 from soak.cluster import Cluster
 from soak.ledger import Ledger
-from soak.state import PATIENCE_SECONDS, Run
+from soak.state import TIMEOUT_SECONDS, Run
 
 NAME = "bank"
 ACCOUNTS, OPENING_BALANCE = 200, 1000
@@ -56,25 +56,25 @@ class Bank:
 
     def audit(self) -> None:
         with self.run.timed("query"):
-            rows = self.database.query(BALANCES, timeout=PATIENCE_SECONDS).all()
+            rows = self.database.query(BALANCES, timeout=TIMEOUT_SECONDS).all()
         self._check_sum(rows, "a query")
 
     def audit_subscription(self) -> None:
-        [snapshot] = self.session.current(self.subscription, timeout=PATIENCE_SECONDS)
+        [snapshot] = self.session.current(self.subscription, timeout=TIMEOUT_SECONDS)
         self._check_sum(snapshot.rows, f"the subscription at t {snapshot.t}")
         self.run.check("a subscription never goes back", snapshot.t >= self.live_t, f"{self.live_t}, {snapshot.t}")
         self.live_t = snapshot.t
-        rows = self.database.as_of(snapshot.t).query(BALANCES, timeout=PATIENCE_SECONDS).all()
+        rows = self.database.as_of(snapshot.t).query(BALANCES, timeout=TIMEOUT_SECONDS).all()
         self.run.check_rows(CONVERGES, snapshot.rows, rows, f"{NAME} at t {snapshot.t}")
 
     def visit(self) -> None:
         """A new client reads the past and subscribes, so that a leak per connection or per stream would show."""
-        with annalsdb.connect(self.cluster.profile, timeout=PATIENCE_SECONDS) as client:
+        with annalsdb.connect(self.cluster.profile, timeout=TIMEOUT_SECONDS) as client:
             database, acknowledged = client.database(NAME), self.last_t
             t = database.sync()
             self.run.check("a new client sees every acknowledged t", t >= acknowledged, f"{t} < {acknowledged}")
             self._check_sum(database.as_of(max(2, t - 1000)).query(BALANCES).all(), f"1,000 before t {t}")
-            self._check_sum(database.subscribe(BALANCES).next(PATIENCE_SECONDS).rows, "a new subscription")
+            self._check_sum(database.subscribe(BALANCES).next(TIMEOUT_SECONDS).rows, "a new subscription")
 
     def _check_sum(self, rows: list[Any], where: str) -> None:
         found = len(rows), sum(balance for _, balance in rows)
@@ -89,4 +89,4 @@ class Bank:
             self.audit_subscription()
             return self.live_t >= self.last_t
 
-        wait_for("the subscription has the last transfer", is_current, PATIENCE_SECONDS)
+        wait_for("the subscription has the last transfer", is_current, TIMEOUT_SECONDS)

@@ -10,7 +10,7 @@ from typing import Any
 import annalsdb
 from annalsdb import Database, Datom, LogEntry, Report
 
-from soak.state import PATIENCE_SECONDS, Run
+from soak.state import TIMEOUT_SECONDS, Run
 
 # One transaction in so many gets a timeout that is too short to learn its outcome.
 HASTY_EVERY, HASTY_SECONDS = 50, 0.002
@@ -33,7 +33,7 @@ class Ledger:
         forms = [*forms, annalsdb.add("annals.tx", "db/doc", str(tx_id))]
         if number % HASTY_EVERY:
             with self.run.timed("write"):
-                report = database.transact(forms, tx_id=tx_id, timeout=PATIENCE_SECONDS)
+                report = database.transact(forms, tx_id=tx_id, timeout=TIMEOUT_SECONDS)
         else:
             report = self._commit_hastily(database, forms, tx_id)
         datoms = report.datoms
@@ -51,10 +51,10 @@ class Ledger:
         except (annalsdb.Unavailable, annalsdb.Interrupted, annalsdb.Busy) as error:
             with self._lock:
                 self.unknown_outcomes += error.code == "UNKNOWN_OUTCOME"
-        return database.transact(forms, tx_id=tx_id, timeout=PATIENCE_SECONDS)
+        return database.transact(forms, tx_id=tx_id, timeout=TIMEOUT_SECONDS)
 
     def _resend(self, database: Database, forms: list[Any], tx_id: uuid.UUID, t: int) -> None:
-        again = database.transact(forms, tx_id=tx_id, timeout=PATIENCE_SECONDS).t
+        again = database.transact(forms, tx_id=tx_id, timeout=TIMEOUT_SECONDS).t
         self.run.check("a resent transaction gets its original t", again == t, f"{tx_id}: t {t}, and now {again}")
 
     def verify(self, name: str, database: Database) -> None:

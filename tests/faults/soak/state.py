@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 # No request, and no update of a subscription, may take longer, whatever the fault.
-PATIENCE_SECONDS = 30.0
+TIMEOUT_SECONDS = 30.0
 FAILURES_SHOWN = 3
 
 

@@ -11,7 +11,7 @@ from annalsdb import Client, Edn, attribute
 from soak.bank import CONVERGES
 from soak.cluster import Cluster
 from soak.ledger import Ledger
-from soak.state import PATIENCE_SECONDS, Run
+from soak.state import TIMEOUT_SECONDS, Run
 
 NAME = "docs"
 TENANTS = ["acme", "globex", "initech", "umbrella"]
@@ -28,7 +28,7 @@ class Tenant:
         self.name, self.run, self.ledger, self.random = name, run, ledger, run.random(name)
         grant = ["--role=writer", f"--database={NAME}", f"--claim=tenant={name}"]
         key = cluster.annals("access", "key", "create", name, *grant, "--read-policy=(doc/of-tenant? ?e ?claim/tenant)")
-        self.client = annalsdb.connect(cluster.profile, access_key=key.strip(), timeout=PATIENCE_SECONDS)
+        self.client = annalsdb.connect(cluster.profile, access_key=key.strip(), timeout=TIMEOUT_SECONDS)
         self.database, self.edits, self.versions = self.client.database(NAME), 0, 0
         texts = {f"d{number}": self._new_text() for number in range(DOCUMENTS)}
         report = ledger.commit(NAME, self.database, [self._document(*each) for each in texts.items()])
@@ -66,10 +66,10 @@ class Tenant:
 
     def _await_subscriptions(self, t: int) -> None:
         with self.run.timed("live"):
-            while (snapshot := self.listing.next(PATIENCE_SECONDS)).t < t:
+            while (snapshot := self.listing.next(TIMEOUT_SECONDS)).t < t:
                 self._check_isolation(snapshot.rows, "subscription")
         self._check(CONVERGES, snapshot.rows, [*self.texts.items()], "subscription")
-        [matches] = self.session.current(self.matches, timeout=PATIENCE_SECONDS)
+        [matches] = self.session.current(self.matches, timeout=TIMEOUT_SECONDS)
         self._check(CONVERGES, matches.rows, self._containing(WATCHED_WORD), "subscription to a search")
 
     def read_everything(self) -> None:

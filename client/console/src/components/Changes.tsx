@@ -1,7 +1,7 @@
 import type { Change } from "../model/changes.ts";
 import { useDatabase } from "../state/database.ts";
 import { Icon } from "./Icon.tsx";
-import { Paged, Table } from "./Table.tsx";
+import { PagedTable } from "./Table.tsx";
 import { EntityLink, ValueView } from "./Value.tsx";
 
 /** An old and a new value. One of them can be absent. */
@@ -30,19 +30,16 @@ export function ChangeView({ change: { a, before, after } }: { change: Change })
 export function ChangeTable({ changes }: { changes: Change[] }) {
   const grouped = [...Map.groupBy(changes, ({ e }) => e).values()].flat();
   return (
-    <Paged items={grouped} size={100}>
-      {(page) => (
-        <Table
-          label="Changes"
-          rows={page}
-          columns={[
-            { name: "Entity", cell: ({ e }, at) => page[at - 1]?.e !== e && <EntityLink id={e} /> },
-            { name: "Attribute", cell: ({ a }) => <AttributeName ident={a} /> },
-            { name: "Change", className: "wide wrap", cell: (change) => <ChangeView change={change} /> },
-          ]}
-        />
-      )}
-    </Paged>
+    <PagedTable
+      label="Changes"
+      rows={grouped}
+      size={100}
+      columns={[
+        { name: "Entity", cell: ({ e }, above) => above?.e !== e && <EntityLink id={e} /> },
+        { name: "Attribute", cell: ({ a }) => <AttributeName ident={a} /> },
+        { name: "Change", className: "wide wrap", cell: (change) => <ChangeView change={change} /> },
+      ]}
+    />
   );
 }
 

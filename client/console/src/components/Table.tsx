@@ -9,7 +9,8 @@ export interface TableColumn<T> {
   header?: ReactNode;
   sort?: "ascending" | "descending";
   className?: string;
-  cell: (row: T, at: number) => ReactNode;
+  /** `above` is the previous row on the same page. */
+  cell: (row: T, above: T | undefined) => ReactNode;
 }
 
 interface Props<T> {
@@ -44,7 +45,7 @@ export function Table<T>({ label, columns, rows, keyOf, linkOf }: Props<T>) {
             >
               {columns.map(({ className, cell }, at) => (
                 <td key={at} className={className}>
-                  {cell(row, rowAt)}
+                  {cell(row, rows[rowAt - 1])}
                 </td>
               ))}
             </tr>
@@ -99,5 +100,14 @@ export function Paged<T>({ items, size, children }: { items: T[]; size: number; 
         </Pager>
       )}
     </>
+  );
+}
+
+/** A table of rows that are already in memory, one page at a time. Without rows, it shows nothing. */
+export function PagedTable<T>({ rows, size, ...table }: Props<T> & { size: number }) {
+  return (
+    <Paged items={rows} size={size}>
+      {(page) => page.length > 0 && <Table {...table} rows={page} />}
+    </Paged>
   );
 }

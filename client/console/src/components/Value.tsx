@@ -64,7 +64,7 @@ export function EntityLink({ id }: { id: Id }) {
 }
 
 /** The leading digits of an id are its partition, which most entities share. */
-export const shortId = (id: Id): string => (id.length > 9 ? `…${id.slice(-7)}` : id);
+const shortId = (id: Id): string => (id.length > 9 ? `…${id.slice(-7)}` : id);
 
 export function TransactionLink({ t }: { t: number }) {
   return (

@@ -12,7 +12,7 @@ type Change = (text: string) => void;
 
 /**
  * The text of an editor. It starts as that of the address, or else as it was last typed in this tab, and survives a
- * reload. `discard` forgets a text if it is still the draft.
+ * reload. `discard` clears the draft if it still equals its argument.
  */
 export function useDraft(key: string, linked: string | undefined): [text: string, change: Change, discard: Change] {
   const [draft, setDraft] = useState<Draft>(() => {

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 use super::Ready;
 use crate::args::DevArguments;
 use crate::output::shell;
@@ -33,12 +35,8 @@ pub fn banner(arguments: &DevArguments, ready: &Ready) -> String {
 
 /// A link that signs in. Browsers send a fragment to no server, and the page removes it from the address.
 fn console(url: &str, key: Option<&str>) -> String {
-    let escaped = |byte: u8| match byte {
-        b':' | b'-' | b'_' => char::from(byte).to_string(),
-        _ if byte.is_ascii_alphanumeric() => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    let fragment = key.map(|key| format!("#key={}", key.bytes().map(escaped).collect::<String>()));
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b':');
+    let fragment = key.map(|key| format!("#key={}", utf8_percent_encode(key, ESCAPED)));
     format!("{url}/console/{}", fragment.unwrap_or_default())
 }
 

@@ -16,7 +16,8 @@ const SHOP: &str = "sample-shop";
 const SHOP_HISTORY: &str = include_str!("../../../sample/shop.edn");
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates and loads the sample databases. This is idempotent, because their transactions have fixed ids.
+/// Creates and loads the sample databases. This is idempotent: the transactions of the first have fixed ids, and the
+/// second is loaded only if it is empty.
 pub async fn load(client: &Client) -> Result<(), Error> {
     client.create_database(NAME, v1::DatabaseOptions::default(), true).await?;
     client.transact_as(NAME, SCHEMA.trim_start(), id(b"sample schema 1"), TIMEOUT).await?;

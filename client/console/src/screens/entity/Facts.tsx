@@ -1,7 +1,7 @@
 import { useState } from "react";
 import { Button } from "../../components/Button.tsx";
 import { AttributeName } from "../../components/Changes.tsx";
-import { Paged, Table } from "../../components/Table.tsx";
+import { PagedTable } from "../../components/Table.tsx";
 import { TransactionLink, ValueView } from "../../components/Value.tsx";
 import type { Id } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
@@ -27,29 +27,25 @@ export function Facts({ e, facts }: { e: Id; facts: Fact[] }) {
   };
   return (
     <>
-      <Paged items={facts} size={100}>
-        {(page) => (
-          <Table
-            label="Facts"
-            rows={page}
-            columns={[
-              {
-                name: "Attribute",
-                cell: ({ attribute }, at) =>
-                  page[at - 1]?.attribute !== attribute && <AttributeName ident={attribute.ident} />,
-              },
-              { name: "Value", className: "wide wrap", cell: valueOf },
-              { name: "Since", cell: (fact) => !fact.isRemainder && <TransactionLink t={fact.t} /> },
-              {
-                name: "Actions",
-                header: <span className="hidden">Actions</span>,
-                className: "actions",
-                cell: actionOf,
-              },
-            ]}
-          />
-        )}
-      </Paged>
+      <PagedTable
+        label="Facts"
+        rows={facts}
+        size={100}
+        columns={[
+          {
+            name: "Attribute",
+            cell: ({ attribute }, above) => above?.attribute !== attribute && <AttributeName ident={attribute.ident} />,
+          },
+          { name: "Value", className: "wide wrap", cell: valueOf },
+          { name: "Since", cell: (fact) => !fact.isRemainder && <TransactionLink t={fact.t} /> },
+          {
+            name: "Actions",
+            header: <span className="hidden">Actions</span>,
+            className: "actions",
+            cell: actionOf,
+          },
+        ]}
+      />
       {edited && <EditDialog e={e} fact={edited} onClose={() => setEdited(undefined)} />}
     </>
   );

@@ -1,6 +1,6 @@
 import { AttributeName } from "../../components/Changes.tsx";
 import { Card } from "../../components/Page.tsx";
-import { Paged, Table } from "../../components/Table.tsx";
+import { PagedTable } from "../../components/Table.tsx";
 import { EntityLink } from "../../components/Value.tsx";
 import type { Id } from "../../model/value.ts";
 import { useRoute } from "../../state/route.ts";
@@ -20,18 +20,15 @@ export function References({ e, references }: { e: Id; references: Referrers[] }
   );
   return (
     <Card title="Referenced by">
-      <Paged items={references} size={20}>
-        {(page) => (
-          <Table
-            label="References"
-            rows={page}
-            columns={[
-              { name: "Attribute", cell: ({ attribute }) => <AttributeName ident={attribute.ident} /> },
-              { name: "Entities", className: "wide wrap", cell: entitiesOf },
-            ]}
-          />
-        )}
-      </Paged>
+      <PagedTable
+        label="References"
+        rows={references}
+        size={20}
+        columns={[
+          { name: "Attribute", cell: ({ attribute }) => <AttributeName ident={attribute.ident} /> },
+          { name: "Entities", className: "wide wrap", cell: entitiesOf },
+        ]}
+      />
     </Card>
   );
 }

@@ -6,7 +6,7 @@ import { Button } from "../../components/Button.tsx";
 import { Dialog } from "../../components/Dialog.tsx";
 import { Card, Code, Page } from "../../components/Page.tsx";
 import { Async, Empty, Failure, Notice } from "../../components/States.tsx";
-import { Paged, Table, type TableColumn } from "../../components/Table.tsx";
+import { PagedTable, type TableColumn } from "../../components/Table.tsx";
 import { formatCount, formatMicroseconds, plural } from "../../model/format.ts";
 import { useAction, useLoad, useTicks } from "../../state/load.ts";
 import { useRoute } from "../../state/route.ts";
@@ -78,13 +78,7 @@ function RunningQueries() {
             <>
               <ServerErrors servers={servers} />
               {queries.length === 0 && <Empty icon="activity" title="Nothing is running" />}
-              <Paged items={queries} size={20}>
-                {(page) =>
-                  page.length > 0 && (
-                    <Table label="Running queries" columns={columns} rows={page} keyOf={({ id }) => id} />
-                  )
-                }
-              </Paged>
+              <PagedTable label="Running queries" columns={columns} rows={queries} size={20} keyOf={({ id }) => id} />
             </>
           );
         }}
@@ -132,11 +126,7 @@ function Statistics() {
             <>
               <ServerErrors servers={servers} />
               {shapes.length === 0 && <Empty icon="query" title="No query has finished yet" />}
-              <Paged items={shapes} size={15}>
-                {(page) =>
-                  page.length > 0 && <Table label="Finished queries" columns={[...WORK, ...columns]} rows={page} />
-                }
-              </Paged>
+              <PagedTable label="Finished queries" columns={[...WORK, ...columns]} rows={shapes} size={15} />
             </>
           );
         }}

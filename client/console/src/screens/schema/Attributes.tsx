@@ -5,7 +5,7 @@ import { Button } from "../../components/Button.tsx";
 import { AttributeName } from "../../components/Changes.tsx";
 import { SearchField } from "../../components/SearchField.tsx";
 import { Empty, Failure } from "../../components/States.tsx";
-import { Paged, Table, type TableColumn } from "../../components/Table.tsx";
+import { PagedTable, type TableColumn } from "../../components/Table.tsx";
 import { formatCount, plural } from "../../model/format.ts";
 import type { Attribute, Schema } from "../../model/schema.ts";
 import { useDatabase } from "../../state/database.ts";
@@ -73,9 +73,7 @@ export function Attributes({ schema }: { schema: Schema }) {
       {matching.length === 0 ? (
         <Empty icon="search" title="No attribute matches" />
       ) : (
-        <Paged key={search} items={matching} size={100}>
-          {(page) => <Table label="Attributes" columns={columns} rows={page} />}
-        </Paged>
+        <PagedTable key={search} label="Attributes" columns={columns} rows={matching} size={100} />
       )}
     </>
   );

@@ -1,4 +1,4 @@
-import{_ as e,a,c,d,f,g,h,i,l,m,n,o,p,r,s,t,u,v,y}from"./codemirror-BXKJRnVW.js";import{r as _,t as b}from"./react-Bw-NiJ2T.js";import{a as x,g as S,n as C,r as w}from"./index-BfSydhgz.js";var T=_(),E=`!=
+import{_ as e,a,c,d,f,g,h,i,l,m,n,o,p,r,s,t,u,v,y}from"./codemirror-BXKJRnVW.js";import{r as _,t as b}from"./react-Bw-NiJ2T.js";import{a as x,g as S,n as C,r as w}from"./index-Bgr1zFJZ.js";var T=_(),E=`!=
 *
 +
 -
