@@ -15,6 +15,7 @@ import annalsdb
 from soak import backup, faults, limits, report
 from soak.bank import Bank
 from soak.cluster import Cluster
+from soak.drafts import Drafts
 from soak.ledger import Ledger
 from soak.monitor import Monitor
 from soak.state import Run
@@ -25,11 +26,13 @@ def soak(run: Run, cluster: Cluster) -> None:
     with annalsdb.connect(cluster.profile) as admin:
         ledger, monitor = Ledger(run), Monitor(run, cluster)
         bank, tenants = Bank(run, cluster, admin, ledger), Tenants(run, cluster, admin, ledger)
+        drafts = Drafts(run, admin, ledger)
         cluster.start_backup()
         run.begin()
         try:
             bank.start()
             tenants.start()
+            drafts.start()
             run.repeat("monitor", max(0.2, 120 / run.seconds), lambda: monitor.sample(ledger.data_bytes))
             run.spawn("faults", faults.Schedule(run, cluster).play)
             report.print_progress(run, monitor)
@@ -39,6 +42,7 @@ def soak(run: Run, cluster: Cluster) -> None:
         limits.judge(run, monitor)
         bank.verify()
         tenants.verify()
+        drafts.verify()
         for name in admin.list_databases():
             ledger.verify(name, admin.database(name))
         backup.verify(run, cluster, admin)

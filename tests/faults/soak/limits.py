@@ -3,13 +3,15 @@
 from statistics import median
 
 from soak.cluster import BACKUP, MEMORY_LIMIT, MIB, NODES, PEERS
-from soak.monitor import CACHE, COLLECTED, INDEX_JOBS, Monitor, Sample, mib
+from soak.monitor import COLLECTED, INDEX_JOBS, Monitor, Sample, mib
 from soak.state import Run, percentile
 
 OPERATIONS = ["write", "query", "search", "live"]
-# A shorter run is all warm-up, so its trends are printed but not judged.
-SHORTEST_SECONDS = 20 * 60
-# The windows that are compared, as fractions of the run for latency, and otherwise of a process's lifetime.
+# A process fills its segment cache, its feed buffers and its log cache in this time.
+WARM_UP_SECONDS = 10 * 60
+# A shorter run is mostly warm-up, so its trends are printed but not judged.
+SHORTEST_SECONDS = 4 * WARM_UP_SECONDS
+# The windows whose latencies are compared, as fractions of the run.
 EARLY, LATE = (0.2, 0.4), (0.75, 0.95)
 LONG_LIFETIME = 0.4
 MEMORY_FACTOR, MEMORY_SLACK = 1.1, 16 * MIB
@@ -35,7 +37,7 @@ def judge(run: Run, monitor: Monitor) -> None:
     for (name, _), samples in monitor.lifetimes.items():
         if samples[-1].at - samples[0].at >= LONG_LIFETIME * run.seconds:
             long_lived.add(name)
-            _judge_lifetime(run, monitor, name, samples)
+            _judge_lifetime(run, name, samples)
     run.check("a transactor and a peer server stay up", {NODES[0], PEERS[0]} <= long_lived, long_lived)
 
 
@@ -86,25 +88,20 @@ def _typical(run: Run, operation: str, window: tuple[float, float], fraction: fl
     return median(percentile(part, fraction) if part else float("inf") for part in parts)
 
 
-def _judge_lifetime(run: Run, monitor: Monitor, name: str, samples: list[Sample]) -> None:
-    windows = [samples[int(start * len(samples)) : int(end * len(samples))] for start, end in (EARLY, LATE)]
-    who = f"{name} (minutes {samples[0].at / 60:.0f} to {samples[-1].at / 60:.0f})"
-    early, late = (median(each.resident - each.metrics[CACHE] for each in window) for window in windows)
+def _judge_lifetime(run: Run, name: str, samples: list[Sample]) -> None:
+    """Compares the first and the last quarter of a process's life after its warm-up."""
+    warm_from = samples[0].at + min(WARM_UP_SECONDS, run.seconds / 4)
+    warm = [each for each in samples if each.at >= warm_from]
+    windows = [warm[: len(warm) // 4], warm[-(len(warm) // 4) :]]
+    who = f"{name} (minutes {warm[0].at / 60:.0f} to {warm[-1].at / 60:.0f})"
+    early, late = (median(each.resident for each in window) for window in windows)
     limit = early * MEMORY_FACTOR + MEMORY_SLACK
-    if name in NODES:
-        before, after = (_retained(monitor, name, window[len(window) // 2].at) for window in windows)
-        limit += 2 * max(0, after - before)
-    _trend(run, "memory is flat", f"{who} memory without the cache, MiB", early / MIB, late / MIB, limit / MIB)
+    _trend(run, "memory is flat", f"{who} memory, MiB", early / MIB, late / MIB, limit / MIB)
     early, late = (median(each.descriptors for each in window) for window in windows)
     _trend(run, "descriptors are flat", f"{who} descriptors", early, late, early + DESCRIPTOR_SLACK)
     # Other work on the host raises latency much more than it raises this, which helps to find the cause of a failure.
     early, late = (100 * (each[-1].cpu_seconds - each[0].cpu_seconds) / (each[-1].at - each[0].at) for each in windows)
     print(f"{who} CPU, % of a core: early {early:.1f}, late {late:.1f}")
-
-
-def _retained(monitor: Monitor, name: str, at: float) -> int:
-    """How far each of a transactor's two buffers of transactions has filled, judging by the size of its log."""
-    return min(RETAINED_BYTES, min(monitor.disk, key=lambda each: abs(each.at - at)).logs[name])
 
 
 def _trend(run: Run, claim: str, what: str, early: float, late: float, limit: float) -> None:
