@@ -15,6 +15,7 @@ pub(crate) mod web;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::path::Path;
 use std::time::SystemTime;
 
 use annals_db::Incarnation;
@@ -50,6 +51,11 @@ pub(crate) trait Backend: Send + Sync {
     /// Whether reads have high latency, so that many should be in flight at once.
     fn is_afar(&self) -> bool {
         false
+    }
+
+    /// The directory that has the files, if they are in a file system.
+    fn directory(&self) -> Option<&Path> {
+        None
     }
 
     /// The number of threads over which the requests for many databases should be spread.

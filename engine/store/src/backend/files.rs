@@ -203,6 +203,10 @@ impl Backend for Files {
         self.make_there()
     }
 
+    fn directory(&self) -> Option<&Path> {
+        Some(&self.dir)
+    }
+
     fn check_writable(&self) -> Result<()> {
         let nearest = self.dir.ancestors().find(|folder| folder.is_dir()).unwrap_or(&self.dir);
         // An unnamed file leaves nothing behind. One byte is enough to require free space.

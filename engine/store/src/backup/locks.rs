@@ -10,7 +10,10 @@
 //! spare                                      reserved space for the lock of a prune on a full disk
 //! ```
 //! A process renews its lock while it runs, and any process removes an expired one. If the owner was only suspended or
-//! disconnected and finds its lock gone, a prune stops and a copy starts again.
+//! disconnected and finds its lock gone, a prune stops and a copy starts again. The lock of a prune that was killed on
+//! the same host expires at once; see [`presence`].
+
+mod presence;
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
@@ -24,6 +27,7 @@ use crate::Result;
 use crate::collect::Collected;
 use crate::owned;
 use crate::store::Store;
+use presence::Presence;
 
 const FOLDER: &str = "busy";
 const COPY: &str = "busy/copy";
@@ -75,7 +79,7 @@ impl Store {
             self.backend.put_text(SPARE, &" ".repeat(SPARE_BYTES))?;
         }
         loop {
-            let is_named = self.marked(self.mark(COPY)?, |mark| {
+            let is_named = self.marked(self.mark(COPY, None)?, |mark| {
                 thorough |= self.await_prunes()?;
                 self.fill_all(roots, thorough)?;
                 if !self.is_marked(mark)? {
@@ -118,10 +122,13 @@ impl Store {
         if dry_run {
             return self.sweep(&keep()?, &[], quiet, None);
         }
-        let mark = match self.mark(PRUNE) {
+        // The lock of a killed prune can be recognized only while no other prune is running.
+        self.is_pruned()?;
+        let presence = self.presence().and_then(Presence::announce);
+        let mark = match self.mark(PRUNE, presence.as_ref()) {
             Err(error) if error.code() == Code::DiskFull && self.has_spare()? => {
                 self.backend.remove(vec![SPARE.to_owned()])?;
-                self.mark(PRUNE)?
+                self.mark(PRUNE, presence.as_ref())?
             }
             mark => mark?,
         };
@@ -168,7 +175,7 @@ impl Store {
             let Some(renewed) = self.backend.text(&mark)? else { continue };
             // A dead holder's clock may have been ahead.
             let silent_ms = now_ms().abs_diff(renewed.parse().unwrap_or(0));
-            if u128::from(silent_ms) < DEAD_AFTER.as_millis() {
+            if u128::from(silent_ms) < DEAD_AFTER.as_millis() && !self.is_abandoned(&mark) {
                 living.push(mark);
             } else {
                 let _ = self.backend.remove(vec![mark]);
@@ -177,9 +184,20 @@ impl Store {
         Ok(living)
     }
 
+    fn presence(&self) -> Option<Presence> {
+        Presence::open(self.backend.directory()?)
+    }
+
+    /// Whether `mark` is the lock of a prune that is known to have ended.
+    fn is_abandoned(&self, mark: &str) -> bool {
+        self.presence()
+            .is_some_and(|it| mark.starts_with(&format!("{PRUNE}-{:08x}", it.scope)) && it.is_vacant())
+    }
+
     /// Creates a lock file and returns its name.
-    fn mark(&self, kind: &str) -> Result<String> {
-        let mark = format!("{kind}-{:016x}", fastrand::u64(..));
+    fn mark(&self, kind: &str, presence: Option<&Presence>) -> Result<String> {
+        let scope = presence.map_or_else(|| fastrand::u32(..), |presence| presence.scope);
+        let mark = format!("{kind}-{scope:08x}{:08x}", fastrand::u32(..));
         self.backend.put_text(&mark, &now_ms().to_string()).map(|()| mark)
     }
 

@@ -116,3 +116,30 @@ fn a_prune_that_was_taken_for_dead_removes_nothing() {
     assert!(copying.is_whole());
     assert_eq!(copying.marks(), ["cut-off"]);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_lock_of_a_killed_prune_expires_at_once_only_on_the_same_host() {
+    let copying = Copying::new();
+    copying.copy.bring(copying.root, || copying.name()).unwrap();
+    let prune = || copying.pruner.prune(|| Ok(vec![copying.root]), Duration::ZERO, false);
+    let mut mark = String::new();
+    let keep = || {
+        assert!(copying.copy.is_pruned()?);
+        assert_eq!(prune().unwrap_err().code(), Code::Overloaded);
+        mark = format!("{FOLDER}/{}", copying.marks()[0]);
+        Ok(vec![copying.root])
+    };
+    copying.pruner.prune(keep, Duration::ZERO, false).unwrap();
+
+    let leave = |mark: &str| copying.copy.backend.put_text(mark, &now_ms().to_string()).unwrap();
+    leave(&mark);
+    assert!(!copying.copy.is_pruned().unwrap());
+    leave(&mark);
+    prune().unwrap();
+    assert_eq!(copying.marks(), Vec::<String>::new());
+
+    let other_scope = copying.copy.presence().unwrap().scope.wrapping_add(1);
+    leave(&format!("{PRUNE}-{other_scope:08x}00000000"));
+    assert!(copying.copy.is_pruned().unwrap());
+}
