@@ -22,7 +22,7 @@ LATENCY_LIMITS = {0.5: (1.5, 0.001), 0.99: (2.0, 0.020)}
 RETAINED_BYTES = MEMORY_LIMIT // 48
 # Random updates make each index job rewrite much of an index. A store retains the last few, and the backup those of
 # more than ten minutes.
-STORE_FACTOR, BACKUP_FACTOR, STORE_SLACK = 4, 16, 8 * MIB
+STORE_FACTOR, BACKUP_FACTOR, STORE_SLACK = 2, 6, 8 * MIB
 LOG_FACTOR, LOG_SLACK = 2, 4 * MIB
 # The chart's limit for the backup container.
 BACKUP_MEMORY_LIMIT = 1024 * MIB
