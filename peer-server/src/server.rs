@@ -14,6 +14,7 @@ use annals_peer::query::{QueryLimits, Resources};
 use annals_peer::store::{CacheConfig, MemoryConfig};
 use annals_peer::{Peer, Selection};
 use annals_transport::auth::routes::Route;
+use annals_transport::process::memory::choose_page_size;
 use annals_transport::server::LocalTransactions;
 use annals_transport::{
     Audit, CancellationToken, Handle, Limits, Readiness, Server, State, Tasks, TlsFiles, TlsIdentity,
@@ -373,6 +374,7 @@ pub async fn run_configured(
     ready: impl FnOnce(&PeerServer),
 ) -> Result<()> {
     config.core = config.core.of_host(&machine_name().unwrap_or_default());
+    choose_page_size(config.core.memory.limit_bytes());
     let server = PeerServer::start_configured(config).await?;
     let announced = async {
         server.ready().await?;

@@ -6,17 +6,13 @@ use std::sync::Arc;
 
 use annals_edn::Error;
 use annals_transport::machine_name;
-use annals_transport::process::memory::avoid_huge_pages;
+use annals_transport::process::memory::choose_page_size;
 use futures_util::future::BoxFuture;
 
 use super::Node;
 use crate::config::Config;
 use crate::engine::db::DbEngine;
 use crate::raft::{set_aside, was_removed};
-
-/// The lowest memory limit at which huge pages are used. They add 100 MiB or more to the resident size during an
-/// import.
-const HUGE_PAGES_FROM_BYTES: u64 = 4 << 30;
 
 /// Runs a transactor with the configuration file `config`; see [`run_as`].
 ///
@@ -41,9 +37,7 @@ pub async fn run_as(
     ready: impl FnOnce(SocketAddr),
 ) -> Result<(), Error> {
     let config = config.clone().of_host(&machine_name().unwrap_or_default())?;
-    if config.memory.limit_bytes() < HUGE_PAGES_FROM_BYTES {
-        avoid_huge_pages();
-    }
+    choose_page_size(config.memory.limit_bytes());
     let outcome = serve(&config, stop, ready).await;
     match (outcome, &config.data_dir) {
         (Err(error), Some(dir)) if config.enroll && was_removed(&error) => {

@@ -16,6 +16,9 @@ pub use messages::reserving;
 pub(crate) use messages::with_room_for;
 pub use requests::{RequestMemory, Reservation, RunningRead};
 
+/// The lowest memory limit at which a server uses huge pages.
+const HUGE_PAGES_FROM_BYTES: u64 = 4 << 30;
+
 /// 0 until a server sets it.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
 
@@ -60,6 +63,14 @@ pub fn avoid_huge_pages() {
     // If the kernel refuses, nothing changes.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
+}
+
+/// Avoids huge pages if a server's memory limit is too low to spare the hundreds of MiB that they add. They do so even
+/// under a constant load, because the kernel gradually merges pages, and fills the freed ones between them with zeros.
+pub fn choose_page_size(limit_bytes: u64) {
+    if limit_bytes < HUGE_PAGES_FROM_BYTES {
+        avoid_huge_pages();
+    }
 }
 
 /// Returns the allocator's free pages to the kernel. Otherwise an idle process keeps them indefinitely. Call it on the

@@ -27,6 +27,15 @@ fn flags_and_edits_apply_within_one_budget() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_peer_server_with_a_low_memory_limit_uses_no_huge_pages() {
+    let folder = Folder::empty();
+    let dev = folder.dev(&["--set", "peer-server.memory.limit=2GiB"]);
+    let status = std::fs::read_to_string(format!("/proc/{}/status", dev.pid())).expect("it is running");
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
+}
+
+#[test]
 fn a_copied_directory_does_not_write_to_the_original() {
     let (original, copied) = (Folder::empty(), Folder::empty());
     let dev = original.dev(&[]);
