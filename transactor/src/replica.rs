@@ -233,19 +233,19 @@ impl<E: Engine> Replica<E> {
     pub fn adopt(&self, incarnation: Incarnation, root: RootRef) -> Result<(), Error> {
         let Some(slot) = self.committed.get(incarnation) else { return Ok(()) };
         let (before, stranded) = (slot.tip(), slot.is_stranded());
-        let (mut value, t, lineage) = if stranded {
-            let value = self.engine.begin_at(incarnation, slot.options, &root, &slot.name)?;
-            (value, root.covers_t, root.lineage)
+        let (opened, t, lineage) = if stranded {
+            let opened = self.engine.begin_at(incarnation, slot.options, &root, &slot.name);
+            (opened, root.covers_t, root.lineage)
         } else {
-            (self.engine.rebase(&before.value, &root, &slot.name)?, before.t, before.lineage)
+            (self.engine.rebase(&before.value, &root, &slot.name), before.t, before.lineage)
         };
         let mut inner = self.lock();
         let is_adopted = inner.adopted.get(&incarnation).is_some_and(|adopted| adopted.number >= root.number);
         if is_adopted || self.committed.get(incarnation).is_none_or(|current| !Arc::ptr_eq(&current, &slot)) {
-            // A concurrent call already adopted it, or the database was deleted.
+            // A concurrent call already adopted it or a newer root, or the database was deleted. No error matters then.
             return Ok(());
         }
-        let mut tip = slot.tip();
+        let (mut value, mut tip) = (opened?, slot.tip());
         let missed = slot.ring().read(t, lineage, (tip.t, tip.lineage), usize::MAX);
         let Read::Frames(missed) = missed else {
             return Err(Error::new(

@@ -250,6 +250,8 @@ fn a_database_whose_first_root_is_gone_is_read_from_the_next_one() {
     assert_eq!(slot.readable().unwrap_err().code(), Code::SegmentUnavailable);
     assert!(replica.adopt(DB, gone).is_err());
     replica.adopt(DB, root).unwrap();
+    replica.adopt(DB, gone).expect("a root that a concurrent call has superseded is ignored");
+    assert_eq!(replica.adopted(DB), Some(root));
     slot.readable().unwrap();
     let read = slot.tip().value;
     let names = |db: &Db| {
