@@ -28,11 +28,15 @@ fn flags_and_edits_apply_within_one_budget() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_peer_server_with_a_low_memory_limit_uses_no_huge_pages() {
+fn a_server_with_a_low_memory_limit_uses_no_huge_pages() {
     let folder = Folder::empty();
-    let dev = folder.dev(&["--set", "peer-server.memory.limit=2GiB"]);
-    let status = std::fs::read_to_string(format!("/proc/{}/status", dev.pid())).expect("it is running");
-    assert!(status.contains("THP_enabled:\t0"), "{status}");
+    let _dev = folder.dev(&["--peers", "2", "--set", "memory.limit=2GiB"]);
+    let status: serde_json::Value =
+        serde_json::from_str(&folder.ok(&["status", "--format", "json"])).expect("it is JSON");
+    for role in ["members", "peers"] {
+        let process = std::fs::read_to_string(format!("/proc/{}/status", status[role][0]["pid"]));
+        assert!(process.expect("it is running").contains("THP_enabled:\t0"), "{role}");
+    }
 }
 
 #[test]
