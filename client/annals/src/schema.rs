@@ -1,7 +1,7 @@
 //! The implementation of `annals schema`: a schema as a file, its differences from a database, and the transactions that
 //! remove them.
 //!
-//! Both a [`file`] and an [`installed`] schema are [`definition`]s by name. [`changes`] pairs them up and lists what
+//! Both a [`file`](mod@file) and an [`installed`] schema are [`definition`]s by name. [`changes`] pairs them up and lists what
 //! differs. [`steps`] derives the next transaction from that. [`migration`] repeats this until nothing is left, so it needs
 //! no record of its progress. It first does so speculatively, which finds invalid definitions, and [`blockers`] the data
 //! that violates a new constraint, before anything is written. [`backfill`] gives existing entities their composites, and
