@@ -9,8 +9,8 @@ from soak.state import Run, percentile
 OPERATIONS = ["write", "query", "search", "live"]
 # A process fills its segment cache, its feed buffers and its log cache in this time.
 WARM_UP_SECONDS = 10 * 60
-# A shorter run is mostly warm-up, so its trends are printed but not judged.
-SHORTEST_SECONDS = 4 * WARM_UP_SECONDS
+# In a shorter run, trends are printed but not judged. Memory needs a process that lives well beyond its warm-up.
+SHORTEST_SECONDS, SHORTEST_SECONDS_FOR_MEMORY = 20 * 60, 4 * WARM_UP_SECONDS
 # The windows whose latencies are compared, as fractions of the run.
 EARLY, LATE = (0.2, 0.4), (0.75, 0.95)
 LONG_LIFETIME = 0.4
@@ -96,7 +96,8 @@ def _judge_lifetime(run: Run, name: str, samples: list[Sample]) -> None:
     who = f"{name} (minutes {warm[0].at / 60:.0f} to {warm[-1].at / 60:.0f})"
     early, late = (median(each.resident for each in window) for window in windows)
     limit = early * MEMORY_FACTOR + MEMORY_SLACK
-    _trend(run, "memory is flat", f"{who} memory, MiB", early / MIB, late / MIB, limit / MIB)
+    what = f"{who} memory, MiB"
+    _trend(run, "memory is flat", what, early / MIB, late / MIB, limit / MIB, SHORTEST_SECONDS_FOR_MEMORY)
     early, late = (median(each.descriptors for each in window) for window in windows)
     _trend(run, "descriptors are flat", f"{who} descriptors", early, late, early + DESCRIPTOR_SLACK)
     # Other work on the host raises latency much more than it raises this, which helps to find the cause of a failure.
@@ -104,10 +105,12 @@ def _judge_lifetime(run: Run, name: str, samples: list[Sample]) -> None:
     print(f"{who} CPU, % of a core: early {early:.1f}, late {late:.1f}")
 
 
-def _trend(run: Run, claim: str, what: str, early: float, late: float, limit: float) -> None:
+def _trend(
+    run: Run, claim: str, what: str, early: float, late: float, limit: float, shortest: int = SHORTEST_SECONDS
+) -> None:
     figures = f"{what}: early {early:.1f}, late {late:.1f}, limit {limit:.1f}"
     print(figures)
-    if run.seconds >= SHORTEST_SECONDS:
+    if run.seconds >= shortest:
         run.check(claim, late <= limit < float("inf"), figures)
     else:
-        run.skipped[claim] = f"run for at least {SHORTEST_SECONDS // 60} minutes"
+        run.skipped[claim] = f"run for at least {shortest // 60} minutes"
