@@ -53,8 +53,8 @@ pub(crate) trait Backend: Send + Sync {
         false
     }
 
-    /// The directory that has the files, if they are in a file system.
-    fn directory(&self) -> Option<&Path> {
+    /// The directory that has the files, if they are in a local file system.
+    fn local_directory(&self) -> Option<&Path> {
         None
     }
 

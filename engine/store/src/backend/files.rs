@@ -203,8 +203,8 @@ impl Backend for Files {
         self.make_there()
     }
 
-    fn directory(&self) -> Option<&Path> {
-        Some(&self.dir)
+    fn local_directory(&self) -> Option<&Path> {
+        mounts::network_type_of(&self.dir).is_none().then_some(&self.dir)
     }
 
     fn check_writable(&self) -> Result<()> {

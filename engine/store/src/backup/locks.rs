@@ -185,7 +185,7 @@ impl Store {
     }
 
     fn presence(&self) -> Option<Presence> {
-        Presence::open(self.backend.directory()?)
+        Presence::open(self.backend.local_directory()?)
     }
 
     /// Whether `mark` is the lock of a prune that is known to have ended.

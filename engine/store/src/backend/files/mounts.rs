@@ -1,12 +1,20 @@
 //! Recognizes directories on network file systems, from Linux's table of mounts.
 
+use std::fs;
 use std::path::Path;
 
 /// The types whose clients may cache the contents of a directory.
 const NETWORK_TYPES: [&str; 8] = ["nfs", "nfs4", "cifs", "smb3", "9p", "afs", "fuse.sshfs", "fuse.rclone"];
 
-/// The type of the file system of `path` if it is a network file system. `mounts` is the content of `/proc/self/mounts`.
-pub(super) fn network_type<'a>(mounts: &'a str, path: &Path) -> Option<&'a str> {
+/// The type of the file system that has `directory`, or will have it, if it is a network file system.
+pub(super) fn network_type_of(directory: &Path) -> Option<String> {
+    let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
+    let nearest = directory.ancestors().find_map(|ancestor| ancestor.canonicalize().ok())?;
+    network_type(&mounts, &nearest).map(str::to_owned)
+}
+
+/// The same for a canonical path and the content of `/proc/self/mounts`.
+fn network_type<'a>(mounts: &'a str, path: &Path) -> Option<&'a str> {
     let containing = mounts.lines().filter_map(|line| {
         let mut fields = line.split(' ').skip(1);
         let (point, kind) = (fields.next()?.replace("\\040", " "), fields.next()?);

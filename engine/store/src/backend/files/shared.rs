@@ -124,9 +124,7 @@ impl SharedBackend for Files {
     }
 
     fn check_listings(&self) -> Result<()> {
-        let table = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-        let nearest = self.dir.ancestors().find_map(|folder| folder.canonicalize().ok());
-        if let Some(kind) = nearest.and_then(|path| mounts::network_type(&table, &path)) {
+        if let Some(kind) = mounts::network_type_of(&self.dir) {
             tracing::warn!(
                 target: WARNINGS,
                 "{} is on a network file system ({kind}); transactions can be lost if several hosts write to it",

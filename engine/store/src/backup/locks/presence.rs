@@ -1,8 +1,9 @@
 //! Detects that a prune on the same host has been killed, so that a restarted backup need not wait for its lock to expire.
 //!
-//! A prune holds an advisory lock on the backup's directory, which the kernel releases when the process ends. Network
-//! file systems may not share such a lock between hosts or mounts. So the name of the lock file identifies the kernel
-//! and the mounted directory, and only a process that has the same ones relies on the advisory lock.
+//! A prune holds an advisory lock on the backup's directory, which the kernel releases when the process ends. The name of
+//! the lock file identifies the kernel and the mounted directory, and only a process that has the same ones relies on the
+//! advisory lock. It is not used on a network file system, where a deletion can still be in flight after the process has
+//! ended, and where clones of a virtual machine would have the same scope without sharing their locks.
 
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
