@@ -3,7 +3,7 @@
 import itertools
 import threading
 import uuid
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import Any
 
@@ -21,7 +21,8 @@ DATOM_BYTES = 20
 
 class Ledger:
     def __init__(self, run: Run) -> None:
-        self.run, self.data_bytes, self.unknown_outcomes = run, 0, 0
+        self.run, self.unknown_outcomes = run, 0
+        self.data_bytes: Counter[str] = Counter()  # By database.
         # By database and id: the t and the digest of the datoms.
         self.acknowledged: dict[str, dict[str, tuple[int, int]]] = defaultdict(dict)
         self._old: list[tuple[Database, list[Any], uuid.UUID, int]] = []
@@ -39,7 +40,7 @@ class Ledger:
         datoms = report.datoms
         with self._lock:
             self.acknowledged[name][str(tx_id)] = report.t, digest(datoms, report.tx)
-            self.data_bytes += sum(DATOM_BYTES + len(str(datom.v)) for datom in datoms)
+            self.data_bytes[name] += sum(DATOM_BYTES + len(str(datom.v)) for datom in datoms)
         if number % RESEND_EVERY == 1:
             self._old.append((database, forms, tx_id, report.t))
             self._resend(*self._random.choice(self._old))

@@ -22,7 +22,9 @@ LATENCY_LIMITS = {0.5: (1.5, 0.001), 0.99: (2.0, 0.020)}
 RETAINED_BYTES = MEMORY_LIMIT // 48
 # Random updates make each index job rewrite much of an index. A store retains the last few, and the backup those of
 # more than ten minutes.
-STORE_FACTOR, BACKUP_FACTOR, STORE_SLACK = 2, 6, 8 * MIB
+STORE_FACTOR, BACKUP_FACTOR, STORE_SLACK = 4, 6, 8 * MIB
+# Replaced drafts remain only in the log. They are most of the data, so a larger factor would hide garbage of the rest.
+DRAFTS_FACTOR = 1.2
 LOG_FACTOR, LOG_SLACK = 2, 4 * MIB
 # The chart's limit for the backup container.
 BACKUP_MEMORY_LIMIT = 1024 * MIB
@@ -61,9 +63,10 @@ def _judge_activity(run: Run, monitor: Monitor) -> None:
 
 def _judge_disk(run: Run, monitor: Monitor) -> None:
     for each in monitor.disk:
+        limit = STORE_FACTOR * (each.data - each.drafts) + DRAFTS_FACTOR * each.drafts + STORE_SLACK
         for name, size in each.stores.items():
             evidence = f"{name} at {each.at:.0f} s: {mib(size)} MiB for {mib(each.data)} MiB of data"
-            run.check("stores follow the data", size <= STORE_FACTOR * each.data + STORE_SLACK, evidence)
+            run.check("stores follow the data", size <= limit, evidence)
         evidence = f"at {each.at:.0f} s: {mib(each.backup)} MiB for {mib(each.data)} MiB of data"
         run.check("the backup follows the data", each.backup <= BACKUP_FACTOR * each.data + STORE_SLACK, evidence)
         for name, size in each.logs.items():

@@ -3,11 +3,12 @@
 import math
 import os
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from soak import drafts
 from soak.cluster import BACKUP, MIB, NODES, Cluster
 from soak.state import Run
 
@@ -32,6 +33,7 @@ class Sample:
 class DiskSample:
     at: float
     data: int  # What the clients have written.
+    drafts: int  # The part of it that is in the database of drafts.
     stores: dict[str, int]  # Of the members, and the part of the backup that is older than PRUNED_AFTER_SECONDS.
     logs: dict[str, int]  # The rest of each member's directory.
     backup: int
@@ -43,7 +45,7 @@ class Monitor:
         self.lifetimes: dict[tuple[str, int], list[Sample]] = defaultdict(list)  # By name and process id.
         self.disk: list[DiskSample] = []
 
-    def sample(self, data_bytes: int) -> None:
+    def sample(self, data_bytes: Counter[str]) -> None:
         for name, process in self.cluster.processes.copy().items():
             metrics = self.cluster.metrics(name)
             sample = self._read(process.pid, {key: metrics.get(key, 0) for key in (CACHE, INDEX_JOBS, COLLECTED)})
@@ -56,7 +58,8 @@ class Monitor:
         stores = {name: size_of(self.cluster.directory / name / "store") for name in NODES}
         logs = {name: size_of(self.cluster.directory / name, without="store") for name in NODES}
         stores["old backup files"] = size_of(self.cluster.backup, before=time.time() - PRUNED_AFTER_SECONDS)
-        self.disk.append(DiskSample(self.run.now(), data_bytes, stores, logs, size_of(self.cluster.backup)))
+        data, drafted = data_bytes.total(), data_bytes[drafts.NAME]
+        self.disk.append(DiskSample(self.run.now(), data, drafted, stores, logs, size_of(self.cluster.backup)))
         self.run.note(str(self.disk[-1]))
 
     def _read(self, pid: int, metrics: dict[str, float]) -> Sample | None:

@@ -38,7 +38,7 @@ def _print_row(minute: str, rate: str, pairs: list[str], numbers: list[str]) -> 
 
 def print_totals(run: Run, monitor: Monitor, ledger: Ledger) -> None:
     count = sum(map(len, ledger.acknowledged.values()))
-    print(f"{count:,} transactions with {mib(ledger.data_bytes)} MiB of data", end="; ")
+    print(f"{count:,} transactions with {mib(ledger.data_bytes.total())} MiB of data", end="; ")
     print(f"{ledger.unknown_outcomes:,} unknown outcomes resolved by id")
     print("faults:", ", ".join(f"{name} {times}" for name, times in run.faults.items()))
     slowest = (f"{name} {percentile(run.durations(name, 0, math.inf), 1):.1f}" for name in OPERATIONS)
