@@ -35,7 +35,7 @@ pub fn banner(arguments: &DevArguments, ready: &Ready) -> String {
 
 /// A link that signs in. Browsers send a fragment to no server, and the page removes it from the address.
 fn console(url: &str, key: Option<&str>) -> String {
-    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b':');
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b':').remove(b'-').remove(b'_');
     let fragment = key.map(|key| format!("#key={}", utf8_percent_encode(key, ESCAPED)));
     format!("{url}/console/{}", fragment.unwrap_or_default())
 }
