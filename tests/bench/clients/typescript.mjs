@@ -6,7 +6,7 @@ import { Client, credentials } from "@grpc/grpc-js";
 import { connect } from "annalsdb";
 import pg from "pg";
 import * as pb from "./node_modules/annalsdb/dist/generated/annals/v1/query_pb.js";
-import { findProfile } from "./node_modules/annalsdb/dist/profile.js";
+import { readProfile } from "./node_modules/annalsdb/dist/profile.js";
 
 const [ROWS, CALLS] = process.argv.slice(2).map(Number);
 const [WARM_UPS, RUNS] = [2, 7];
@@ -40,7 +40,7 @@ function points(query) {
 
 /** Returns the point query on a plain channel. */
 function bare() {
-  const { endpoints, ca, key, cert } = findProfile({});
+  const { endpoints, ca, key, cert } = readProfile(process.env.ANNALS_PROFILE);
   const channel = new Client(endpoints[0], credentials.createSsl(...[ca, key, cert].map((path) => readFileSync(path))));
   const encode = (request) => Buffer.from(toBinary(pb.ReadChunkRequestSchema, create(pb.ReadChunkRequestSchema, request)));
   const decode = (bytes) => fromBinary(pb.ReadChunkResponseSchema, bytes);
