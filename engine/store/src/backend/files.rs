@@ -22,6 +22,7 @@ use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use self::drafts::Drafts;
+use self::mounts::Mounts;
 use crate::Result;
 use crate::backend::{self, Backend, Found};
 use crate::owned::{self, DRAFT_SUFFIX};
@@ -204,7 +205,7 @@ impl Backend for Files {
     }
 
     fn local_directory(&self) -> Option<&Path> {
-        mounts::network_type_of(&self.dir).is_none().then_some(&self.dir)
+        Mounts::read().is_local(&self.dir.canonicalize().ok()?).then_some(&self.dir)
     }
 
     fn check_writable(&self) -> Result<()> {

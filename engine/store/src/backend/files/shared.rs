@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tempfile::TempPath;
 use uuid::Uuid;
 
-use super::{Files, Owner, entries, if_found, make_folder, mounts, sync_folders, trouble};
+use super::{Files, Mounts, Owner, entries, if_found, make_folder, sync_folders, trouble};
 use crate::backend::Backend;
 use crate::backend::shared::{SharedBackend, WARNINGS};
 use crate::{Result, owned};
@@ -124,7 +124,9 @@ impl SharedBackend for Files {
     }
 
     fn check_listings(&self) -> Result<()> {
-        if let Some(kind) = mounts::network_type_of(&self.dir) {
+        let mounts = Mounts::read();
+        let nearest = self.dir.ancestors().find_map(|folder| folder.canonicalize().ok());
+        if let Some(kind) = nearest.and_then(|path| mounts.network_type(&path)) {
             tracing::warn!(
                 target: WARNINGS,
                 "{} is on a network file system ({kind}); transactions can be lost if several hosts write to it",
