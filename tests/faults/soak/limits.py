@@ -22,9 +22,9 @@ LATENCY_LIMITS = {0.5: (1.5, 0.001), 0.99: (2.0, 0.020)}
 RETAINED_BYTES = MEMORY_LIMIT // 48
 # Random updates make each index job rewrite much of an index. A store retains the last few, and the backup those of
 # more than ten minutes.
-STORE_FACTOR, BACKUP_FACTOR, STORE_SLACK = 4, 6, 8 * MIB
-# Replaced drafts remain only in the log. They are most of the data, so a larger factor would hide garbage of the rest.
-DRAFTS_FACTOR = 1.2
+STORE_FACTOR, BACKUP_FACTOR, STORE_SLACK = 2, 6, 8 * MIB
+# Drafts soon are most of the data, and would hide garbage of the rest. So a store must also stay within these factors.
+DRAFTS_FACTOR, REST_FACTOR = 1.2, 4
 LOG_FACTOR, LOG_SLACK = 2, 4 * MIB
 # The chart's limit for the backup container.
 BACKUP_MEMORY_LIMIT = 1024 * MIB
@@ -63,7 +63,8 @@ def _judge_activity(run: Run, monitor: Monitor) -> None:
 
 def _judge_disk(run: Run, monitor: Monitor) -> None:
     for each in monitor.disk:
-        limit = STORE_FACTOR * (each.data - each.drafts) + DRAFTS_FACTOR * each.drafts + STORE_SLACK
+        by_part = DRAFTS_FACTOR * each.drafts + REST_FACTOR * (each.data - each.drafts)
+        limit = min(STORE_FACTOR * each.data, by_part) + STORE_SLACK
         for name, size in each.stores.items():
             evidence = f"{name} at {each.at:.0f} s: {mib(size)} MiB for {mib(each.data)} MiB of data"
             run.check("stores follow the data", size <= limit, evidence)
