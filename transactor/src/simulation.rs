@@ -46,7 +46,8 @@ fn no_misfortune_breaks_a_promise() {
     };
     let (started, mut committed, mut built_by_followers) = (std::time::Instant::now(), 0, 0);
     for seed in seeds.clone() {
-        let outcome = world::run(seed, None);
+        let (mut outcome, panics) = process::count_panics(|| world::run(seed, None));
+        outcome.broken.extend((panics > 0).then(|| format!("{panics} tasks panicked")));
         committed += outcome.committed;
         assert!(outcome.roots > 0, "seed {seed}: no index was published");
         built_by_followers += outcome.built_by_followers;
@@ -68,6 +69,14 @@ fn a_seed_repeats_its_run() {
         assert_eq!(first.story, second.story, "seed {seed}");
         assert_eq!(first.digest, second.digest, "seed {seed}");
     }
+}
+
+#[test]
+fn a_panic_in_a_task_is_counted() {
+    let mut process = process::Process::start();
+    process.enter(|| drop(tokio::spawn(async { panic!("an expected panic") })));
+    assert_eq!(process::count_panics(|| process.run(1)), ((), 1));
+    assert_eq!(process::count_panics(|| process.run(1)), ((), 0));
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! The Raft transport over gRPC: one lazily opened channel per peer and purpose, and a deadline on every call.
-//!
-//! The append stream waits for its first request before it opens the call. openraft applies its backoff inside that
-//! stream, so a call that failed before reading from it would be retried thousands of times per second.
+//! An append stream opens its call only when it has a request to send.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -15,8 +13,8 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use tonic::transport::Channel;
 
@@ -136,17 +134,16 @@ impl RaftNetworkV2<Types> for GrpcLink {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<Types>> {
+    ) -> RpcResult<AppendResult<Types>> {
         let mut answers = self.stream_append(stream::iter([rpc]), option).await?;
-        let answer = answers.next().await.ok_or_else(|| network_error("the peer closed the stream"))?;
-        answer.map(AppendEntriesResponse::from)
+        answers.next().await.ok_or_else(|| network_error("the peer closed the stream"))?
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
         _option: RPCOption,
-    ) -> futures_util::future::BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<Types>>>>>
+    ) -> futures_util::future::BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
@@ -219,7 +216,7 @@ impl RaftNetworkV2<Types> for GrpcLink {
 fn watched(
     answers: tonic::Streaming<v1::AppendEntriesResponse>,
     sent: Arc<AtomicU64>,
-) -> impl Stream<Item = RpcResult<StreamAppendResult<Types>>> {
+) -> impl Stream<Item = RpcResult<AppendResult<Types>>> {
     stream::unfold(Some((answers, 0_u64)), move |state| {
         let sent = Arc::clone(&sent);
         async move {
@@ -235,7 +232,7 @@ async fn next_answer(
     answers: &mut tonic::Streaming<v1::AppendEntriesResponse>,
     received: u64,
     sent: &AtomicU64,
-) -> Option<RpcResult<StreamAppendResult<Types>>> {
+) -> Option<RpcResult<AppendResult<Types>>> {
     // A request may be sent just before a tick, so only one that was outstanding for a whole tick times out.
     let mut outstanding = false;
     loop {

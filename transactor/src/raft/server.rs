@@ -8,7 +8,8 @@ use annals_wire::v1::raft_service_server::RaftService;
 use annals_wire::{to_status, v1};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use openraft::raft::StreamAppendError;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::AppendError;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::host::RaftHandle;
@@ -110,7 +111,7 @@ impl RaftService for RaftServer {
         let handle = self.handle.clone();
         let answers = self.handle.raft().stream_append(requests).map(move |answer| match answer {
             Ok(result) => {
-                if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+                if !matches!(result, Err(AppendError::HigherVote(_))) {
                     handle.hear_leader();
                 }
                 Ok(wire::put_append_result(&result))
@@ -125,8 +126,9 @@ impl RaftService for RaftServer {
         let request = request.into_inner();
         self.check(caller.as_deref(), request.envelope.as_ref())?;
         let pre_vote = request.pre_vote;
-        let request = wire::get_vote_request(request).map_err(invalid)?;
         let raft = self.handle.raft();
+        let own_vote = raft.server_metrics().borrow_watched().vote;
+        let request = wire::get_vote_request(request, own_vote).map_err(invalid)?;
         let answer = if pre_vote { raft.pre_vote(request).await } else { raft.vote(request).await };
         answer.map(|answer| Response::new(wire::put_vote_response(&answer))).map_err(stopped)
     }

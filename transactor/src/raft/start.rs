@@ -7,10 +7,10 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 use annals_transport::process::runtime;
 use bytes::Bytes;
-use openraft::SnapshotPolicy;
-use openraft::errors::Fatal;
+use openraft::errors::{Fatal, RaftError};
 use openraft::network::{NetSnapshot, RaftNetworkFactory};
 use openraft::storage::RaftLogStorage;
+use openraft::{ConfigError, SnapshotPolicy};
 use tokio::task::JoinError;
 
 use super::grpc::{Channels, GrpcNetwork};
@@ -76,7 +76,6 @@ impl RaftConfig {
         }
     }
 
-    #[allow(deprecated)]
     pub(crate) fn to_openraft(&self) -> Result<Arc<openraft::Config>, Error> {
         let config = openraft::Config {
             cluster_name: self.cluster_id.clone(),
@@ -88,8 +87,8 @@ impl RaftConfig {
             replication_lag_threshold: KEEP_BEHIND_SNAPSHOT,
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: KEEP_BEHIND_SNAPSHOT,
-            api_batch_linger_ms: 0,
-            backoff: BACKOFF.to_owned(),
+            api_batch_linger_ms: Some(0),
+            backoff: Some(BACKOFF.to_owned()),
             enable_pre_vote: Some(true),
             enable_leader_restore: Some(false),
             ..openraft::Config::default()
@@ -281,12 +280,12 @@ fn unreadable(config: &RaftConfig, what: &str, error: &io::Error) -> Error {
 }
 
 /// Classifies a startup failure of openraft as an I/O error, an inconsistency between log and snapshot, or a bug.
-fn cannot_recover(number: u64, failed: Result<Option<Fatal<Types>>, JoinError>) -> Error {
-    match failed.map(|fatal| fatal.map(|fatal| (fatal.to_string(), fatal))) {
-        Ok(Some((text, Fatal::StorageError(_)))) if text.contains("(os error") => {
+fn cannot_recover(number: u64, failed: Result<Option<RaftError<Types, ConfigError>>, JoinError>) -> Error {
+    match failed.map(|error| error.map(|error| (error.to_string(), error))) {
+        Ok(Some((text, RaftError::Fatal(Fatal::StorageError(_))))) if text.contains("(os error") => {
             Error::new(Code::Storage, format!("node {number} cannot read its log: {text}"))
         }
-        Ok(Some((text, Fatal::StorageError(_)))) => damaged(number, text),
+        Ok(Some((text, RaftError::Fatal(Fatal::StorageError(_))))) => damaged(number, text),
         other => Error::new(Code::Internal, format!("node {number} cannot start raft: {other:?}")),
     }
 }

@@ -3,7 +3,7 @@
 use annals_wire::v1;
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, TransferLeaderRequest, VoteRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, VoteRequest,
     VoteResponse,
 };
 
@@ -11,9 +11,6 @@ use super::types::{
     CommandBytes, Entry, LogId, Member, Membership, NodeId, Payload, Snapshot, SnapshotMeta,
     StoredMembership, Types, Vote, log_id,
 };
-
-/// The result of an append: the last matching log id, or the reason for a rejection.
-pub(super) type AppendResult = Result<Option<LogId>, StreamAppendError<Types>>;
 
 /// A message is missing a required field.
 #[derive(Debug, thiserror::Error)]
@@ -52,31 +49,40 @@ pub(super) fn put_append(
     }
 }
 
+/// Rejects a gap in the entries, which a leader of release 0.0.1 can send if it purges its log while it replicates.
 pub(super) fn get_append(request: v1::AppendEntriesRequest) -> Result<AppendEntriesRequest<Types>, Missing> {
+    let prev_log_id = request.prev_log_id.as_ref().map(get_log_id);
+    let entries: Vec<Entry> = request.entries.into_iter().map(get_entry).collect::<Result<_, _>>()?;
+    let mut previous = prev_log_id.map(|id| id.index());
+    for index in entries.iter().map(|entry| entry.log_id.index()) {
+        if index.checked_sub(1) != previous.replace(index) {
+            return Err(Missing("entries, which would leave a gap in the log"));
+        }
+    }
     Ok(AppendEntriesRequest {
         vote: get_vote(request.vote)?,
-        prev_log_id: request.prev_log_id.as_ref().map(get_log_id),
-        entries: request.entries.into_iter().map(get_entry).collect::<Result<_, _>>()?,
+        prev_log_id,
+        entries,
         leader_commit: request.leader_commit.as_ref().map(get_log_id),
     })
 }
 
-pub(super) fn put_append_result(result: &AppendResult) -> v1::AppendEntriesResponse {
+pub(super) fn put_append_result(result: &AppendResult<Types>) -> v1::AppendEntriesResponse {
     use v1::append_entries_response::Result as Wire;
     let result = match result {
         Ok(matching) => Wire::Success(v1::AppendSuccess { matching: matching.as_ref().map(put_log_id) }),
-        Err(StreamAppendError::Conflict(id)) => Wire::Conflict(put_log_id(id)),
-        Err(StreamAppendError::HigherVote(vote)) => Wire::HigherVote(put_vote(vote)),
+        Err(AppendError::Conflict { log_id, .. }) => Wire::Conflict(put_log_id(log_id)),
+        Err(AppendError::HigherVote(vote)) => Wire::HigherVote(put_vote(vote)),
     };
     v1::AppendEntriesResponse { result: Some(result) }
 }
 
-pub(super) fn get_append_result(response: v1::AppendEntriesResponse) -> Result<AppendResult, Missing> {
+pub(super) fn get_append_result(response: v1::AppendEntriesResponse) -> Result<AppendResult<Types>, Missing> {
     use v1::append_entries_response::Result as Wire;
     Ok(match response.result.ok_or(Missing("a result"))? {
         Wire::Success(success) => Ok(success.matching.as_ref().map(get_log_id)),
-        Wire::Conflict(id) => Err(StreamAppendError::Conflict(get_log_id(&id))),
-        Wire::HigherVote(vote) => Err(StreamAppendError::HigherVote(get_vote(Some(vote))?)),
+        Wire::Conflict(id) => Err(AppendError::Conflict { log_id: get_log_id(&id), hint: None }),
+        Wire::HigherVote(vote) => Err(AppendError::HigherVote(get_vote(Some(vote))?)),
     })
 }
 
@@ -89,16 +95,23 @@ pub(super) fn put_vote_request(
         envelope: Some(envelope),
         vote: Some(put_vote(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(put_log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
         pre_vote,
     }
 }
 
-pub(super) fn get_vote_request(request: v1::VoteRequest) -> Result<VoteRequest<Types>, Missing> {
+/// The message does not name the leader that authorized a transfer. Its successor campaigns in the next term, and a term
+/// has one leader, so it is the leader in the receiver's `own_vote` if that belongs to the preceding term.
+pub(super) fn get_vote_request(
+    request: v1::VoteRequest,
+    own_vote: Vote,
+) -> Result<VoteRequest<Types>, Missing> {
+    let vote = get_vote(request.vote)?;
+    let succeeds = own_vote.committed && vote.leader_id.term.checked_sub(1) == Some(own_vote.leader_id.term);
     Ok(VoteRequest {
-        vote: get_vote(request.vote)?,
+        vote,
         last_log_id: request.last_log_id.as_ref().map(get_log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer_from: (request.leadership_transfer && succeeds).then_some(own_vote),
     })
 }
 
@@ -213,4 +226,45 @@ fn get_membership(membership: v1::RaftMembership) -> Result<Membership, Missing>
     let member = |node: v1::RaftNode| (node.node_id, Member { addr: node.addr, name: node.name });
     let nodes: std::collections::BTreeMap<_, _> = membership.nodes.into_iter().map(member).collect();
     Membership::new(configs, nodes).map_err(|_| Missing("a node of its membership"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_must_follow_the_previous_entry_without_a_gap() {
+        let is_accepted = |previous: Option<u64>, indexes: &[u64]| {
+            let entry = |index: &u64| Entry { log_id: log_id(1, *index), payload: EntryPayload::Blank };
+            let request = AppendEntriesRequest {
+                vote: Vote::new_committed(1, 1),
+                prev_log_id: previous.map(|index| log_id(1, index)),
+                entries: indexes.iter().map(entry).collect(),
+                leader_commit: None,
+            };
+            get_append(put_append(request, v1::RaftEnvelope::default())).is_ok()
+        };
+        assert!(is_accepted(None, &[0, 1]));
+        assert!(is_accepted(Some(106), &[]));
+        assert!(is_accepted(Some(106), &[107, 108]));
+        assert!(!is_accepted(None, &[1]));
+        assert!(!is_accepted(Some(106), &[108, 109]));
+        assert!(!is_accepted(Some(106), &[107, 109]));
+        assert!(!is_accepted(Some(106), &[106]));
+    }
+
+    #[test]
+    fn a_leadership_transfer_overrides_only_the_leader_that_authorized_it() {
+        let leader = Vote::new_committed(4, 1);
+        let received = |leadership_transfer_from: Option<Vote>, own_vote: Vote| {
+            let request = VoteRequest { vote: Vote::new(5, 2), last_log_id: None, leadership_transfer_from };
+            let message = put_vote_request(&request, false, v1::RaftEnvelope::default());
+            get_vote_request(message, own_vote).unwrap().leadership_transfer_from
+        };
+        assert_eq!(received(Some(leader), leader), Some(leader));
+        assert_eq!(received(None, leader), None);
+        for other in [Vote::new_committed(3, 3), Vote::new(4, 3), Vote::new_committed(5, 3)] {
+            assert_eq!(received(Some(leader), other), None, "{other}");
+        }
+    }
 }

@@ -10,8 +10,8 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -80,17 +80,16 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<Types>> {
+    ) -> RpcResult<AppendResult<Types>> {
         let mut answers = self.stream_append(stream::iter([rpc]), option).await?;
-        let answer = answers.next().await.ok_or_else(|| network_error("the peer ended the stream"))?;
-        answer.map(AppendEntriesResponse::from)
+        answers.next().await.ok_or_else(|| network_error("the peer ended the stream"))?
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
         _: RPCOption,
-    ) -> futures_util::future::BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<Types>>>>>
+    ) -> futures_util::future::BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
@@ -211,7 +210,7 @@ impl Drop for Sending {
 async fn serve(
     raft: Raft,
     incoming: mpsc::UnboundedReceiver<AppendEntriesRequest<Types>>,
-    mut answers: End<StreamAppendResult<Types>>,
+    mut answers: End<AppendResult<Types>>,
 ) {
     let incoming = stream::unfold(incoming, |mut rx| async move { rx.recv().await.map(|item| (item, rx)) });
     let mut results = Box::pin(raft.stream_append(incoming));
@@ -222,9 +221,9 @@ async fn serve(
 
 /// The answers of a stream. While requests are outstanding, silence ends it with an error.
 fn watched(
-    answered: mpsc::UnboundedReceiver<StreamAppendResult<Types>>,
+    answered: mpsc::UnboundedReceiver<AppendResult<Types>>,
     sending: Sending,
-) -> impl Stream<Item = RpcResult<StreamAppendResult<Types>>> {
+) -> impl Stream<Item = RpcResult<AppendResult<Types>>> {
     stream::unfold(Some((answered, sending, 0)), |state| async {
         let (mut answered, sending, received) = state?;
         let item = loop {

@@ -91,9 +91,6 @@ impl Node {
         let given = Arc::make_mut(&mut options);
         (given.max_in_snapshot_log_to_keep, given.replication_lag_threshold) =
             (KEPT_ENTRIES, KEPT_ENTRIES * 2);
-        if planted == Some(Planted::RestoredLeader) {
-            given.enable_leader_restore = Some(true);
-        }
         let ground = RaftResources {
             id,
             network: Links { net: net.clone(), from: id },

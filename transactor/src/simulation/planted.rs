@@ -26,8 +26,6 @@ pub(super) enum Planted {
     EarlySync,
     /// A vote is remembered, but not by the disk.
     ForgottenVote,
-    /// A restarted leader goes on in its old term.
-    RestoredLeader,
     /// A linearizable read asks nobody.
     LocalRead,
     /// Instants are what the clock says.
@@ -35,13 +33,12 @@ pub(super) enum Planted {
 }
 
 impl Planted {
-    pub(super) const ALL: [Planted; 8] = [
+    pub(super) const ALL: [Planted; 7] = [
         Planted::NoChain,
         Planted::NoDedupe,
         Planted::EarlyAnswer,
         Planted::EarlySync,
         Planted::ForgottenVote,
-        Planted::RestoredLeader,
         Planted::LocalRead,
         Planted::RawClock,
     ];

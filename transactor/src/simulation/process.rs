@@ -1,10 +1,31 @@
 //! A simulated operating system process: a runtime whose clock advances only when the simulation steps it. Dropping it
 //! simulates `kill -9`.
 
+use std::cell::Cell;
+use std::sync::Once;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
+
+thread_local! {
+    static PANICS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Runs `work`, and counts the panics on this thread. A runtime catches those of its tasks, and a member that stops is
+/// restarted, so a failed assertion in a member would otherwise go unnoticed.
+pub(super) fn count_panics<T>(work: impl FnOnce() -> T) -> (T, u64) {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let report = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            PANICS.set(PANICS.get() + 1);
+            report(panic);
+        }));
+    });
+    PANICS.set(0);
+    (work(), PANICS.get())
+}
 
 /// One process.
 pub(super) struct Process {
