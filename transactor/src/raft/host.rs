@@ -5,6 +5,7 @@
 //! proposal then returns [`Outcome::Unknown`].
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use super::log_store::DiskLog;
 use super::participation::Participation;
 use super::start::RaftConfig;
 use super::status::{self, RaftStatus};
+use super::storage_retry::StorageRetry;
 use super::types::{CommandBytes, LogId, Member, NodeId, Raft};
 use crate::machine::{CommandResult, LogPosition};
 
@@ -58,6 +60,8 @@ pub struct RaftHandle {
 }
 
 struct Inner {
+    /// False after a request to stop. It comes first, because dropping `raft` also stops the member.
+    should_run: Arc<AtomicBool>,
     raft: Raft,
     id: NodeId,
     config: RaftConfig,
@@ -76,7 +80,7 @@ struct Inner {
 }
 
 annals_db::thread_safe! {
-    Inner: raft, id, config, channels, leadership, status, threads, data_dir, participation, changing, pause
+    Inner: should_run, raft, id, config, channels, leadership, status, threads, data_dir, participation, changing, pause
 }
 
 /// The runtime of Raft and its related tasks.
@@ -134,12 +138,15 @@ impl RaftHandle {
         threads: Threads,
         data_dir: Option<DataDir>,
         pause: Arc<RwLock<()>>,
+        retry: StorageRetry,
     ) -> Self {
         let id = *raft.node_id();
-        let (leadership, status) = status::watch(threads.handle(), &raft, id);
+        let should_run = Arc::new(AtomicBool::new(true));
+        let (leadership, status) = status::watch(threads.handle(), &raft, Arc::downgrade(&should_run), retry);
         let participation = Participation::of(&config, data_dir.as_ref());
         let (data_dir, changing) = (Mutex::new(data_dir), tokio::sync::Mutex::default());
         let inner = Inner {
+            should_run,
             raft,
             id,
             config,
@@ -395,6 +402,7 @@ impl RaftHandle {
 
     /// Stops this member, leaving its durable state consistent.
     pub async fn shutdown(&self) {
+        self.inner.should_run.store(false, Ordering::Release);
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(?error, "raft did not shut down cleanly");
         }

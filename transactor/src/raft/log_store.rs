@@ -15,9 +15,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use openraft::storage::RaftLogStorage;
-use openraft::{LogState, RaftLogReader};
+use openraft::{EntryPayload, LogState, RaftLogReader};
 use raft_log::api::raft_log_writer::RaftLogWriter;
 use raft_log::chunked_wal::ChunkedWal;
 use raft_log::types::Segment;
@@ -98,6 +99,14 @@ impl DiskLog {
         old.filter_map(|file| Some(file.log_state.last()?.1)).rfind(|last| *last <= covered)
     }
 
+    /// Reads the command of the entry `id`.
+    pub(super) fn command(&self, id: LogId) -> io::Result<Bytes> {
+        match self.entries(id.index(), id.index() + 1, READ_MAX_BYTES)?.pop() {
+            Some(Entry { log_id, payload: EntryPayload::Normal(command) }) if log_id == id => Ok(command.0),
+            _ => Err(io::Error::other(format!("the raft log has no command at {id}"))),
+        }
+    }
+
     /// Starts to sync what has been written. The commit index is otherwise synced only with the next entry.
     pub(super) fn request_sync(&self) -> io::Result<()> {
         self.change(|log| log.flush(true, None))
@@ -150,15 +159,28 @@ impl RaftLogReader<Types> for DiskLog {
         self.entries(start, end, usize::MAX)
     }
 
-    /// Reads in pieces, because a member that catches up may have much of its log left to apply.
+    /// Returns the entries to apply, with empty commands. openraft collects a thousand or more of them regardless of their
+    /// size, so the state machine reads each [command](DiskLog::command) only when it applies it.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
         let (start, end) = half_open(&range);
         let log = &*self;
-        let pieces = stream::try_unfold(start, move |start| async move {
-            let piece = if start < end { log.entries(start, end, READ_MAX_BYTES)? } else { Vec::new() };
+        let pieces = stream::try_unfold(start, move |from| async move {
+            if from >= end {
+                return Ok(None);
+            }
+            if from > start {
+                // Raft's other tasks share this thread.
+                tokio::task::yield_now().await;
+            }
+            let mut piece = log.entries(from, end, READ_MAX_BYTES)?;
+            for entry in &mut piece {
+                if let EntryPayload::Normal(command) = &mut entry.payload {
+                    command.0 = Bytes::new();
+                }
+            }
             let next = piece.last().map(|last| last.log_id.index() + 1);
             io::Result::Ok(next.map(|next| (stream::iter(piece.into_iter().map(Ok)), next)))
         });

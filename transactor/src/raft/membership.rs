@@ -189,8 +189,8 @@ impl RaftHandle {
     /// # Errors
     /// `INVALID_ARGUMENT` if `to` is this member or not a voter; `NOT_LEADER`.
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), Error> {
-        // openraft does not validate the target, and rejects all writes while it waits for one that never starts an
-        // election.
+        // openraft does not validate the target, and rejects all writes for an election timeout while it waits for one
+        // that never starts an election.
         if self.leadership().borrow().is_none() {
             return Err(not_leader(self.status().borrow().leader));
         }

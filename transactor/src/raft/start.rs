@@ -199,7 +199,8 @@ impl RaftHandle {
         let RaftResources { id, network, channels, log, snapshots, data_dir, threads } = resources;
         let retry = StorageRetry::default();
         let adapter = Adapter::new(machine, snapshots, retry.clone());
-        let adapter = adapter.map_err(|error| unreadable(&config, "snapshot", &error))?;
+        let mut adapter = adapter.map_err(|error| unreadable(&config, "snapshot", &error))?;
+        adapter.log = data_dir.as_ref().and_then(|data_dir| data_dir.log.clone());
         let pause = Arc::clone(&adapter.pause);
         let started =
             threads.handle().spawn(async move { Raft::new(id, options, network, log, adapter).await });
@@ -212,7 +213,7 @@ impl RaftHandle {
             }
         };
         retry.mark_started();
-        let this = Self::of(raft, config, channels, threads, data_dir, pause);
+        let this = Self::of(raft, config, channels, threads, data_dir, pause, retry);
         this.stand_if_alone().await?;
         Ok(this)
     }

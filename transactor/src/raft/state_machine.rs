@@ -18,6 +18,7 @@ use tokio::sync::RwLock;
 
 use super::codec;
 use super::identity::{storage, write_durably};
+use super::log_store::DiskLog;
 use super::metrics::DISK_TIMES;
 use super::storage_retry::{StorageRetry, is_transient, run_blocking};
 use super::types::{LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types};
@@ -73,6 +74,8 @@ pub(crate) struct Adapter {
     turn: usize,
     /// No further turn begins while this is locked for writing.
     pub(super) pause: Arc<RwLock<()>>,
+    /// The log to read commands from, if its entries arrive without them.
+    pub(super) log: Option<DiskLog>,
 }
 
 impl Adapter {
@@ -85,7 +88,7 @@ impl Adapter {
     ) -> io::Result<Self> {
         let snapshots = Arc::new(SnapshotStore::open(location)?);
         let (memberships, pause) = (Vec::new(), Arc::default());
-        Ok(Self { machine, last_applied: None, memberships, snapshots, retry, turn: 0, pause })
+        Ok(Self { machine, last_applied: None, memberships, snapshots, retry, turn: 0, pause, log: None })
     }
 
     fn apply_one(&mut self, id: LogId, payload: Payload) -> io::Result<CommandResult> {
@@ -150,11 +153,16 @@ impl RaftStateMachine<Types> for Adapter {
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
         while let Some(item) = entries.next().await {
-            let (entry, responder) = item?;
+            let (mut entry, responder) = item?;
             if self.turn >= TURN_BYTES {
                 self.turn = 0;
                 tokio::task::yield_now().await;
                 drop(self.pause.read().await);
+            }
+            if let (Some(log), EntryPayload::Normal(command)) = (&self.log, &mut entry.payload)
+                && command.0.is_empty()
+            {
+                command.0 = log.command(entry.log_id)?;
             }
             self.turn += size_of(&entry.payload);
             let result = self.apply_one(entry.log_id, entry.payload)?;

@@ -1,6 +1,8 @@
 //! A member's view of its group: term, leader, members and its own role.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -8,6 +10,7 @@ use openraft::errors::Fatal;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::storage_retry::StorageRetry;
 use super::types::{Member, NodeId, Raft, Types};
 
 /// A member's current role.
@@ -47,8 +50,10 @@ pub struct RaftStatus {
 pub(super) fn watch(
     threads: &Handle,
     raft: &Raft,
-    id: NodeId,
+    should_run: Weak<AtomicBool>,
+    retry: StorageRetry,
 ) -> (watch::Receiver<Option<u64>>, watch::Receiver<RaftStatus>) {
+    let id = *raft.node_id();
     let (mut metrics, whole) = (raft.server_metrics(), raft.metrics());
     let initial = status_of(&metrics.borrow_watched());
     let (leadership, leadership_rx) = watch::channel(None);
@@ -69,8 +74,15 @@ pub(super) fn watch(
                 break;
             }
         }
+        let should_run = should_run.upgrade().is_some_and(|flag| flag.load(Ordering::Acquire));
         let fault = match &whole.borrow_watched().running_state {
-            Ok(()) | Err(Fatal::Stopped) => None,
+            // openraft reports no cause if it finds that the task of the state machine has ended.
+            Ok(()) | Err(Fatal::Stopped) => should_run.then(|| match retry.fatal() {
+                Some(error) => error.to_string(),
+                None => {
+                    "raft or its state machine has failed; an earlier log message has the cause".to_owned()
+                }
+            }),
             Err(fatal) => Some(fatal.to_string()),
         };
         if let Some(fault) = &fault {

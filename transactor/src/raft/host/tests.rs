@@ -9,6 +9,9 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 
+use super::super::memory_log::MemoryLog;
+use super::super::start::RaftResources;
+use super::super::state_machine::SnapshotLocation;
 use super::super::types::{Snapshot, Types, Vote};
 use super::*;
 use crate::raft::Replicated;
@@ -96,11 +99,15 @@ impl RaftNetworkV2<Types> for Wire {
     }
 }
 
-/// A machine that counts what it applies.
+/// A machine that counts what it applies, and fails on the commands `panic` and `error`.
 struct Counter(Arc<AtomicU64>);
 
 impl Replicated for Counter {
-    fn apply(&mut self, _: LogPosition, _: &Bytes) -> Result<CommandResult, Error> {
+    fn apply(&mut self, _: LogPosition, command: &Bytes) -> Result<CommandResult, Error> {
+        assert_ne!(command, "panic");
+        if command == "error" {
+            return Err(Error::new(Code::Internal, "an unknown command"));
+        }
         self.0.fetch_add(1, Ordering::SeqCst);
         Ok(CommandResult::Done)
     }
@@ -213,4 +220,46 @@ async fn a_proposal_of_another_term_is_not_appended() {
     let outcome = node.handle.propose(Bytes::from_static(b"x"), term + 1).await.await;
     assert_eq!(outcome, Outcome::NotAppended { leader: Some(1) });
     assert_eq!(node.applied.load(Ordering::SeqCst), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_state_machine_is_a_fault() {
+    for (command, cause) in [("panic", "state machine has failed"), ("error", "an unknown command")] {
+        let dir = tempfile::tempdir().unwrap();
+        let node = start(1, &Wires::default(), Some(dir.path().to_owned())).await;
+        node.handle.initialize(members(&[node.handle.node_id()])).await.unwrap();
+        let term = leading(&node.handle).await;
+        applied_here(&node.handle, term, b"x").await;
+        for command in [command, "x"] {
+            assert_eq!(node.handle.propose(command.into(), term).await.await, Outcome::Unknown);
+        }
+        let mut status = node.handle.status();
+        let failed = tokio::time::timeout(DEADLINE, status.wait_for(|status| status.fault.is_some()));
+        let fault = failed.await.unwrap().unwrap().fault.clone();
+        assert!(fault.as_ref().is_some_and(|fault| fault.contains(cause)), "{command}: {fault:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_requested_stop_is_not_a_fault() {
+    let (config, network) =
+        (RaftConfig::new("test", 1, None), WireFactory { wires: Wires::default(), from: 1 });
+    let options = config.to_openraft().unwrap();
+    // On the test's threads, so that the status is still updated after the stop.
+    let resources = RaftResources {
+        id: 1,
+        network,
+        channels: None,
+        log: MemoryLog::default(),
+        snapshots: SnapshotLocation::Memory,
+        data_dir: None,
+        threads: Threads::shared(Handle::current()),
+    };
+    let machine = Box::new(Counter(Arc::default()));
+    let handle = RaftHandle::start_on(resources, config, options, machine).await.unwrap();
+    handle.shutdown().await;
+    // The paused clock advances only when no task has work left.
+    tokio::time::sleep(DEADLINE).await;
+    let status = handle.status().borrow().clone();
+    assert_eq!((status.role, status.fault), (status::Role::Stopped, None));
 }

@@ -79,7 +79,7 @@ async fn the_log_in_memory_passes_openrafts_suite() {
 
 fn entry(index: u64, size: usize) -> Entry {
     let command = CommandBytes(Bytes::from(vec![u8::try_from(index % 251).unwrap(); size]));
-    Entry { log_id: log_id(1, index), payload: openraft::EntryPayload::Normal(command) }
+    Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(command) }
 }
 
 /// Appends and waits until it is durable.
@@ -136,12 +136,18 @@ async fn the_log_is_retained_by_bytes() {
 }
 
 #[tokio::test]
-async fn entries_to_apply_arrive_complete_across_pieces() {
+async fn entries_to_apply_arrive_in_order_and_their_commands_are_read_separately() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path(), false).unwrap();
     append(&mut log, (0..6).map(|index| entry(index, READ_MAX_BYTES / 3)).collect()).await;
-    let indexes = log.entries_stream(1..6).await.map_ok(|entry| entry.log_id.index());
-    assert_eq!(indexes.try_collect::<Vec<_>>().await.unwrap(), [1, 2, 3, 4, 5]);
+    let streamed: Vec<Entry> = log.entries_stream(1..6).await.try_collect().await.unwrap();
+    assert_eq!(streamed, (1..6).map(|index| entry(index, 0)).collect::<Vec<_>>());
+    for Entry { log_id, .. } in streamed {
+        let command = EntryPayload::Normal(CommandBytes(log.command(log_id).unwrap()));
+        assert_eq!(command, entry(log_id.index(), READ_MAX_BYTES / 3).payload);
+    }
+    assert!(log.command(entry(6, 0).log_id).is_err());
+    assert!(log.command(log_id(99, 5)).is_err(), "the entry is of another term");
 }
 
 /// The newest file of the log and its length.
@@ -247,7 +253,7 @@ async fn snapshots_are_kept_in_a_file_and_read_again() {
 }
 
 fn saying(index: u64, text: &'static [u8]) -> Entry {
-    let payload = openraft::EntryPayload::Normal(CommandBytes(Bytes::from_static(text)));
+    let payload = EntryPayload::Normal(CommandBytes(Bytes::from_static(text)));
     Entry { log_id: log_id(1, index), payload }
 }
 
