@@ -11,7 +11,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use annals_transactions::errors::unknown_outcome;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant as _};
 use tokio::time::Instant;
 
@@ -250,10 +250,17 @@ impl RaftHandle {
     }
 
     async fn change_members(&self, change: ChangeMembers<NodeId, Member>) -> Result<(), Error> {
-        match self.raft().change_membership(change, false).await {
-            Ok(_) => Ok(()),
-            Err(RaftError::APIError(error)) => Err(refused(&error)),
-            Err(RaftError::Fatal(fatal)) => Err(stopped(fatal)),
+        loop {
+            match self.raft().change_membership(change.clone(), false).await {
+                Ok(_) => return Ok(()),
+                // A new leader must first commit an entry of its own term. If it loses its quorum instead, the error
+                // becomes `ForwardToLeader`.
+                Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                    ChangeMembershipError::UncommittedLeaderLog(_),
+                ))) => tokio::time::sleep(LOOK_EVERY).await,
+                Err(RaftError::APIError(error)) => return Err(refused(&error)),
+                Err(RaftError::Fatal(fatal)) => return Err(stopped(fatal)),
+            }
         }
     }
 }

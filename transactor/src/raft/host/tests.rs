@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -18,13 +18,17 @@ use crate::raft::Replicated;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Who can be reached. A member that is not listed is unreachable.
 #[derive(Clone, Default)]
-struct Wires(Arc<RwLock<HashMap<NodeId, Raft>>>);
+struct Wires {
+    /// A member that is not listed is unreachable.
+    reachable: Arc<RwLock<HashMap<NodeId, Raft>>>,
+    /// While set, votes and heartbeats arrive, but log entries do not.
+    drops_entries: Arc<AtomicBool>,
+}
 
 impl Wires {
     fn get(&self, id: NodeId) -> Result<Raft, RPCError<Types>> {
-        let found = self.0.read().unwrap().get(&id).cloned();
+        let found = self.reachable.read().unwrap().get(&id).cloned();
         found.ok_or_else(|| RPCError::Unreachable(Unreachable::from_string("no such wire")))
     }
 }
@@ -68,6 +72,9 @@ impl RaftNetworkV2<Types> for Wire {
         rpc: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        if !rpc.entries.is_empty() && self.wires.drops_entries.load(Ordering::SeqCst) {
+            return Err(broken("dropped"));
+        }
         self.peer()?.append_entries(rpc).await.map_err(broken)
     }
 
@@ -134,7 +141,7 @@ async fn start(id: NodeId, wires: &Wires, data_dir: Option<PathBuf>) -> Node {
     let machine = Box::new(Counter(Arc::clone(&applied)));
     let config = RaftConfig::new("test", id, data_dir);
     let handle = RaftHandle::start_with(config, machine, network, None).await.unwrap();
-    wires.0.write().unwrap().insert(id, handle.raft().clone());
+    wires.reachable.write().unwrap().insert(id, handle.raft().clone());
     Node { handle, applied }
 }
 
@@ -173,7 +180,7 @@ async fn a_sole_voter_leads_at_once_and_again_after_a_restart() {
         applied_here(&node.handle, term, b"x").await;
     }
     node.handle.shutdown().await;
-    wires.0.write().unwrap().clear();
+    wires.reachable.write().unwrap().clear();
     drop(node);
 
     let started = std::time::Instant::now();
@@ -202,7 +209,7 @@ async fn three_members_replicate_and_survive_their_leader() {
         node.handle.wait_applied(index, DEADLINE).await.unwrap();
         assert_eq!(node.applied.load(Ordering::SeqCst), 1);
     }
-    wires.0.write().unwrap().remove(&1);
+    wires.reachable.write().unwrap().remove(&1);
     let (second, third) = (nodes[1].handle.clone(), nodes[2].handle.clone());
     let (leader, term) = tokio::select! {
         term = leading(&second) => (second, term),
@@ -210,6 +217,35 @@ async fn three_members_replicate_and_survive_their_leader() {
     };
     applied_here(&leader, term, b"y").await;
     leader.read_index(DEADLINE).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_membership_change_waits_for_the_first_commit_of_a_new_leader() {
+    let wires = Wires::default();
+    wires.drops_entries.store(true, Ordering::SeqCst);
+    let nodes = [start(1, &wires, None).await, start(2, &wires, None).await];
+    let leader = &nodes[0].handle;
+    leader.initialize(members(&[1, 2])).await.unwrap();
+    leading(leader).await;
+
+    let mut change = std::pin::pin!(async {
+        loop {
+            // A new leader has no lease until a quorum has responded to it.
+            match leader.introduce(3, members(&[3])[&3].clone()).await {
+                Err(error) if error.code() == Code::NotLeader => tokio::task::yield_now().await,
+                result => return result,
+            }
+        }
+    });
+    let early = tokio::time::timeout(Duration::from_millis(500), &mut change).await;
+    assert!(early.is_err(), "the change must wait, but returned {early:?}");
+    wires.drops_entries.store(false, Ordering::SeqCst);
+    tokio::time::timeout(DEADLINE, change).await.unwrap().unwrap();
+    let mut status = leader.status();
+    tokio::time::timeout(DEADLINE, status.wait_for(|now| now.members.contains_key(&3)))
+        .await
+        .unwrap()
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
