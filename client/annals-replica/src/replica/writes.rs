@@ -210,10 +210,13 @@ impl Replica {
         let mut forms = resolved.unwrap_or_else(|_| entry.forms().to_vec());
         let added = forms.split_off(forms.len().saturating_sub(entry.stored.checks as usize));
         let (incarnation, fits) = (self.confirmed.incarnation(), entry.fits(&self.confirmed));
+        let code = decode_error(status.clone()).code();
+        // The server does not keep the reason for a rejection, so a resent entry gets `TX_ID_REUSED` instead.
+        let has_diverged = code == Code::Diverged || (code == Code::TransactionIdReused && !fits);
         // Unless its ids are from this history, they would show the values of unrelated entities.
-        let (is_here, is_evaluated) = match decode_error(status.clone()).code() {
+        let (is_here, is_evaluated) = match code {
             Code::CasFailed | Code::DatomsConflict => (true, entry.stored.draft.is_none()),
-            Code::Diverged if !entry.belongs_to(&incarnation) => {
+            _ if has_diverged && !entry.belongs_to(&incarnation) => {
                 *status = encode_error(&deleted());
                 (false, false)
             }

@@ -62,6 +62,27 @@ fn only_edits_of_lost_entities_are_set_aside() {
 }
 
 #[test]
+fn an_edit_for_a_replaced_database_has_the_same_code_if_its_first_rejection_is_lost() {
+    let (server, store) = (server_with_a_task(), Store::default());
+    let (mut tab, t) = (synced(&server, &store, Settings::default()), server.basis());
+    server.commit(&new_task("lost"));
+    tab.sync();
+    tab.disconnect(None);
+    let lost = id_of(&mut tab, "lost");
+    tab.edit(&format!("[[:db/retractEntity {lost}]]"));
+    tab.flush();
+    server.restore(t);
+    // The server records a rejection as an empty transaction.
+    while server.basis() == t {
+        assert!(tab.flush() || tab.connect() || tab.send() || tab.receive() || tab.update(0));
+    }
+    tab.disconnect(None);
+    assert_eq!(tab.take_outcomes(), []);
+    tab.sync();
+    assert_eq!(tab.take_outcomes(), [Some(Code::DbNotFound)]);
+}
+
+#[test]
 fn a_provisional_id_does_not_follow_its_lost_commit_to_another_entity() {
     let server = server_with_a_task();
     let (mut tab, t) = (device(&server), server.basis());
