@@ -173,7 +173,9 @@ impl Connection {
         let is_other = |incarnation: &Bytes| !self.incarnation.is_empty() && *incarnation != self.incarnation;
         let is_elsewhere = !entry.belongs_to(&self.incarnation)
             || queue.commits_for(entry).any(|(report, _)| is_other(&report.incarnation));
-        if is_elsewhere && (entry.is_unmarked() || !confirmed.is_compared()) {
+        let made_on = queue.points_for(entry, &self.incarnation);
+        let is_comparable = confirmed.is_compared() && made_on.iter().any(|point| point.t > 0);
+        if is_elsewhere && (entry.is_unmarked() || !is_comparable) {
             return Err(deleted());
         }
         if entry.is_unmarked() && entry.stored.era != confirmed.lineage.era {
@@ -187,7 +189,6 @@ impl Connection {
         }
         entry.stored.draft.iter().try_for_each(|expected| drafts::verify(expected, confirmed.db()))?;
         let data = Some(forms::data(entry.resolved(|tx, name| queue.committed_id(tx, name))?));
-        let made_on = queue.points_for(entry, &self.incarnation);
         if made_on.len() > MAX_POINTS {
             return Err(Error::new(
                 Code::TransactionTooLarge,

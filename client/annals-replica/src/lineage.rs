@@ -19,7 +19,8 @@ impl Lineage {
     /// Notes that an entity with `counter` existed at `advance`.
     pub(crate) fn note(&mut self, advance: &LiveAdvance, counter: u64) {
         let all = &mut self.checkpoints;
-        if all.last().is_some_and(|last| last.counter >= counter) {
+        // Every database has the point at t = 0, so it identifies no history.
+        if advance.basis_t == 0 || all.last().is_some_and(|last| last.counter >= counter) {
             return;
         }
         all.push(Checkpoint { point: Some(point_of(advance)), counter });

@@ -83,6 +83,31 @@ fn an_edit_for_a_replaced_database_has_the_same_code_if_its_first_rejection_is_l
 }
 
 #[test]
+fn having_seen_the_empty_database_lets_no_edit_reach_a_recreated_one() {
+    for (is_current, is_restored) in [(false, false), (true, false), (true, true)] {
+        let server = server_with_a_task();
+        let mut tab = offline(&server, &Store::default(), Settings::default());
+        while tab.connect() || tab.send() {}
+        tab.update(u64::MAX);
+        while tab.receive() || tab.flush() {}
+        assert_eq!((tab.status.basis_t, tab.incarnation), (0, 1));
+        if is_current {
+            tab.sync();
+        }
+        tab.disconnect(None);
+        tab.edit(&new_task("new"));
+        if is_restored {
+            server.restore(server.basis())
+        } else {
+            server.recreate()
+        }
+        tab.sync();
+        let expected = (!is_restored).then_some(Code::DbNotFound);
+        assert_eq!(tab.take_outcomes(), [expected], "{is_current} {is_restored}");
+    }
+}
+
+#[test]
 fn a_provisional_id_does_not_follow_its_lost_commit_to_another_entity() {
     let server = server_with_a_task();
     let (mut tab, t) = (device(&server), server.basis());
