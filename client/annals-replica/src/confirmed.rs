@@ -85,6 +85,10 @@ impl Confirmed {
         self.advance.as_ref().map_or(0, |advance| advance.basis_t)
     }
 
+    pub(crate) fn excised_t(&self) -> u64 {
+        self.advance.as_ref().map_or(0, |advance| advance.excised_t)
+    }
+
     /// Empty if it is not known.
     pub(crate) fn incarnation(&self) -> Bytes {
         self.advance.as_ref().map(|advance| advance.incarnation.clone()).unwrap_or_default()

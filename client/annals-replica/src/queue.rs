@@ -88,6 +88,11 @@ impl Entry {
             || (stored.era == confirmed.lineage.era && (is_here || !stored.made_on.is_empty()))
     }
 
+    /// Whether its checks may have values that the excision at `excised_t` has removed.
+    pub(crate) fn predates_excision(&self, excised_t: u64) -> bool {
+        self.stored.checks > 0 && excised_t > 0 && self.stored.excised_t != excised_t
+    }
+
     pub(crate) fn forms(&self) -> &[Value] {
         self.stored.forms.as_ref().map_or(&[], |forms| &forms.values)
     }

@@ -55,8 +55,7 @@ impl Rejections {
     pub(crate) fn forget_reasons(&mut self, db: &Db) {
         for rejection in &mut self.all {
             rejection.outcome.iter_mut().for_each(forget_reason);
-            rejection.conflicts.iter_mut().for_each(|conflict| checks::forget_values(db, conflict));
-            rejection.checks.iter_mut().for_each(|it| it.values.retain(|check| !checks::is_of_value(check)));
+            forget_values(db, rejection);
         }
         (self.is_outdated, self.has_changed) = (true, true);
     }
@@ -78,6 +77,12 @@ impl Rejections {
         }
         output.dismissed.extend(old);
     }
+}
+
+/// Erases the values that the checks of `rejection` have compared. Its conflicts get their values from `db`.
+pub(crate) fn forget_values(db: &Db, rejection: &mut Settled) {
+    rejection.conflicts.iter_mut().for_each(|conflict| checks::forget_values(db, conflict));
+    rejection.checks.iter_mut().for_each(|it| it.values.retain(|check| !checks::is_of_value(check)));
 }
 
 /// The id of the transaction.

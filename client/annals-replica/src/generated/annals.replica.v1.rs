@@ -521,7 +521,7 @@ pub struct QueueEntry {
     /// `\[:db/cas entity attribute base value\]` and `\[:db/retract entity attribute base\]`.
     #[prost(uint32, tag = "5")]
     pub checks: u32,
-    /// The incarnation of the database that it was made for. Empty if the replica had never connected.
+    /// The incarnation of the database that it was made for. Empty if the replica had no data.
     #[prost(bytes = "bytes", tag = "6")]
     pub incarnation: ::prost::bytes::Bytes,
     /// Set if it commits a draft whose latest edit was pending.
@@ -540,6 +540,9 @@ pub struct QueueEntry {
     /// The id of the rejection that it resolves.
     #[prost(bytes = "bytes", tag = "11")]
     pub resolves: ::prost::bytes::Bytes,
+    /// If it has checks: the latest excision in the data that they were made from.
+    #[prost(uint64, tag = "12")]
+    pub excised_t: u64,
 }
 /// Stored: the edits that a draft must have at a revision that is not yet committed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -12,7 +12,7 @@ use super::Replica;
 use crate::confirmed::{Confirmed, schema_scope};
 use crate::connection::{Connection, Doubt};
 use crate::journal::Dequeued;
-use crate::queue::{Entry, tempids};
+use crate::queue::{Entry, forget_reason, tempids};
 use crate::rejections::is_rejection;
 use crate::v1::{FORMAT, Lineage, Record, StoreRead};
 use crate::{Result, forms};
@@ -142,7 +142,7 @@ impl Replica {
 
     pub(super) fn receive(&mut self, response: wire::LiveResponse) -> Result<()> {
         let (Some(connection), now_ms) = (&mut self.link.connection, self.step.now_ms) else { return Ok(()) };
-        let update = match connection.receive(response, now_ms) {
+        let mut update = match connection.receive(response, now_ms) {
             Ok(Some(update)) => update,
             Ok(None) => {
                 self.step.output.requests.extend(connection.needs_keepalive(now_ms).then(Default::default));
@@ -171,6 +171,13 @@ impl Replica {
             } else {
                 Ok(())
             };
+        }
+        // The message of a failed check quotes its value.
+        for outcome in &mut update.outcomes {
+            let entry = self.queue.get(forms::tx_id(&outcome.tx_id)?);
+            if entry.is_some_and(|entry| entry.predates_excision(advance.excised_t.max(was.excised_t))) {
+                forget_reason(outcome);
+            }
         }
         let lacked_schema = self.confirmed.schema_error().is_some();
         self.confirmed.track_digests();

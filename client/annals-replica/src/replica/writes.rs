@@ -162,6 +162,7 @@ impl Replica {
         self.predictor.make_durable(&mut checks, db, &self.queue)?;
         checks.extend(inherited);
         entry.checks += checks.len() as u32;
+        entry.excised_t = if entry.checks > 0 { self.confirmed.excised_t() } else { 0 };
         entry.forms.get_or_insert_default().values.extend(checks);
         Ok(entry)
     }
@@ -229,6 +230,9 @@ impl Replica {
         checks::translate(status, &settled.conflicts);
         settled.data = Some(forms::data(forms));
         settled.checks = (!settled.conflicts.is_empty()).then_some(wire::ValueList { values: added });
+        if entry.predates_excision(self.confirmed.excised_t()) {
+            rejections::forget_values(self.confirmed.db(), &mut settled);
+        }
         settled.made_on = self.queue.points_for(entry, &incarnation);
         settled.era = if is_evaluated { self.confirmed.lineage.era } else { entry.stored.era };
         if entry.is_unmarked() && !fits {

@@ -145,6 +145,43 @@ fn a_resolution_keeps_the_other_edits_after_an_excision() {
 }
 
 #[test]
+fn a_rejection_does_not_keep_a_value_that_was_excised_while_its_transaction_was_pending() {
+    for data in ["[[:db/retractEntity TASK]]", r#"[{:db/id TASK :task/title "mine" :task/secret "new"}]"#] {
+        let server = server_with_a_task();
+        server.commit(r#"[{:task/code "a" :task/secret "confidential"}]"#);
+        let mut tab = device(&server);
+        let task = tab.rows("[:find ?e :where [?e :task/code]]").remove(0);
+        let checked = Transact { checked: true, ..Transact::default() };
+        let mut other = Tab::open(&server, &tab.store, "ana", Settings::default());
+        server.commit(&format!("[{{:db/excise {task} :db.excise/attrs [:task/secret]}}]"));
+        if data.contains("retract") {
+            server.commit(&retitle("theirs"));
+        }
+        tab.sync();
+        assert!(!tab.store.contains("confidential"));
+        // This tab has not read the excision yet.
+        other.transact(&data.replace("TASK", &task), checked).unwrap();
+        other.flush();
+        assert!(tab.store.contains("confidential"), "the entry has its checks");
+        tab.sync();
+        other.flush();
+        for tab in [&mut tab, &mut other] {
+            assert_eq!((tab.take_outcomes(), tab.rejections.len()), (vec![Some(Code::CasFailed)], 1));
+        }
+        assert!(!tab.store.contains("confidential"), "{data}");
+    }
+}
+
+#[test]
+fn a_rejection_keeps_the_values_that_were_read_after_an_excision() {
+    let server = server_with_a_task();
+    server.commit(r#"[{:db/excise [:person/name "Bo"]}]"#);
+    let tab = in_conflict(&server, &retitle("mine"));
+    let mine = tab.rejections[0].conflicts[0].mine.as_ref().unwrap();
+    assert_eq!(value_text(&mine.base), r#""first""#);
+}
+
+#[test]
 fn the_resolution_of_the_commit_of_a_draft_removes_the_draft() {
     let server = server_with_a_task();
     server.commit(r#"[{:draft/name "plan"}]"#);

@@ -1,9 +1,10 @@
 //! The store that the tabs of one device share.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use annals_replica::v1::{Record, StoreRead, StoreWrite};
+use annals_replica::v1::{QueueEntry, Record, StoreRead, StoreWrite};
 use annals_wire::db::incarnation_from_wire;
 use annals_wire::{Message, v1};
 use bytes::Bytes;
@@ -24,6 +25,8 @@ pub struct State {
     pub entries: Vec<(u64, Bytes, Bytes)>,
     /// The id of every entry that was ever stored, in order.
     pub appended: Vec<Bytes>,
+    /// The ids of the entries that were made without data, and therefore belong to no incarnation.
+    pub unbound: BTreeSet<Bytes>,
 }
 
 /// The last record and the last entry that a tab knows.
@@ -38,6 +41,9 @@ impl Store {
         let state = &mut *self.0.borrow_mut();
         state.last += 1;
         state.appended.push(tx_id.clone());
+        if QueueEntry::decode(entry.clone()).is_ok_and(|entry| entry.incarnation.is_empty()) {
+            state.unbound.insert(tx_id.clone());
+        }
         state.entries.push((state.last, tx_id, entry));
     }
 
@@ -84,10 +90,16 @@ impl Store {
     }
 
     pub fn contains(&self, text: &str) -> bool {
-        let state = self.0.borrow();
-        let mut all = state.records.iter().map(|it| &it.1).chain(state.entries.iter().map(|it| &it.2));
-        all.any(|bytes| String::from_utf8_lossy(bytes).contains(text))
+        self.records_contain(text) || self.0.borrow().entries.iter().any(|it| contains(&it.2, text))
     }
+
+    pub fn records_contain(&self, text: &str) -> bool {
+        self.0.borrow().records.iter().any(|it| contains(&it.1, text))
+    }
+}
+
+fn contains(bytes: &[u8], text: &str) -> bool {
+    String::from_utf8_lossy(bytes).contains(text)
 }
 
 pub fn basis_of(advance: &v1::LiveAdvance) -> (u128, u64) {
