@@ -93,6 +93,8 @@ struct World {
     serial: u64,
     /// The outcome that was reported for each transaction: `None` for a commit.
     outcomes: HashMap<Bytes, Option<Code>>,
+    /// The latest incarnation in which an outcome was reported for each transaction that belongs to none.
+    decided_in: HashMap<Bytes, u128>,
     /// The secrets that were excised, each with the incarnation and the t of its excision.
     excised: Vec<(String, (u128, u64))>,
     /// The titles that were written in a draft, and whether a commit of a draft has been requested since.
@@ -136,7 +138,7 @@ fn replicas_converge_under_faults() {
 
 impl World {
     fn new(seed: u64) -> World {
-        let (outcomes, excised, draft_titles, trace, devices) = Default::default();
+        let (outcomes, decided_in, excised, draft_titles, trace, devices) = Default::default();
         let (random, server) = (fastrand::Rng::with_seed(seed), Server::new());
         let mut world = World {
             seed,
@@ -146,6 +148,7 @@ impl World {
             devices,
             serial: 0,
             outcomes,
+            decided_in,
             excised,
             draft_titles,
             trace,

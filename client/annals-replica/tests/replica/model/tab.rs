@@ -226,8 +226,13 @@ impl Tab {
 
 /// The store's side. Each step returns whether it did anything.
 impl Tab {
+    /// Whether another tab has taken over, and this one has not noticed it yet.
+    pub fn is_fenced(&self) -> bool {
+        self.ownership.as_ref().is_some_and(|it| it.epoch != self.store.0.borrow().epoch)
+    }
+
     pub fn read_store(&mut self) -> bool {
-        if self.ownership.as_ref().is_some_and(|it| it.epoch != self.store.0.borrow().epoch) {
+        if self.is_fenced() {
             self.resign();
         }
         let (read, cursor) = self.store.read(self.cursor);

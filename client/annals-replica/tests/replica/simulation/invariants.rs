@@ -1,5 +1,6 @@
 //! What must hold after every step, and after the faults have ended. Each function checks one invariant.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 
 use annals_edn::Code;
@@ -14,7 +15,7 @@ use crate::model::{Server, Tab, code, count, query, scope};
 const DATOMS: &str = "[:find ?e ?ident ?v :where [?e ?a ?v] [?a :db/ident ?ident] (not [?e :db/ident])]";
 
 pub(super) fn after_step(world: &mut World, device: usize, at: usize) {
-    let World { server, devices, outcomes, excised, draft_titles, .. } = world;
+    let World { server, devices, outcomes, decided_in, excised, draft_titles, .. } = world;
     the_stored_basis_never_goes_back(&mut devices[device]);
     excised_values_are_not_stored(&devices[device], excised);
     let observed = &mut devices[device].tabs[at];
@@ -23,10 +24,10 @@ pub(super) fn after_step(world: &mut World, device: usize, at: usize) {
         return;
     }
     the_basis_never_goes_back(observed);
-    outcomes_are_final_and_reported_once_in_order(observed, outcomes);
+    outcomes_are_final_and_reported_once_in_order(observed, outcomes, decided_in);
     subscriptions_equal_fresh_reads(&mut observed.tab);
     let shown = datoms(&mut observed.tab, None).expect("the current view can be read");
-    no_transaction_is_shown_twice(&shown);
+    no_transaction_is_shown_twice(&observed.tab, &shown);
     own_transactions_stay_visible(observed, &shown);
     drafts_are_not_shown(&shown, draft_titles);
     confirmed_data_is_what_the_server_shows(server, observed, shown);
@@ -81,15 +82,17 @@ fn the_basis_never_goes_back(observed: &mut Observed) {
     observed.basis = basis;
 }
 
+/// A pending entry keeps its checks, because it must be resent with the same bytes. The queue is empty after healing.
 fn excised_values_are_not_stored(device: &Device, excised: &[(String, (u128, u64))]) {
     for (secret, _) in excised.iter().filter(|(_, basis)| *basis <= device.stored_basis) {
-        assert!(!device.store.contains(secret), "{secret}");
+        assert!(!device.store.records_contain(secret), "{secret}");
     }
 }
 
 fn outcomes_are_final_and_reported_once_in_order(
     observed: &mut Observed,
     outcomes: &mut HashMap<Bytes, Option<Code>>,
+    decided_in: &mut HashMap<Bytes, u128>,
 ) {
     observed.tab.reported.aliases.drain(..).for_each(|_| count("alias"));
     let mut last = None;
@@ -104,6 +107,16 @@ fn outcomes_are_final_and_reported_once_in_order(
         if rejection.is_some() {
             assert!(settled.data.is_some(), "the data of {tx_id:?} is lost");
             observed.marks.remove(&tx_id);
+        }
+        // A transaction that belongs to no incarnation is decided again by the next, unless its outcome was stored.
+        if observed.tab.store.0.borrow().unbound.contains(&tx_id) {
+            let latest = decided_in.entry(tx_id.clone()).or_default();
+            match observed.basis.0.cmp(latest) {
+                Ordering::Less if outcomes.contains_key(&tx_id) => continue,
+                Ordering::Greater => drop(outcomes.remove(&tx_id)),
+                _ => {}
+            }
+            *latest = observed.basis.0;
         }
         // The outcomes of a deleted database are lost with it.
         if rejection == Some(Code::DbNotFound) {
@@ -132,7 +145,12 @@ fn subscriptions_equal_fresh_reads(tab: &mut Tab) {
     }
 }
 
-fn no_transaction_is_shown_twice(shown: &BTreeSet<String>) {
+/// The stream of a former owner can have the effect of a transaction that the new owner has sent, without its outcome.
+/// The write of that update is fenced, and the tab then continues from the store.
+fn no_transaction_is_shown_twice(tab: &Tab, shown: &BTreeSet<String>) {
+    if tab.is_fenced() {
+        return;
+    }
     let mut seen = BTreeSet::new();
     values(shown, ":log/mark").for_each(|mark| assert!(seen.insert(mark), "the mark {mark} is shown twice"));
 }
@@ -189,6 +207,7 @@ fn stored_transactions_are_committed_once_or_rejected_in_order(world: &World) {
             match (outcome, &commits[..]) {
                 (None, [at]) => assert!(last.replace(*at) < Some(*at), "{id:?} was committed out of order"),
                 (Some(Code::DbNotFound), [at]) => assert_ne!(log[*at].1, world.server.db().incarnation().0),
+                (Some(_), [at]) if store.unbound.contains(id) && log[*at].1 < world.decided_in[id] => {}
                 (Some(_), []) => {}
                 _ => panic!("{id:?} has the outcome {outcome:?}, and the commits {commits:?}"),
             }
