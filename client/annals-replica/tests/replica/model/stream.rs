@@ -94,6 +94,7 @@ impl Stream {
             Some(Level::AtLeastT(t)) => t,
             _ => 0,
         };
+        self.floor = open.seen.map_or(self.floor, |seen| seen.t);
         Ok(())
     }
 
