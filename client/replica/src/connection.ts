@@ -5,6 +5,8 @@ import { LiveResponseSchema } from "annalsdb/internal/annals/v1/live_pb.js";
 
 export interface ConnectionEvents {
   opened(): void;
+  /** An update is complete. If this returns a promise, the update and all later events wait for it. */
+  approve(): Promise<void> | undefined;
   /** An encoded response. The engine decodes the parts of a large update while the rest is still arriving. */
   received(response: Uint8Array): void;
   /** The connection has ended, with the encoded status of the server if it sent one. */
@@ -30,6 +32,8 @@ export class Connection {
   isLasting = false;
   readonly #lifetime = new AbortController();
   #link?: Link<Response>;
+  /** The events of the link that wait, oldest first. */
+  #waiting: { deliver(): void; isApproved: boolean }[] = [];
   #timer?: ReturnType<typeof setTimeout>;
   #slowMs = SLOW_FIRST_MS;
   #restartMs = RESTART_FIRST_MS;
@@ -54,6 +58,7 @@ export class Connection {
   reconnect(): void {
     if (this.#link?.signal.aborted) return;
     this.#link?.close();
+    this.#waiting = [];
     if (this.state === "connected") this.state = "connecting";
     if (this.#wasStable()) this.#restartMs = RESTART_FIRST_MS;
     this.#retry(jittered(this.#restartMs));
@@ -63,6 +68,7 @@ export class Connection {
   close(): void {
     clearTimeout(this.#timer);
     this.#link?.close();
+    this.#waiting = [];
     this.#lifetime.abort();
   }
 
@@ -76,19 +82,39 @@ export class Connection {
     };
     const link: Link<Response> = new Link(read, {
       opened: () => this.events.opened(),
-      partial: ({ bytes }) => this.events.received(bytes),
-      update: ([{ bytes }]) => {
-        [this.state, this.error, this.isLasting, this.#slowMs] = ["connected", undefined, false, SLOW_FIRST_MS];
-        this.#steps.clear();
-        this.events.received(bytes);
-      },
-      failed: (error) => {
+      partial: ({ bytes }) => this.#inOrder(() => this.events.received(bytes)),
+      update: ([{ bytes }]) => this.#inOrder(() => this.#updated(bytes), this.events.approve()),
+      failed: (error) => this.#inOrder(() => {
         this.#failed(explained(error));
         this.events.failed(status);
-      },
+      }),
     });
     this.#link = link;
     this.carrier.connect(link).catch((error: unknown) => link.failed(error));
+  }
+
+  #inOrder(deliver: () => void, approval?: Promise<void>): void {
+    if (!approval && !this.#waiting.length) return deliver();
+    const event = { deliver, isApproved: !approval };
+    this.#waiting.push(event);
+    void approval?.then(() => {
+      event.isApproved = true;
+      while (this.#waiting[0]?.isApproved) {
+        try {
+          this.#waiting.shift()?.deliver();
+        } catch (error) {
+          // Later updates would not continue the engine's data. Only the failure, which is last, is still due.
+          this.#waiting.splice(0, this.#waiting.length - Number(this.#link?.signal.aborted));
+          this.#link?.failed(error);
+        }
+      }
+    });
+  }
+
+  #updated(response: Uint8Array): void {
+    [this.state, this.error, this.isLasting, this.#slowMs] = ["connected", undefined, false, SLOW_FIRST_MS];
+    this.#steps.clear();
+    this.events.received(response);
   }
 
   #failed(error: AnnalsError): void {
@@ -118,7 +144,7 @@ export class Connection {
     const link = this.#link;
     if (link && (changed || link.isStale)) link.failed(broken("the network was interrupted"));
     this.carrier.failover.failures = 0;
-    if (link?.signal.aborted && !this.#lifetime.signal.aborted) this.#connect();
+    if (link?.signal.aborted && !this.#waiting.length && !this.#lifetime.signal.aborted) this.#connect();
   }
 }
 

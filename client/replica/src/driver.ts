@@ -161,6 +161,14 @@ export class Driver {
     if (this.engine.isRunning && !this.isClosed) this.role.connect();
   }
 
+  /**
+   * Finds out whether another tab has taken over, which ends the connection. That tab may have sent the pending
+   * transactions, or those that a running read has found, so an update could have their effects without their outcomes.
+   */
+  confirmOwnership(): Promise<void> | undefined {
+    return this.role.tabs && (this.state.pending || this.persistence.isReading) ? this.persistence.checkEpoch() : undefined;
+  }
+
   withdraw(ids: string[]): void {
     for (const id of ids) this.feed({ case: "withdraw", value: idBytes(id) });
   }

@@ -9,6 +9,7 @@ export interface Host {
   /** Runs an input whose error is only to be reported. */
   feed(command: Command): Output | undefined;
   publish(): void;
+  confirmOwnership(): Promise<void> | undefined;
 }
 
 export class Owner {
@@ -32,6 +33,7 @@ export class Owner {
         this.#hold();
         feed({ case: "connected", value: {} });
       },
+      approve: () => host.confirmOwnership(),
       received: (value) => feed({ case: "response", value }),
       failed: (value) => feed({ case: "disconnected", value }),
     });

@@ -6,6 +6,7 @@ import type { AnnalsError } from "annalsdb/browser";
 import type { StoreWrite } from "./generated/annals/replica/v1/replica_pb.js";
 import { Appends } from "./persistence/appends.js";
 import { Records } from "./persistence/records.js";
+import { within } from "./promises.js";
 import { storageError } from "./stores/errors.js";
 import { erase } from "./stores/fallbacks.js";
 import type { Contents, Entry, OpenStore } from "./stores/store.js";
@@ -32,11 +33,15 @@ export interface PersistenceEvents {
 
 const RETRY_FIRST_MS = 200;
 const RETRY_MAX_MS = 30_000;
+/** How long updates wait for a store that does not answer. */
+const CHECK_MS = 1000;
 
 export class Persistence {
   readonly #appends: Appends;
   readonly #records: Records;
   readonly #tasks: (() => Promise<void>)[] = [];
+  /** Called after the next read that starts. */
+  readonly #checks: (() => void)[] = [];
   #reading?: "new" | "whole";
   #readError?: AnnalsError;
   #late?: string[];
@@ -70,6 +75,10 @@ export class Persistence {
     return this.#role === "writer" && this.#records.error !== undefined;
   }
 
+  get isReading(): boolean {
+    return this.#late !== undefined;
+  }
+
   /** Takes note of the read that precedes this object. */
   opened(contents: Contents): void {
     this.#records.read(contents);
@@ -83,6 +92,13 @@ export class Persistence {
   read(whole = false): void {
     this.#reading = whole ? "whole" : (this.#reading ?? "new");
     this.#wake();
+  }
+
+  /** Resolves after a new read, which reports `fenced` if that is due. It gives up on a store that fails or hangs. */
+  checkEpoch(): Promise<void> | undefined {
+    if (this.#readError) return undefined;
+    this.read();
+    return within(CHECK_MS, new Promise<void>((resolve) => this.#checks.push(resolve)));
   }
 
   acquire(): void {
@@ -146,7 +162,8 @@ export class Persistence {
 
   async #read(): Promise<void> {
     const [whole, isAcquiring] = [this.#reading === "whole", this.#role === "acquiring"];
-    const late = (this.#late = []);
+    const [late, checks] = [(this.#late = []), this.#checks.length];
+    const endChecks = (count: number) => this.#checks.splice(0, count).forEach((resolve) => resolve());
     let contents, refusal;
     try {
       this.#reading = undefined;
@@ -155,6 +172,7 @@ export class Persistence {
       contents = await this.store.read(whole);
     } catch (error) {
       this.#readError = storageError(error);
+      endChecks(Infinity);
       this.read(whole);
       return this.#scheduleRetry();
     } finally {
@@ -167,6 +185,7 @@ export class Persistence {
     this.#records.read(contents);
     if (contents.fenced && this.#role !== "reader") this.events.fenced();
     this.events.read(contents, late);
+    endChecks(checks);
     // A whole read that was requested meanwhile must come first.
     if (!isAcquiring || this.#role !== "acquiring" || this.#reading === "whole") return;
     this.#role = "writer";

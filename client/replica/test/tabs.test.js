@@ -8,6 +8,11 @@ import { task, titles, titlesOn, until } from "./fixtures.js";
 
 const OF_TEAM = "[:find ?e :in $ ?team :where [?e :task/team ?team]]";
 
+/** Resolves when the replica has handled a response with `text` on the only connection. */
+function arrivalOf({ sockets: [socket] }, text) {
+  return new Promise((resolve) => socket.on("message", (bytes) => Buffer.from(bytes).includes(text) && setImmediate(resolve)));
+}
+
 test("tabs share one connection and their pending transactions", async (t) => {
   const [db, [options, network]] = [await database(), browser()];
   const [first, second] = [await loaded(t, db, options), await loaded(t, db, options)];
@@ -107,6 +112,43 @@ test("a tab takes over from a frozen owner, whose late write is refused", async 
   await first.transact([task("c")]).committed;
   assert.deepEqual([first.status.owner, second.status.owner], [false, true]);
   assert.deepEqual([titles(first), titles(second)], [["b", "c"], ["b", "c"]]);
+});
+
+test("a former owner does not show a transaction twice that the new owner has committed", async (t) => {
+  let thaw, frozen;
+  const [db, [options, network]] = [await database(), browser()];
+  const first = await loaded(t, db, { ...options, store: intercepted(options.store, (name) => name === "read" && frozen) });
+  const arrival = arrivalOf(network, "only once").then(() => first.query(TASKS).rows.length);
+  frozen = new Promise((resolve) => (thaw = resolve));
+  const { stored, committed } = first.transact([{ "task/title": "only once" }]);
+  await stored;
+  // This tab starts an epoch without the lock, so the first hears of it only from the store.
+  const unshared = async (name) => ({ ...(await intercepted(options.store, () => {}).open(name)), sharedAs: undefined });
+  const second = await loaded(t, db, { ...options, store: { open: unshared } });
+  const closed = until(second, () => !second.status.pending).then(() => second.close());
+  const [shown] = await Promise.all([arrival, closed]).finally(thaw);
+  await committed;
+  assert.deepEqual([shown, first.query(TASKS).rows.length], [1, 1]);
+});
+
+test("an update that waits for a hanging store is applied, also if the connection has ended since", async (t) => {
+  let thaw, frozen;
+  const [db, [options, network]] = [await database([task("a")]), browser()];
+  const replica = await loaded(t, db, { ...options, store: intercepted(options.store, (name) => name === "read" && frozen) });
+  const [socket] = network.sockets;
+  const send = socket.send.bind(socket);
+  socket.send = (request) => {
+    if (Buffer.from(request).includes("not the title")) frozen = new Promise((resolve) => (thaw = resolve));
+    send(request);
+  };
+  const { committed } = replica.transact([cas(["task/code", "a"], "task/title", "not the title", "b")]);
+  await arrivalOf(network, "CAS_FAILED");
+  network.disconnect();
+  await assert.rejects(committed, { code: "CAS_FAILED" }).finally(thaw);
+  await until(replica, () => replica.status.connection === "offline");
+  network.connect();
+  await replica.transact([task("c")]).committed;
+  assert.equal(network.sockets.size, 1);
 });
 
 test("a tab takes over from an owner whose token is rejected", async (t) => {

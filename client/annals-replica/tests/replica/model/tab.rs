@@ -227,7 +227,7 @@ impl Tab {
 /// The store's side. Each step returns whether it did anything.
 impl Tab {
     /// Whether another tab has taken over, and this one has not noticed it yet.
-    pub fn is_fenced(&self) -> bool {
+    fn is_fenced(&self) -> bool {
         self.ownership.as_ref().is_some_and(|it| it.epoch != self.store.0.borrow().epoch)
     }
 
@@ -353,10 +353,12 @@ impl Tab {
         link.responses.len() > before
     }
 
-    /// Receives one response.
+    /// Receives one response. While transactions are pending, it checks its epoch before the end of an update.
     pub fn receive(&mut self) -> bool {
+        let fails_check = self.status.pending > 0 && self.is_fenced();
         let Some(link) = &mut self.link else { return false };
         match link.responses.pop_front() {
+            Some(Ok(response)) if response.advance.is_some() && fails_check => _ = self.read_store(),
             Some(Ok(response)) => {
                 link.is_in_update = response.advance.is_none();
                 self.incarnation = response.advance.as_ref().map_or(self.incarnation, |it| basis_of(it).0);

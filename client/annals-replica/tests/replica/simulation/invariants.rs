@@ -27,7 +27,7 @@ pub(super) fn after_step(world: &mut World, device: usize, at: usize) {
     outcomes_are_final_and_reported_once_in_order(observed, outcomes, decided_in);
     subscriptions_equal_fresh_reads(&mut observed.tab);
     let shown = datoms(&mut observed.tab, None).expect("the current view can be read");
-    no_transaction_is_shown_twice(&observed.tab, &shown);
+    no_transaction_is_shown_twice(&shown);
     own_transactions_stay_visible(observed, &shown);
     drafts_are_not_shown(&shown, draft_titles);
     confirmed_data_is_what_the_server_shows(server, observed, shown);
@@ -145,12 +145,7 @@ fn subscriptions_equal_fresh_reads(tab: &mut Tab) {
     }
 }
 
-/// The stream of a former owner can have the effect of a transaction that the new owner has sent, without its outcome.
-/// The write of that update is fenced, and the tab then continues from the store.
-fn no_transaction_is_shown_twice(tab: &Tab, shown: &BTreeSet<String>) {
-    if tab.is_fenced() {
-        return;
-    }
+fn no_transaction_is_shown_twice(shown: &BTreeSet<String>) {
     let mut seen = BTreeSet::new();
     values(shown, ":log/mark").for_each(|mark| assert!(seen.insert(mark), "the mark {mark} is shown twice"));
 }
