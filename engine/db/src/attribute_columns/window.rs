@@ -72,6 +72,8 @@ fn in_index(x: &FactEvent, y: &FactEvent) -> Ordering {
 
 /// Drops the intervals whose history is not kept. In newest-first order, an interval is a retraction followed by its
 /// assertion. A fact that is retracted and asserted at the same t is retracted first.
+///
+/// Two assertions in a row are both dropped. The earlier one was excised, and the writer had adopted a root without it.
 fn hide_unkept(marks: &mut FactHistory) {
     if !marks.iter().any(|mark| mark.unkept) {
         return;
@@ -81,9 +83,8 @@ fn hide_unkept(marks: &mut FactHistory) {
     marks.retain(|mark| {
         if !mark.added {
             hiding = mark.unkept;
-            return !hiding;
         }
-        !std::mem::take(&mut hiding)
+        !hiding
     });
     marks.compact().sort_unstable_by(in_index);
 }

@@ -107,9 +107,14 @@ impl TreeChanges {
     fn settle(&mut self, db: &Db, before: Option<u64>, events: &[KeyedEvent<'_>]) {
         let (_, first, _) = events[0];
         let (e, a, mut live) = (first.e, AttrId(first.a()), before);
+        let is_excised = |t| {
+            let assertion = DatomRef { e: EntityId(e), a, v: first.v(), t: T(t), added: true };
+            db.excisions().iter().any(|excision| excision.takes(&assertion))
+        };
         for &(_, event, t) in events {
             if event.added() {
-                live = live.or(Some(t.0));
+                // A writer whose root no longer has an excised fact asserts it again without retracting it.
+                live = live.filter(|&added| !is_excised(added)).or(Some(t.0));
                 continue;
             }
             let Some(added) = live.take() else { continue };

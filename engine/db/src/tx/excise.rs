@@ -112,11 +112,13 @@ pub(crate) fn end_excised(db: &Db, datoms: &mut Vec<Datom>) -> Result<()> {
     let whole = db.with_excised();
     let mut ended = Vec::new();
     for datom in datoms.iter().filter(|datom| datom.added) {
-        let Some(v) = as_written(&whole, datom)? else { continue };
+        if !is_stored(&whole, datom)? {
+            continue;
+        }
         let start = datoms.partition_point(|other| (other.e, other.a) < (datom.e, datom.a));
         let mut own = datoms[start..].iter().take_while(|other| (other.e, other.a) == (datom.e, datom.a));
-        if !own.any(|other| !other.added && other.v == v) {
-            ended.push(Datom { v, added: false, ..datom.clone() });
+        if !own.any(|other| !other.added && other.v == datom.v) {
+            ended.push(Datom { added: false, ..datom.clone() });
         }
     }
     if !ended.is_empty() {
@@ -126,24 +128,23 @@ pub(crate) fn end_excised(db: &Db, datoms: &mut Vec<Datom>) -> Result<()> {
     Ok(())
 }
 
-/// The value of a fact as stored in the sources; `None` if the fact is not current. The attribute's newest value is not
-/// conclusive, because an excised value may be current alongside it.
-fn as_written(whole: &Db, datom: &Datom) -> Result<Option<Value>> {
+/// Whether the fact is current in the sources. A decimal of another scale does not count, because its retraction would
+/// look like a change of the scale, and stay in the history.
+fn is_stored(whole: &Db, datom: &Datom) -> Result<bool> {
     if whole.holds(datom.e, datom.a, &datom.v.as_ref())?.is_none() {
-        return Ok(None);
+        return Ok(false);
     }
     if !matches!(datom.v, Value::BigDec(_) | Value::Tuple(_)) {
-        return Ok(Some(datom.v.clone()));
+        return Ok(true);
     }
     let range = Range::prefix(Index::Eavt, Key { e: Some(datom.e), a: Some(datom.a), v: None });
     let (mut scan, mut batch) = (whole.scan(&range, Columns::V), Batch::new(None));
     while scan.next(&mut batch)? {
-        let found = (0..batch.rows).map(|row| batch.v.get(row)).find(|v| v.identical(&datom.v.as_ref()));
-        if let Some(v) = found {
-            return Ok(Some(v.to_value()));
+        if (0..batch.rows).any(|row| batch.v.get(row).cmp_index(&datom.v.as_ref()).is_eq()) {
+            return Ok(true);
         }
     }
-    Ok(None)
+    Ok(false)
 }
 
 /// The facts of a transaction that describe one excision.

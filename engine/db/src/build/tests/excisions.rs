@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::segment::envelope;
+use crate::{AttrId, Batch, Columns};
 
 fn excise(db: &Db, targets: &[String]) -> Db {
     let forms: Vec<String> = targets.iter().map(|target| format!("{{:db/excise {target}}}")).collect();
@@ -73,4 +74,65 @@ fn no_byte_of_an_excised_attribute_stays_below_the_next_root() {
         again.count(&Range::attr(db.schema().attribute_of(&Keyword::new("n/name")).unwrap().id)).unwrap(),
         30
     );
+}
+
+/// What can be read about `a` in the log, the history, and at each t from `first`.
+fn readings(db: &Db, a: AttrId, first: T) -> Vec<Vec<Datom>> {
+    let scan = |view: Db| {
+        let (mut scan, mut batch, mut found) =
+            (view.scan(&Range::attr(a), Columns::ALL), Batch::new(None), Vec::new());
+        while scan.next(&mut batch).unwrap() {
+            found.extend((0..batch.rows).map(|i| {
+                let (e, v) = (EntityId(batch.e[i]), batch.v.get(i).to_value());
+                Datom { e, a, v, t: T(batch.t[i]), added: batch.added[i] }
+            }));
+        }
+        found
+    };
+    // The log may pair an assertion with the retraction of the same fact, which has no effect.
+    let all: Vec<Datom> = db.log(T(1), T(99), 99).unwrap().iter().flat_map(|it| it.datoms.clone()).collect();
+    let is_void = |datom: &Datom| {
+        let is_same = |it: &Datom| it.added && it.t == datom.t && it.v.cmp_index(&datom.v).is_eq();
+        !datom.added && all.iter().any(is_same)
+    };
+    let log = all.iter().filter(|datom| !is_void(datom)).cloned().collect();
+    let past = (first.0..=db.basis().0).map(|t| scan(db.as_of(T(t))));
+    [log, scan(db.clone()), scan(db.history())].into_iter().chain(past).collect()
+}
+
+/// Only a writer that has not adopted that root retracts an excised fact before it asserts it again.
+#[test]
+fn values_before_and_after_the_root_of_an_excision_agree_on_later_transactions() {
+    const STEPS: [&str; 4] =
+        ["add :n/it :n/v 1.0M", "add :n/it :n/v 1.00M", "add :n/it :n/v 2M", "retract :n/it :n/v 1.0M"];
+    for variant in 0..16 {
+        let [keep_history, is_many, is_indexed, writer_lags] = [1, 2, 4, 8].map(|bit| variant & bit != 0);
+        let cardinality = if is_many { "many" } else { "one" };
+        let schema = format!(
+            "[{{:db/ident :n/v :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/{cardinality}}}]"
+        );
+        let empty = Db::empty(INCARNATION, Options { keep_history, ..Options::default() });
+        let (db, port) = (commit(&commit(&empty, &schema), "[{:db/ident :n/it :n/v 1.0M}]"), Arc::default());
+        let a = db.schema().attribute_of(&Keyword::new("n/v")).unwrap().id;
+        let db = if is_indexed { indexed(&db, SMALL, &port).0 } else { db };
+        let excised = excise(&db, &[":n/v".to_owned()]);
+        let (first, adopted) = (excised.basis(), indexed(&excised, SMALL, &port).0);
+        // The text shows the scale.
+        let read = |db: &Db| format!("{:?}", readings(db, a, first));
+        for sequence in 0..4_usize.pow(3) {
+            let case = format!("variant {variant}, sequence {sequence}");
+            let (mut behind, mut ahead) = (excised.fork(), adopted.fork());
+            for step in (0..3).map(|at| STEPS[sequence / 4_usize.pow(at) % 4]) {
+                let written = commit(if writer_lags { &behind } else { &ahead }, &format!("[[:db/{step}]]"));
+                let body = written.with_excised().log(written.basis(), T(99), 1).unwrap().remove(0);
+                [behind, ahead] = [behind, ahead].map(|db| db.fork().apply(&body).unwrap());
+                assert_eq!(read(&behind), read(&ahead), "{case}");
+            }
+            let late = behind.adopt(adopted.base().unwrap().clone()).unwrap();
+            assert_eq!(read(&late), read(&ahead), "adopted, {case}");
+            let [own, expected] = [behind, ahead].map(|db| indexed(&db, SMALL, &port).0);
+            let count = |db: &Db| db.base().unwrap().stats.attribute(a).map_or(0, |it| it.datoms);
+            assert_eq!((read(&own), count(&own)), (read(&expected), count(&expected)), "indexed, {case}");
+        }
+    }
 }
