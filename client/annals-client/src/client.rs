@@ -455,3 +455,26 @@ where
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_query_reports_the_cause_if_its_backoff_ends_after_the_deadline() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = listener.local_addr().unwrap().to_string();
+        let pool = |kind| Pool::new(kind, vec![endpoint.clone()], TlsIdentity::none());
+        let client = Client::of_pools(pool("peer server"), pool(TRANSACTOR));
+        // This closes the connection, and then blocks the only thread during the backoff, like a busy machine.
+        tokio::spawn(async move {
+            drop(listener.accept().await);
+            drop(listener);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            std::thread::sleep(Duration::from_millis(500));
+        });
+        let options = v1::StreamOptions { timeout_ms: 500, ..Default::default() };
+        let result = client.query("db", "[:find ?e]", &[], &Read { options, ..Read::default() }).await;
+        assert_eq!(result.err().map(|error| error.code()), Some(annals_edn::Code::Unreachable));
+    }
+}

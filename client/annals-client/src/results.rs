@@ -164,21 +164,22 @@ impl Results {
             Some(_) => client.shared.peers.attempts_from(self.endpoint, self.deadline),
             None => client.shared.peers.attempts(self.deadline),
         };
-        if let Some(status) = broken {
-            // A server ends a stream when its token expires. The next request has the current token.
-            let has_expired = from_status(&status).code() == Code::Unauthenticated;
-            if !(has_expired && client.shared.peers.is_refreshed()) {
-                attempts.failed(status).await?;
-            }
-            self.resumed += 1;
+        // A server ends a stream when its token expires. The next request has the current token.
+        let is_renewed = |status: &Status| {
+            from_status(status).code() == Code::Unauthenticated && client.shared.peers.is_refreshed()
+        };
+        let is_resumed = broken.is_some();
+        // After a failure, `attempts` checks the deadline, because it knows the cause.
+        if let Some(status) = broken.filter(|status| !is_renewed(status)) {
+            attempts.failed(status).await?;
+        } else if attempts.left().is_zero() {
+            return Err(Error::new(
+                Code::DeadlineExceeded,
+                "the timeout expired before the result was complete",
+            ));
         }
+        self.resumed += usize::from(is_resumed);
         loop {
-            if attempts.left().is_zero() {
-                return Err(Error::new(
-                    Code::DeadlineExceeded,
-                    "the timeout expired before the result was complete",
-                ));
-            }
             let mut head = client.shared.peers.authorized(traced(()))?;
             head.set_timeout(attempts.left() + GRACE);
             let opened = match self.source.send(attempts.stream(&mut self.slot)?, head).await {

@@ -1,6 +1,7 @@
 """The requests of transactions and read levels, against a scripted server."""
 
 import asyncio
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
@@ -115,6 +116,14 @@ def test_final_errors_of_a_commit(server, db, errors, timeout, code):
     server.errors = list(errors)
     with pytest.raises(annalsdb.AnnalsError, match=code):
         db.run_transaction(write, timeout)
+
+
+def test_a_backoff_that_ends_after_the_deadline_reports_the_cause(server, db, monkeypatch):
+    monotonic = time.monotonic
+    monkeypatch.setattr(time, "sleep", lambda _: monkeypatch.setattr(time, "monotonic", lambda: monotonic() + 60))
+    server.errors = [status("UNREACHABLE", "unavailable")]
+    with pytest.raises(annalsdb.Unavailable, match="UNREACHABLE"):
+        db.pull("p", 1)
 
 
 def test_a_broken_read_starts_over(server, db):

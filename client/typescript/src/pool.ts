@@ -137,8 +137,10 @@ export class Pool {
       const pause = failover.next(error);
       const hopeless = failover.failures >= endpoints.length && ["UNAUTHENTICATED", "BASIS_NOT_REACHED"].includes(error.code);
       if (hopeless || Date.now() + pause + BACKOFF_FIRST_MS >= deadline) throw error;
-      // An abort ends the pause, and the next attempt throws its reason.
       await setTimeout(pause, undefined, { signal: options.signal }).catch(() => {});
+      options.signal?.throwIfAborted();
+      // On a busy machine, the pause can take longer.
+      if (Date.now() + BACKOFF_FIRST_MS >= deadline) throw error;
     }
   }
 

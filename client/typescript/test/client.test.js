@@ -79,6 +79,22 @@ test("calls carry the trace context", async (t) => {
   assert.equal(received.traceparent, traceparent);
 });
 
+test("a backoff that ends after the deadline reports the cause", async (t) => {
+  const read = (suffix) => readFileSync(join(dirname(server.profile), `pki/peer-1.${suffix}`));
+  const [codes, { now }] = [[status.UNAVAILABLE, status.UNIMPLEMENTED], Date];
+  const jump = () => t.mock.method(Date, "now", () => now() + 3_600_000);
+  const failing = createSecureServer({ key: read("key"), cert: read("pem") }).on("stream", (stream) => {
+    // The clock jumps as the backoff starts, just after its jitter is drawn.
+    t.mock.method(Math, "random", () => (queueMicrotask(jump), 0.5), { times: 1 });
+    stream.respond({ "content-type": "application/grpc", "grpc-status": codes.shift() }, { endStream: true });
+  });
+  await once(failing.listen(0, "127.0.0.1"), "listening");
+  t.after(() => failing.close());
+  const client = await connect({ profile: server.profile, endpoints: [`127.0.0.1:${failing.address().port}`] });
+  t.after(() => client.close());
+  await assert.rejects(client.listDatabases(), { code: "UNREACHABLE" });
+});
+
 test("an untrusted server is reported as such", async (t) => {
   const other = await startServer();
   t.after(() => other.close());

@@ -454,3 +454,4 @@ async def _results_of(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
             attempts.release(sent)
         if pause:
             await asyncio.sleep(pause)
+            attempts.resume()

@@ -159,6 +159,7 @@ class Attempts:
         self._progressed = False
         self._channel: _Channel | None = None
         self._not_before: dict[int, float] = {}
+        self._cause: AnnalsError | None = None
 
     def access_key(self) -> str | None:
         """Returns the key for the next attempt, if the client has one."""
@@ -233,7 +234,13 @@ class Attempts:
             hopeless &= error.code == "UNAUTHENTICATED" and not self._progressed
         if hopeless or now + pause + _BACKOFF_FIRST_S >= self._deadline:
             raise self._call.final(error) from None
+        self._cause = error
         return pause
+
+    def resume(self) -> None:
+        """Raises the latest failure if its pause took so long that no time is left for another attempt."""
+        if self._cause and time.monotonic() + _BACKOFF_FIRST_S >= self._deadline:
+            raise self._call.final(self._cause) from None
 
 
 def record_statuses(sent: Any) -> list[grpc.RpcError]:

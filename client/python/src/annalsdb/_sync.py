@@ -427,3 +427,4 @@ def _results_of(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
                 attempts.release(sent)
         if pause:
             time.sleep(pause)
+            attempts.resume()
