@@ -482,12 +482,13 @@ impl Peer {
         answer.map(Response::into_inner).map_err(|status| from_status(&status))
     }
 
-    /// Transactors, the leader first.
+    /// The configured transactors: first the leader, then the source of the feed. The source is known to respond, so a
+    /// transactor that is down delays no request while the leader is one that joined later.
     #[must_use]
     pub fn by_likelihood(&self) -> Vec<String> {
-        let leader = self.group.borrow().leader_endpoint.clone();
         let mut endpoints: Vec<String> = self.transactors.to_vec();
-        endpoints.sort_by_key(|endpoint| *endpoint != leader);
+        let group = self.group.borrow();
+        endpoints.sort_by_key(|endpoint| (*endpoint != group.leader_endpoint, *endpoint != group.source));
         endpoints
     }
 

@@ -63,8 +63,7 @@ def fetch(address: str, path: str, method: str = "GET", seconds: float = 30) -> 
 
 def answer(log: str) -> str:
     """The log of a command has its standard error too, where a slow one says what it waits for."""
-    notes = ("waiting: ", "could not get the latest ")
-    return "".join(line for line in log.splitlines(True) if not line.startswith(notes))
+    return "".join(line for line in log.splitlines(True) if not line.startswith("waiting: "))
 
 
 @cache

@@ -13,6 +13,8 @@ from pods import DEADLINE, Cluster, Pod
 
 NUMBERS = "[:find [?n ...] :where [_ :order/number ?n]]"
 SCHEMA = "[{:db/ident :order/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]"
+# A read warns if catching up takes over a second, which a busy host can cause.
+STALE = "the result may be stale"
 
 
 def client(cluster: Cluster, name: str, image: Path | None = None) -> Pod:
@@ -53,7 +55,11 @@ class Shop:
         self.written.append(number)
 
     def read(self, database: str = "shop") -> list[int]:
-        return numbers(self.pod.execute("query", database, NUMBERS))
+        deadline = time.monotonic() + DEADLINE
+        while (said := self.pod.execute("query", database, NUMBERS)).startswith(STALE):
+            print(said.partition("\n")[0])
+            assert time.monotonic() < deadline, said
+        return numbers(said)
 
     def expect_all(self) -> None:
         """Each order is there once; a peer server may be a moment behind."""

@@ -13,7 +13,7 @@ from pathlib import Path
 from containers import container
 from launcher import command, wait_for
 from pods import DEADLINE, Cluster, Pod, fetch, needs_pods
-from shop import transact
+from shop import STALE, transact
 
 pytestmark = needs_pods
 
@@ -26,7 +26,6 @@ SCHEMA = """[{:db/ident :row/client :db/valueType :db.type/long :db/cardinality 
              {:db/ident :row/number :db/valueType :db.type/long :db/cardinality :db.cardinality/one}]"""
 # With the entity, a write that was done twice shows.
 ROWS = "[:find ?n ?e :in $ ?client :where [?e :row/client ?client] [?e :row/number ?n]]"
-STALE = "the result may be stale"
 
 
 def server(cluster: Cluster, name: str, role: str, certificate: str, **settings: str) -> Pod:
@@ -79,7 +78,7 @@ class Load:
             began = time.monotonic()
             transact(pod, "rows", f"[{{:row/client {own} :row/number {written}}}]")
             between = time.monotonic()
-            # A read warns if catching up takes over a second, which a busy host can cause. Its rows are then a prefix.
+            # The rows of a stale read are a prefix.
             while (said := pod.execute(*query)).startswith(STALE):
                 self.stale += 1
                 assert (seen := numbers(said.partition("\n")[2])) == list(range(1, written + 1))[: len(seen)], said

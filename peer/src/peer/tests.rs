@@ -38,6 +38,39 @@ fn identity() -> TlsIdentity {
     TlsIdentity::anonymous(authority.certificate()).unwrap()
 }
 
+/// A peer without a feed, whose view of the cluster is `group`.
+fn peer(group: Group, transactors: Vec<String>) -> Peer {
+    Peer {
+        shared_basis: Arc::default(),
+        selection: Arc::new(crate::Selection::All),
+        databases: Arc::new(databases()),
+        group: watch::channel(group).1,
+        access: AccessControl::default(),
+        transactors: transactors.into(),
+        connections: Arc::new(Connections::new(identity(), ConnectOptions::node())),
+        stop: CancellationToken::new(),
+        tasks: Tasks::default(),
+        task: Arc::default(),
+        stores: None,
+    }
+}
+
+#[tokio::test]
+async fn requests_go_to_the_leader_and_then_to_the_source_of_the_feed() {
+    for (leader, source, expected) in [
+        ("b", "c", "b c a"),
+        ("c", "c", "c a b"),
+        ("c", "", "c a b"),
+        ("", "b", "b a c"),
+        ("joined", "c", "c a b joined"),
+        ("", "", "a b c"),
+    ] {
+        let group = Group { leader_endpoint: leader.into(), source: source.into(), ..Group::default() };
+        let peer = peer(group, ["a", "b", "c"].map(String::from).into());
+        assert_eq!(peer.with_leader().join(" "), expected, "leader {leader:?}, source {source:?}");
+    }
+}
+
 #[tokio::test]
 async fn a_name_that_was_given_anew_means_the_new_database() {
     let (databases, new) = (databases(), incarnation_to_wire(Incarnation(2)));
@@ -53,19 +86,7 @@ async fn what_may_be_older_than_a_read_allows_is_no_answer() {
     // It answers nothing.
     let transactor = TcpListener::bind("127.0.0.1:0").unwrap();
     let group = Group { heard: Some(Instant::now()), ..Group::default() };
-    let peer = Peer {
-        shared_basis: Arc::default(),
-        selection: Arc::new(crate::Selection::All),
-        databases: Arc::new(databases()),
-        group: watch::channel(group).1,
-        access: AccessControl::default(),
-        transactors: vec![transactor.local_addr().unwrap().to_string()].into(),
-        connections: Arc::new(Connections::new(identity(), ConnectOptions::node())),
-        stop: CancellationToken::new(),
-        tasks: Tasks::default(),
-        task: Arc::default(),
-        stores: None,
-    };
+    let peer = peer(group, vec![transactor.local_addr().unwrap().to_string()]);
     let hour = Duration::from_secs(3600);
     assert_eq!(peer.recent("shop", hour, Duration::ZERO).await.unwrap().incarnation, Incarnation(1));
     let refused = peer.recent("shop", Duration::ZERO, Duration::ZERO).await.err().unwrap();
