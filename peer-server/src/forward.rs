@@ -155,6 +155,7 @@ impl Forward {
                 let last = match response {
                     Some(Ok(answer)) => {
                         self.contact.responded();
+                        self.peer.record_attempt(endpoint, true);
                         return Ok(answer.into_inner());
                     }
                     Some(Err(status)) if self.is_retryable(&status) => status,
@@ -164,6 +165,7 @@ impl Forward {
                     Some(Err(status)) => return Err(status),
                     None => to_status(&unanswered(&endpoint)),
                 };
+                self.peer.record_attempt(endpoint.clone(), false);
                 // Only a connection that was refused proves that the request did not arrive.
                 maybe_applied |= !is_broken(&last) || may_have_acted(&last);
                 if may_have_acted(&last) {

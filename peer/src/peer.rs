@@ -1,6 +1,6 @@
 //! The handle of a running peer.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_db::{Db, Limits};
@@ -71,10 +71,12 @@ pub struct Peer {
     task: Arc<tokio::sync::Mutex<Option<JoinHandle<()>>>>,
     stores: Option<Stores>,
     shared_basis: Arc<SharedBasis>,
+    /// The address of the last attempt outside `transactors`, if it succeeded.
+    reached: Arc<Mutex<Option<String>>>,
 }
 
 annals_db::thread_safe! {
-    Peer: databases, group, access, transactors, selection, connections, stop, tasks, task, stores, shared_basis
+    Peer: databases, group, access, transactors, selection, connections, stop, tasks, task, stores, shared_basis, reached
 }
 
 impl Peer {
@@ -151,6 +153,7 @@ impl Peer {
         let task = Arc::new(tokio::sync::Mutex::new(Some(running)));
         Ok(Peer {
             shared_basis: Arc::default(),
+            reached: Arc::default(),
             databases,
             group,
             access,
@@ -198,6 +201,7 @@ impl Peer {
     fn without_cluster(stores: Stores, identity: TlsIdentity) -> Peer {
         Peer {
             shared_basis: Arc::default(),
+            reached: Arc::default(),
             databases: stores.catalog().clone(),
             group: watch::channel(Group { catalog_seen: true, ..Group::default() }).1,
             access: AccessControl::default(),
@@ -482,8 +486,7 @@ impl Peer {
         answer.map(Response::into_inner).map_err(|status| from_status(&status))
     }
 
-    /// The configured transactors: first the leader, then the source of the feed. The source is known to respond, so a
-    /// transactor that is down delays no request while the leader is one that joined later.
+    /// The configured transactors: first the leader, then the source of the feed, which has responded recently.
     #[must_use]
     pub fn by_likelihood(&self) -> Vec<String> {
         let mut endpoints: Vec<String> = self.transactors.to_vec();
@@ -492,15 +495,25 @@ impl Peer {
         endpoints
     }
 
-    /// Like [`Peer::by_likelihood`], followed by the leader if it is not configured, since it may have joined later. It
-    /// is last because it may also be a configured transactor under an address that is unreachable from here.
+    /// Like [`Peer::by_likelihood`], with the leader if it is not configured, since it may have joined later. It may
+    /// also be a configured transactor under an address that is unreachable from here, so it is first only if the last
+    /// attempt at it succeeded ([`Peer::record_attempt`]), and last otherwise.
     #[must_use]
     pub fn with_leader(&self) -> Vec<String> {
         let (mut endpoints, leader) = (self.by_likelihood(), self.group.borrow().leader_endpoint.clone());
         if !leader.is_empty() && !endpoints.contains(&leader) {
-            endpoints.push(leader);
+            let is_reachable =
+                self.reached.lock().unwrap_or_else(PoisonError::into_inner).as_ref() == Some(&leader);
+            endpoints.insert(if is_reachable { 0 } else { endpoints.len() }, leader);
         }
         endpoints
+    }
+
+    /// Records whether a request to `endpoint`, one of [`Peer::with_leader`], succeeded or has to be retried.
+    pub fn record_attempt(&self, endpoint: String, succeeded: bool) {
+        if !self.transactors.contains(&endpoint) {
+            *self.reached.lock().unwrap_or_else(PoisonError::into_inner) = succeeded.then_some(endpoint);
+        }
     }
 
     /// Ends the feed and the maintenance worker, and waits for the feed.

@@ -42,6 +42,7 @@ fn identity() -> TlsIdentity {
 fn peer(group: Group, transactors: Vec<String>) -> Peer {
     Peer {
         shared_basis: Arc::default(),
+        reached: Arc::default(),
         selection: Arc::new(crate::Selection::All),
         databases: Arc::new(databases()),
         group: watch::channel(group).1,
@@ -68,6 +69,23 @@ async fn requests_go_to_the_leader_and_then_to_the_source_of_the_feed() {
         let group = Group { leader_endpoint: leader.into(), source: source.into(), ..Group::default() };
         let peer = peer(group, ["a", "b", "c"].map(String::from).into());
         assert_eq!(peer.with_leader().join(" "), expected, "leader {leader:?}, source {source:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_leader_that_is_not_configured_is_first_while_it_responds() {
+    let group = Group { leader_endpoint: "joined".into(), source: "b".into(), ..Group::default() };
+    let peer = peer(group, ["a", "b"].map(String::from).into());
+    for (endpoint, succeeded, expected) in [
+        ("a", true, "b a joined"),
+        ("former", true, "b a joined"),
+        ("joined", true, "joined b a"),
+        ("b", true, "joined b a"),
+        ("b", false, "joined b a"),
+        ("joined", false, "b a joined"),
+    ] {
+        peer.record_attempt(endpoint.into(), succeeded);
+        assert_eq!(peer.with_leader().join(" "), expected, "after {endpoint}, succeeded: {succeeded}");
     }
 }
 
