@@ -28,8 +28,11 @@ const TYPES: [(&str, &str); 13] = [
 ];
 
 #[test]
-fn the_first_format_opens_and_its_transactions_are_sent_with_the_same_bytes() {
-    check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility/replica-1/messages"));
+fn frozen_formats_open_and_their_transactions_are_sent_with_the_same_bytes() {
+    let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility");
+    for name in ["replica-1", "replica-3"] {
+        check(&frozen.join(name).join("messages"));
+    }
 }
 
 /// With `ANNALS_FREEZE`, the files are kept in that directory.

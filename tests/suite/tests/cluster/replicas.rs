@@ -303,14 +303,15 @@ async fn what_this_replica_stores_and_what_earlier_ones_stored_opens() {
     within(board.replica.transact(&retitle("second")).unwrap().outcome()).await.unwrap();
     drop(board);
     Board::open(&offline(&folder), &current).await.replica.transact(r#"[{:task/title "queued"}]"#).unwrap();
-    if let Some(frozen) = std::env::var_os("ANNALS_FREEZE") {
-        copy(&current, &PathBuf::from(frozen).join("directory")).unwrap();
-    }
     let mut earlier = Vec::new();
     for frozen in frozen_with("directory/queue") {
         let directory = folder.path().join(frozen.file_name().unwrap());
         copy(&frozen.join("directory"), &directory).unwrap();
         earlier.push(directory);
+    }
+    // Only now, so that it is not among the earlier ones.
+    if let Some(frozen) = std::env::var_os("ANNALS_FREEZE") {
+        copy(&current, &PathBuf::from(frozen).join("directory")).unwrap();
     }
     for directory in earlier.iter().chain([&current]) {
         let board = Board::open(&offline(&folder), directory).await;

@@ -1,5 +1,5 @@
-//! Rolling upgrades, rollbacks and finalization under write load: from the previous release, and from the last release of
-//! cluster version 1. tests/upgrade/run builds those releases and runs these tests.
+//! Rolling upgrades, rollbacks and finalization under write load: from the previous release, and from the last releases of
+//! cluster versions 2 and 1. tests/upgrade/run builds those releases and runs these tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -201,10 +201,22 @@ async fn the_previous_release_is_upgraded_and_rolled_back_one_server_at_a_time()
     let Some(old) = std::env::var_os("ANNALS_PREVIOUS").map(PathBuf::from) else {
         return skip_test("ANNALS_PREVIOUS does not name the previous release; run tests/upgrade/run");
     };
-    let (mut cluster, mut keys) = (Cluster::start(&old).await, Vec::new());
+    upgrade_one_server_at_a_time(&old).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_version_2_is_upgraded_and_rolled_back_one_server_at_a_time() {
+    let Some(old) = std::env::var_os("ANNALS_VERSION_2").map(PathBuf::from) else {
+        return skip_test("ANNALS_VERSION_2 does not name a release of that version; run tests/upgrade/run");
+    };
+    upgrade_one_server_at_a_time(&old).await;
+}
+
+async fn upgrade_one_server_at_a_time(old: &Path) {
+    let (mut cluster, mut keys) = (Cluster::start(old).await, Vec::new());
     let old_version = cluster.client.status().await.expect("the status").cluster_version;
     cluster.roll([0, 1, 2, 3, 4], annals(), &mut keys).await;
-    cluster.roll([0, 1, 2, 3, 4], &old, &mut keys).await;
+    cluster.roll([0, 1, 2, 3, 4], old, &mut keys).await;
     // This time the peer servers are first, so that they follow old members.
     cluster.roll([4, 3, 2, 1, 0], annals(), &mut keys).await;
     let finalized = cluster.client.finalize_upgrade().await.expect("all are upgraded");
