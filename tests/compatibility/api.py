@@ -4,6 +4,7 @@ Usage: api.py check|freeze LISTING CRATE.json...
 
 A listing has one fact per line: a subject, a tab and a statement, such as `annals_edn::Span<TAB>field start: u32`.
 Every fact of the release must still hold. A new fact is a break only if it adds a member to an exhaustive subject.
+Items that only `internal` modules export are not listed, and no listed fact may mention them.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ TYPES = ("struct", "enum", "union", "trait")
 IGNORED_TRAITS = {"Freeze", "RefUnwindSafe", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin", "UnwindSafe"}
 # prost derives these only while all fields of a message have them.
 GENERATED_TRAITS = {"Copy", "Eq", "Hash"}
+# A path in or to a module for other crates of the workspace.
+INTERNAL = re.compile(r"\bannals\w*(::\w+)*::internal\b")
 # The JSON does not define the aliases of other projects.
 FOREIGN_ALIASES = {
     "futures_core::BoxFuture": "pin::Pin<boxed::Box<dyn future::Future<Output = {}> + marker::Send>>",
@@ -112,9 +115,10 @@ class Workspace:
                 self.visit(child, f"{path}::{name}", (*parents, item))
 
     def name(self, item: Item) -> str:
-        """The one name of a type in a listing: preferably its shortest path in its own crate."""
+        """The one name of a type in a listing: preferably its shortest public path in its own crate."""
         if self.inner(item)[0] != "foreign":
-            return min(self.paths[item], key=lambda path: (not path.startswith(f"{item.crate}::"), len(path), path))
+            paths = [path for path in self.paths[item] if not INTERNAL.match(path)] or self.paths[item]
+            return min(paths, key=lambda path: (not path.startswith(f"{item.crate}::"), len(path), path))
         # Other projects move items between their private modules.
         path = self.crates[item.crate]["paths"][str(item.id)]["path"]
         return f"{path[1] if path[0] in ('std', 'core', 'alloc') else path[0]}::{path[-1]}"
@@ -269,6 +273,8 @@ def impl_facts(workspace: Workspace, item: Item) -> Iterator[Fact]:
     # The bounds of an auto trait would mention private fields.
     generics = "" if trait in ("Send", "Sync", "Unpin") else printer.generics(content["generics"])
     header = f"impl{generics} {printer.path(content['trait'])}" if trait else f"impl{generics}"
+    if trait and INTERNAL.search(header):
+        return
     if trait:
         yield subject, header
     for member in (Item(item.crate, number) for number in content["items"]):
@@ -277,14 +283,15 @@ def impl_facts(workspace: Workspace, item: Item) -> Iterator[Fact]:
                 yield subject, f"{header} {statement}"
 
 
-def facts(workspace: Workspace) -> Iterator[Fact]:
+def all_facts(workspace: Workspace) -> Iterator[Fact]:
     for item, paths in workspace.paths.items():
         kind, content = workspace.inner(item)
         printer = Printer(workspace, item.crate, {})
         if kind in TYPES:
             subject = workspace.name(item)
             yield subject, kind + printer.generics(content["generics"])
-            yield from ((subject, f"path ::{path}") for path in paths if "::_::" not in path)
+            public = (path for path in paths if "::_::" not in path and not INTERNAL.match(path))
+            yield from ((subject, f"path ::{path}") for path in public)
             yield from (trait_facts if kind == "trait" else data_facts)(printer, item, subject)
         else:
             for module, _, name in (path.rpartition("::") for path in paths):
@@ -295,13 +302,28 @@ def facts(workspace: Workspace) -> Iterator[Fact]:
                 yield from impl_facts(workspace, item)
 
 
-def breaks(listing: str, workspace: Workspace) -> Iterator[Fact]:
-    """Compares the workspace with a listing, after translating the names of types that have moved."""
+def facts(workspace: Workspace) -> set[Fact]:
+    """The facts of a listing."""
+    return {fact for fact in all_facts(workspace) if not INTERNAL.search(fact[0]) and fact[1] != "module internal"}
+
+
+def leaks(current: set[Fact], workspace: Workspace) -> Iterator[Fact]:
+    """The places where programs would see internal items."""
+    for subject, statement in current:
+        if INTERNAL.search(statement):
+            yield subject, f"exposes an internal item: {statement}"
+    for item in (item for item in workspace.paths if workspace.inner(item)[0] == "module"):
+        data = workspace.data(item)
+        if data["name"] == "internal" and {"other": "#[doc(hidden)]"} not in data["attrs"]:
+            yield workspace.name(item), "needs #[doc(hidden)]"
+
+
+def breaks(listing: str, current: set[Fact], workspace: Workspace) -> Iterator[Fact]:
+    """Compares the current facts with a listing, after translating the names of types that have moved."""
     types = (item for item in workspace.paths if workspace.inner(item)[0] in TYPES)
     names = {path: workspace.name(item) for item in types for path in workspace.paths[item]}
     listing = re.sub(r"(?<![:\w])annals\w*(::\w+)+", lambda path: names.get(path[0], path[0]), listing)
     released = {line.partition("\t")[::2] for line in listing.splitlines()}
-    current = set(facts(workspace))
     for subject, statement in released - current:
         if not statement.startswith("required "):
             yield subject, f"removed or changed: {statement}"
@@ -318,12 +340,14 @@ def main(command: str, listing: str, *files: str) -> int:
         print(f"SKIPPED the public Rust API: this toolchain has another rustdoc format; {remedy}")
         return int(command == "freeze")
     workspace = Workspace(crates)
-    if command == "freeze":
-        text = "".join(f"{subject}\t{statement}\n" for subject, statement in sorted(set(facts(workspace))))
+    current = facts(workspace)
+    found = sorted(leaks(current, workspace))
+    if command == "freeze" and not found:
+        text = "".join(f"{subject}\t{statement}\n" for subject, statement in sorted(current))
         Path(listing).write_bytes(gzip.compress(text.encode(), mtime=0))
         return 0
     text = gzip.decompress(Path(listing).read_bytes()).decode()
-    found = sorted(breaks(text, workspace))
+    found += sorted(breaks(text, current, workspace))
     for subject, problem in found:
         print(f"{subject}: {problem}")
     # Each crate counts as one test. An implementation for a foreign type belongs to the first crate that it mentions.
