@@ -5,19 +5,19 @@ mod memory_only;
 mod policy;
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use annals_db::segment::port::missing;
 use annals_db::segment::{Base, Hash, Segment, SegmentPort};
 use annals_db::{Db, Incarnation, Lineage, T};
-use annals_edn::Code;
+use annals_edn::{Code, Error};
 use bytes::Bytes;
 
 use crate::Result;
 use crate::backend::Backend;
 use crate::backend::remote::is_outage;
+use crate::damage::{Suspects, is_damage};
 use crate::disk::CachedFiles;
 pub use crate::disk::DiskCache;
 use crate::remote_segments::{self, RemoteSegments};
@@ -25,6 +25,7 @@ use crate::spans::FetchSpan;
 use crate::traffic::{Event, Origin, Wait, came, happened};
 use memory::MemoryCache;
 pub use memory_only::MemoryOnly;
+use policy::Residents;
 
 /// The default size of the memory cache, in bytes.
 pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
@@ -32,6 +33,10 @@ pub const DEFAULT_CACHE_BYTES: u64 = 512 << 20;
 const AHEAD_THREADS: usize = 4;
 /// The capacity of the prefetch queue. Segments that do not fit are fetched when they are read.
 const AHEAD_QUEUE: usize = 64;
+/// The size of the memory cache divided by this is that of the stored bytes that are kept for repairs.
+const SPARE_SHARE: u64 = 32;
+/// The memory of such an entry, apart from the segment.
+const SPARE_ENTRY_BYTES: usize = 256;
 
 /// The segment caches of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,8 +66,9 @@ struct CacheTiers {
     disk: Option<CachedFiles>,
     others: Option<Arc<RemoteSegments>>,
     cache: Arc<MemoryCache>,
-    /// a segment that should be in the backend is missing or corrupt
-    lacking: AtomicBool,
+    suspects: Suspects,
+    /// the stored bytes of segments other than leaves, which cannot be recovered from their decoded form
+    spares: OnceLock<Mutex<Residents<Hash, Bytes>>>,
 }
 
 /// One memory cache for several servers in a process. Every port that is opened while it, or a port that uses it,
@@ -118,7 +124,8 @@ impl CachedPort {
         let cache = shared.unwrap_or_else(|| MemoryCache::new(caches.memory_bytes));
         let is_near = backend.as_ref().is_some_and(|backend| !backend.is_afar());
         let disk = caches.disk.as_ref().filter(|_| !is_near).map(CachedFiles::open).transpose()?;
-        let shelf = Arc::new(CacheTiers { backend, disk, others, cache, lacking: AtomicBool::new(false) });
+        let (suspects, spares) = (Suspects::default(), OnceLock::new());
+        let shelf = Arc::new(CacheTiers { backend, disk, others, cache, suspects, spares });
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|shelf| shelf.strong_count() > 0);
         all.push(Arc::downgrade(&shelf));
@@ -139,9 +146,21 @@ impl CachedPort {
         Ok(())
     }
 
-    /// Set by a read that finds a segment missing or corrupt in the backend.
-    pub(crate) fn lacking(&self) -> &AtomicBool {
-        &self.shelf.lacking
+    /// The segments that a read has found missing or corrupt in the backend.
+    pub(crate) fn suspects(&self) -> &Suspects {
+        &self.shelf.suspects
+    }
+
+    /// From now on, keeps copies of roots and inner nodes, from which a store that has the only other one is repaired.
+    pub(crate) fn keep_spares(&self) {
+        self.shelf
+            .spares
+            .get_or_init(|| Mutex::new(Residents::new(self.shelf.cache.bytes()[1] / SPARE_SHARE)));
+    }
+
+    /// The stored bytes of a segment, if a cache has them.
+    pub(crate) fn cached_bytes(&self, hash: &Hash) -> Option<Bytes> {
+        self.shelf.spare(hash).or_else(|| self.shelf.disk.as_ref()?.stored(hash))
     }
 
     /// The size of the cached segments in bytes.
@@ -185,17 +204,38 @@ impl CacheTiers {
             None => Err(missing(hash)),
         };
         let own = own.and_then(|stored| self.take(hash, &stored, Origin::Store));
-        let (Some(others), Err(trouble)) = (&self.others, &own) else { return own.map(Arc::new) };
-        if trouble.code() == Code::FormatUnsupported {
-            return own.map(Arc::new);
+        match (own, &self.others) {
+            (Err(error), Some(others)) if error.code() != Code::FormatUnsupported => {
+                self.fetch_elsewhere(&**others, hash, error).map(Arc::new)
+            }
+            (own, _) => own.map(Arc::new),
         }
-        self.lacking.store(true, Ordering::Relaxed);
-        if let (Some(backend), Code::DataLoss) = (&self.backend, trouble.code()) {
-            backend.set_aside(hash)?;
+    }
+
+    /// Fetches a segment that the backend has failed to return with `error`.
+    fn fetch_elsewhere(&self, others: &RemoteSegments, hash: &Hash, error: Error) -> Result<Segment> {
+        if let Some(backend) = self.backend.as_ref().filter(|_| is_damage(&error)) {
+            self.suspects.add(*hash, &error);
+            if error.code() == Code::DataLoss {
+                // Another thread may have done this already, and a copy is of use even if the disk has failed.
+                drop(backend.set_aside(hash));
+            }
         }
-        let found = remote_segments::fetch(&**others, &[*hash])?.find(|(found, _)| found == hash);
-        let (_, stored) = found.ok_or_else(|| trouble.clone())?;
-        self.take(hash, &stored, Origin::Remote).map(Arc::new)
+        if let Some(stored) = self.spare(hash) {
+            return self.take(hash, &stored, Origin::Memory);
+        }
+        let found = remote_segments::fetch(others, &[*hash]);
+        let mut found = found.map_err(|remote| self.suspects.unresolved(hash, &error, remote))?;
+        let (_, stored) = found.find(|(found, _)| found == hash).ok_or(error)?;
+        self.take(hash, &stored, Origin::Remote)
+    }
+
+    fn spare(&self, hash: &Hash) -> Option<Bytes> {
+        self.lock_spares()?.get(hash).cloned()
+    }
+
+    fn lock_spares(&self) -> Option<MutexGuard<'_, Residents<Hash, Bytes>>> {
+        Some(self.spares.get()?.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Decodes a fetched segment, and stores it in the disk cache, if there is one.
@@ -204,6 +244,12 @@ impl CacheTiers {
         came(origin, stored.len());
         if let Some(disk) = &self.disk {
             disk.put(*hash, stored);
+        }
+        if !matches!(segment, Segment::Leaf(_) | Segment::LogLeaf(_))
+            && let Some(mut spares) = self.lock_spares()
+        {
+            // A response may be part of a larger buffer.
+            spares.insert(*hash, Bytes::copy_from_slice(stored), (stored.len() + SPARE_ENTRY_BYTES) as u64);
         }
         Ok(segment)
     }
@@ -239,15 +285,20 @@ impl CacheTiers {
         if wanted.len() > 1
             && let Some(others) = &self.others
         {
-            let found = remote_segments::fetch(&**others, &wanted)?;
+            let is_outage = self.backend.as_ref().is_some_and(|backend| backend.is_afar());
+            let found = remote_segments::fetch(&**others, &wanted).map_err(|remote| match is_outage {
+                true => remote,
+                false => self.suspects.unresolved(&wanted[0], &missing(&wanted[0]), remote),
+            })?;
             stored.extend(found.map(|(hash, stored)| (hash, stored, Origin::Remote)));
         }
-        let taken = stored.into_iter().map(|(hash, stored, origin)| {
-            let segment = Arc::new(self.take(&hash, &stored, origin)?);
+        // The caller fetches a corrupt segment again, from any source.
+        let taken = stored.into_iter().filter_map(|(hash, stored, origin)| {
+            let segment = Arc::new(self.take(&hash, &stored, origin).ok()?);
             self.cache.insert(hash, &segment);
-            Ok((hash, segment))
+            Some((hash, segment))
         });
-        taken.collect()
+        Ok(taken.collect())
     }
 }
 

@@ -8,6 +8,8 @@
 //! Finding the garbage takes long in a large store, so roots are copied here in the meantime. Copying pauses only while a
 //! batch is removed, and the claims are checked again before each batch.
 
+pub(crate) mod unreadable;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -24,6 +26,7 @@ use crate::parallel::for_each;
 use crate::store::Store;
 use crate::traffic::{Event, happened};
 use crate::walk::{AT_A_TIME, Walk};
+use unreadable::Owners;
 
 /// A claim expires after this long: its holder is assumed to have given up.
 const CLAIM: Duration = Duration::from_secs(86_400);
@@ -58,6 +61,16 @@ pub(crate) struct Claims {
     bringing: RwLock<()>,
     /// held during a collection, because a second one would release claims on which the first relies
     collecting: Mutex<()>,
+    /// the database that has written each segment that is kept for an unreadable root, so that it is read only once
+    writers: Mutex<HashMap<Hash, Incarnation>>,
+}
+
+/// What a collection keeps.
+#[derive(Default)]
+struct Marks {
+    needed: HashSet<Hash>,
+    /// the databases that have an unreadable root or inner node
+    damaged: HashSet<Incarnation>,
 }
 
 #[derive(Default)]
@@ -165,6 +178,17 @@ impl Store {
     /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` if a root is incomplete, so that its segments cannot be determined;
     /// `NOT_READY` if a copy that began later takes long; backend errors.
     pub fn collect(&self, roots: &[Hash], quiet: Duration, dry_run: bool) -> Result<Option<Collected>> {
+        self.collect_with(roots, None, quiet, dry_run)
+    }
+
+    /// With `owners`, tolerates unreadable roots.
+    fn collect_with(
+        &self,
+        roots: &[Hash],
+        mut owners: Option<Owners>,
+        quiet: Duration,
+        dry_run: bool,
+    ) -> Result<Option<Collected>> {
         let _alone = self.claims.collecting.lock().unwrap_or_else(PoisonError::into_inner);
         if self.claims.bringing.try_write().is_err() {
             return Ok(None);
@@ -173,15 +197,25 @@ impl Store {
         let listed = backend::databases(&*self.backend)?;
         let (ours, others): (Vec<_>, Vec<_>) =
             listed.into_iter().partition(|database| self.is_ours(database.incarnation));
-        let mut roots = roots.to_vec();
-        for root in for_each(&root_files(&others), self.concurrency(), |(id, number)| self.root(*id, *number))
-        {
-            // A root that was removed since the listing may have a successor that was not listed.
-            let Some(root) = root? else { return Ok(None) };
-            roots.push(root);
+        let (mut roots, mut marks, files) = (roots.to_vec(), Marks::default(), root_files(&others));
+        let recorded = for_each(&files, self.concurrency(), |(id, number)| self.root(*id, *number));
+        for ((id, _), root) in files.iter().zip(recorded) {
+            match root {
+                Ok(Some(root)) => {
+                    roots.push(root);
+                    owners.iter_mut().for_each(|owners| _ = owners.entry(root).or_insert(*id));
+                }
+                // A root that was removed since the listing may have a successor that was not listed.
+                Ok(None) => return Ok(None),
+                Err(error) if owners.is_some() => marks.add_damaged(Some(*id), error)?,
+                Err(error) => return Err(error),
+            }
+        }
+        if let Some(owners) = owners {
+            self.mark_readable(&roots, owners, &ours, &mut marks)?;
         }
         let go_on: &dyn Fn() -> Result<()> = &|| Ok(());
-        self.sweep(&roots, &ours, quiet, (!dry_run).then_some(go_on)).map(Some)
+        self.sweep_unmarked(marks, &roots, &ours, quiet, (!dry_run).then_some(go_on)).map(Some)
     }
 
     /// Removes everything that `roots` do not need, starting with the root files and names of `databases`, and stops if
@@ -193,11 +227,25 @@ impl Store {
         quiet: Duration,
         go_on: Option<&dyn Fn() -> Result<()>>,
     ) -> Result<Collected> {
+        self.sweep_unmarked(Marks::default(), roots, databases, quiet, go_on)
+    }
+
+    /// Like [`Store::sweep`], and also keeps what `marks` has.
+    fn sweep_unmarked(
+        &self,
+        mut marks: Marks,
+        roots: &[Hash],
+        databases: &[Listed],
+        quiet: Duration,
+        go_on: Option<&dyn Fn() -> Result<()>>,
+    ) -> Result<Collected> {
         let (written_before, claimed_roots) = self.claims.spared(roots, quiet);
-        let mut needed = HashSet::new();
-        self.mark_needed(roots.iter().chain(&claimed_roots), &mut needed)?;
+        self.mark_needed(roots.iter().chain(&claimed_roots), &mut marks.needed)?;
         let (mut garbage, mut sizes, mut collected) = (Vec::new(), HashMap::new(), Collected::default());
         let found = self.backend.segments()?;
+        let old = found.iter().filter(|segment| segment.written <= written_before);
+        self.mark_written_by_damaged(old.map(|segment| segment.hash), &mut marks)?;
+        let mut needed = marks.needed;
         {
             let mut claimed = self.claims.lock();
             claimed.segments.retain(|hash, _| !needed.contains(hash));

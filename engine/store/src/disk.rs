@@ -99,6 +99,11 @@ impl CachedFiles {
         segment
     }
 
+    /// The stored bytes of a segment, if they are here and intact.
+    pub(crate) fn stored(&self, hash: &Hash) -> Option<Bytes> {
+        fs::read(path(&self.folder, hash)).ok().filter(|stored| Hash::of(stored) == *hash).map(Bytes::from)
+    }
+
     /// Evicts the segments that a database wrote and that are not `needed`.
     pub(crate) fn tidy(&self, incarnation: Incarnation, needed: &HashSet<Hash>) {
         for (hash, (_, known)) in self.sizes.iter().filter(|(hash, _)| !needed.contains(&**hash)) {
@@ -121,11 +126,15 @@ impl CachedFiles {
     }
 }
 
-/// The database incarnation in a segment's header; see docs/format.md.
 fn writer(file: &Path) -> Option<Incarnation> {
     let mut header = [0; 24];
     File::open(file).and_then(|mut file| file.read_exact(&mut header)).ok()?;
-    Some(Incarnation(u128::from_le_bytes(header[8..].try_into().ok()?)))
+    writer_of(&header)
+}
+
+/// The database incarnation in a segment's header; see docs/format.md.
+pub(crate) fn writer_of(stored: &[u8]) -> Option<Incarnation> {
+    Some(Incarnation(u128::from_le_bytes(stored.get(8..24)?.try_into().ok()?)))
 }
 
 fn path(folder: &Path, hash: &Hash) -> PathBuf {

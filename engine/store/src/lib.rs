@@ -26,7 +26,8 @@
 //! Layout: [`store`] is the entry point. `location` parses URLs, `backend` accesses directories, buckets and web
 //! servers, and `owned` recognises the store's own files. [`cache`], `disk` and [`config`] serve reads, and [`sink`]
 //! writes. `fill` fetches a root's segments from [`remote_segments`], [`walk`] traverses them, and `collect` removes
-//! garbage. [`listing`] lists databases, `inventory` verifies the metadata files, `probe` checks readiness, and
+//! garbage. `damage` classifies corrupt and missing segments, and `repair` replaces them.
+//! [`listing`] lists databases, `inventory` verifies the metadata files, `probe` checks readiness, and
 //! [`traffic`] counts requests, which `spans` adds to traces. [`parallel`] overlaps the requests for many databases.
 //! `backup` has the parts that only backups use, and [`standalone`] is a store that processes write without a cluster.
 
@@ -38,6 +39,7 @@ mod backup;
 pub mod cache;
 mod collect;
 pub mod config;
+mod damage;
 mod disk;
 mod fill;
 mod inventory;
@@ -47,6 +49,7 @@ mod owned;
 pub mod parallel;
 mod probe;
 pub mod remote_segments;
+mod repair;
 pub mod sink;
 mod spans;
 pub mod standalone;
@@ -73,6 +76,16 @@ pub use sink::Sink;
 pub use spans::trace_reads;
 pub use store::{Store, StoreKind, StoreOptions};
 pub use walk::Walk;
+
+/// Items for the other crates of this workspace. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::collect::unreadable::collect_around_damage;
+    pub use crate::damage::{
+        damage_error, data_loss_note, is_damage, is_loss, is_self_contained, self_contained, unavailable,
+    };
+    pub use crate::repair::{register_root, repair, serve};
+}
 
 // Paths that earlier releases exported.
 #[doc(hidden)]

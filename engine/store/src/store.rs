@@ -21,6 +21,7 @@ use crate::backend::{self, Backend, Listed};
 use crate::backend::{bucket::Bucket, remote::Timeouts, web::Web};
 use crate::cache::{self, CachedPort, Caches};
 use crate::collect::Claims;
+use crate::damage::is_damage;
 use crate::fill::{Filling, fill};
 use crate::inventory;
 use crate::location::{Address, Location};
@@ -94,9 +95,14 @@ impl Store {
             StoreKind::Member(dir) => Arc::new(Files::open_own(dir)?),
         };
         let port = CachedPort::with(Some(backend.clone()), remote.clone(), &caches)?;
+        let is_shared = matches!(kind, StoreKind::Any(_) | StoreKind::Shared(_));
+        port.suspects().is_store_shared.store(is_shared, Ordering::Relaxed);
         Ok(match kind {
             StoreKind::Any(_) => Store::of(backend, port, None),
-            StoreKind::Shared(_) => Store { lenders: remote, ..Store::of(backend, port, None) },
+            StoreKind::Shared(_) => {
+                port.keep_spares();
+                Store { lenders: remote, ..Store::of(backend, port, None) }
+            }
             _ => Store::of(backend, port, Some(remote.unwrap_or_else(no_segments))),
         })
     }
@@ -174,17 +180,23 @@ impl Store {
     /// As [`Store::fill`]. Any of the roots may then be incomplete.
     pub fn fill_all(&self, roots: &[Hash], thorough: bool) -> Result<()> {
         let _bringing = self.claims.bring();
+        if thorough {
+            self.port.suspects().needs_check.store(false, Ordering::Relaxed);
+        }
         self.complete(roots, thorough)?;
         // Claim them only now: the segments of an incomplete root cannot be enumerated, which would block all collection.
         roots.iter().for_each(|root| self.claims.claim_root(*root));
         Ok(())
     }
 
-    fn complete(&self, roots: &[Hash], thorough: bool) -> Result<()> {
+    pub(crate) fn complete(&self, roots: &[Hash], thorough: bool) -> Result<()> {
         let nobody = no_segments();
         let is_known = |root| self.backend.is_afar() && self.claims.has_root(root);
-        let has =
-            |all: bool, root| Result::Ok(all && (is_known(root) || self.read_expected(root)?.is_some()));
+        let is_intact = |root| match self.read_expected(root) {
+            Err(error) if is_damage(&error) => Ok(false),
+            read => read.map(|stored| stored.is_some()),
+        };
+        let has = |all: bool, root| Result::Ok(all && (is_known(root) || is_intact(root)?));
         let others = match (&self.others, &self.lenders) {
             (Some(others), _) => others,
             (None, Some(lenders)) if thorough || !roots.iter().try_fold(true, has)? => lenders,
@@ -193,10 +205,7 @@ impl Store {
             (None, None) => return self.port.get(roots).map(drop),
         };
         let _turn = self.filling.enter(roots);
-        if thorough {
-            self.port.lacking().store(false, Ordering::Relaxed);
-        }
-        self.backend.make().and_then(|()| fill(&*self.backend, &**others, roots, thorough))
+        self.backend.make().and_then(|()| fill(&*self.backend, &self.port, &**others, roots, thorough))
     }
 
     /// The number of threads over which the operations for many databases should be spread: one, unless the store has a
@@ -255,7 +264,7 @@ impl Store {
     /// been emptied.
     #[must_use]
     pub fn is_lacking(&self) -> bool {
-        self.port.lacking().load(Ordering::Relaxed) || self.backend.is_emptied()
+        self.port.suspects().needs_check.load(Ordering::Relaxed) || self.backend.is_emptied()
     }
 
     /// The stored bytes of a segment, for another node; `None` if it is not here.
@@ -264,20 +273,32 @@ impl Store {
     /// `DATA_LOSS` if they are corrupt, in which case a member's own store discards them until a thorough
     /// [`Store::fill`] restores them; backend errors.
     pub fn stored(&self, hash: &Hash) -> Result<Option<Bytes>> {
-        // A failed read marks a directory that has no store yet as unmounted. A request from outside must not do that.
-        if !self.backend.is_afar() && self.backend.have(&[*hash])? == [false] && !self.is_there()? {
-            return Ok(None);
-        }
-        self.read_expected(hash)
+        if self.is_absent_for(hash)? { Ok(None) } else { self.read_expected(hash) }
+    }
+
+    /// Whether a directory has neither this segment nor a store. A failed read would mark it as unmounted, which a
+    /// request from outside must not do.
+    pub(crate) fn is_absent_for(&self, hash: &Hash) -> Result<bool> {
+        Ok(!self.backend.is_afar() && self.backend.have(&[*hash])? == [false] && !self.is_there()?)
     }
 
     /// Reads a segment that something refers to. If its directory has no store, none is created there afterwards.
     fn read_expected(&self, hash: &Hash) -> Result<Option<Bytes>> {
-        let stored = match self.backend.read(&[*hash]).pop() {
-            Some(Err(error)) if error.code() != Code::SegmentUnavailable => return Err(error),
-            read => read.and_then(Result::ok),
-        };
-        stored.map(|stored| self.verified(hash, stored)).transpose()
+        match self.read_verified(hash) {
+            Err(error) if error.code() == Code::SegmentUnavailable => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// Reads a segment from the backend. One that is corrupt or unreadable becomes a suspect.
+    pub(crate) fn read_verified(&self, hash: &Hash) -> Result<Bytes> {
+        match self.backend.read(&[*hash]).pop().ok_or_else(|| missing(hash))? {
+            Err(error) if error.code() == Code::Storage && is_damage(&error) => {
+                self.port.suspects().add(*hash, &error);
+                Err(error)
+            }
+            read => self.verified(hash, read?),
+        }
     }
 
     fn verified(&self, hash: &Hash, stored: Bytes) -> Result<Bytes> {
@@ -285,11 +306,13 @@ impl Store {
             return Ok(stored);
         }
         happened(Event::Damaged, 1);
+        let error = Error::new(Code::DataLoss, format!("segment {hash} is corrupt")).with("segment", hash);
+        self.port.suspects().add(*hash, &error);
         if self.is_own() {
-            self.backend.set_aside(hash)?;
-            self.port.lacking().store(true, Ordering::Relaxed);
+            // Another thread may have done this already. A suspect is replaced in any case.
+            drop(self.backend.set_aside(hash));
         }
-        Err(Error::new(Code::DataLoss, format!("segment {hash} is corrupt")).with("segment", hash))
+        Err(error)
     }
 
     /// Whether the store exists.
@@ -401,6 +424,10 @@ impl Store {
 
     fn know(&self, incarnation: Incarnation) {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(incarnation);
+    }
+
+    pub(crate) fn has_known_databases(&self) -> bool {
+        !self.known.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
     /// Whether this process may remove the data that the roots of this database refer to.

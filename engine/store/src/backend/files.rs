@@ -25,6 +25,7 @@ use self::drafts::Drafts;
 use self::mounts::Mounts;
 use crate::Result;
 use crate::backend::{self, Backend, Found};
+use crate::damage::UNAVAILABLE_SEGMENT;
 use crate::owned::{self, DRAFT_SUFFIX};
 
 /// The files of one store.
@@ -143,7 +144,10 @@ impl Files {
         match error.kind() {
             ErrorKind::NotFound if self.owner == Owner::Member || self.is_there()? => Err(missing(hash)),
             ErrorKind::NotFound => Err(self.out_of_reach()),
-            _ => Err(trouble(&path, &error)),
+            // If the store is readable, only this file has failed.
+            _ if is_out_of_files(&error) || !self.is_there()? => Err(trouble(&path, &error)),
+            _ if is_corruption(&error) => Err(trouble(&path, &error).with("segment", hash)),
+            _ => Err(trouble(&path, &error).with(UNAVAILABLE_SEGMENT, hash)),
         }
     }
 
@@ -412,6 +416,15 @@ pub fn trouble(path: &Path, error: &io::Error) -> Error {
         _ => (Code::Storage, "check the disk and the system log"),
     };
     Error::new(code, format!("{}: {error}", path.display())).hint(hint)
+}
+
+/// Whether the disk or the file system has lost the content of a file.
+fn is_corruption(error: &io::Error) -> bool {
+    const EIO: i32 = 5;
+    // Linux file systems report checksum errors and corrupt metadata with these.
+    const EBADMSG: i32 = 74;
+    const EUCLEAN: i32 = 117;
+    error.kind() == ErrorKind::IsADirectory || matches!(error.raw_os_error(), Some(EIO | EBADMSG | EUCLEAN))
 }
 
 /// Whether the process or the system has reached its limit of open files.
