@@ -8,5 +8,6 @@ mod adoption;
 pub(crate) mod collector;
 pub(crate) mod index_job;
 pub mod indexer;
+pub(crate) mod repair;
 mod restore;
 pub(crate) mod segment_quorum;

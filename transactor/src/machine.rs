@@ -17,6 +17,7 @@ mod state;
 
 pub use apply::{Action, CommittedTx, Machine};
 pub(crate) use checkpoint::NO_ROOT;
+pub(crate) use command::COPY_EPOCH;
 pub use command::{
     BuildStart, Command, CreateDb, OpenEpoch, PublishRoot, RestoreDb, RetireRoots, Section, Tx,
 };

@@ -24,7 +24,7 @@ use crate::config::Config;
 use crate::engine::{Engine, store_of};
 use crate::feed::contact;
 use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo, access};
-use crate::indexing::{collector, indexer};
+use crate::indexing::{collector, indexer, repair};
 use crate::intake::Intake;
 use crate::membership;
 use crate::membership::admission::{self, Admission, member};
@@ -220,6 +220,7 @@ fn begin<E: Engine>(
         "store check",
         readiness.clone().monitor("store", Probe::INTERVAL, move || store.check_health()),
     );
+    tasks.spawn("repair", repair::run(group.clone(), config.index, readiness.clone()));
     tasks.spawn("readiness", watcher.run(readiness, ready));
     tasks.spawn("indexer", indexer::run(group.clone(), config.index));
     tasks.spawn("garbage collector", collector::run(group.clone()));

@@ -5,6 +5,8 @@
 
 pub(crate) mod changes;
 pub mod committed;
+mod copies;
+mod damage;
 pub(crate) mod ledger;
 mod open;
 pub mod ring;
@@ -20,11 +22,12 @@ use annals_transport::TraceParent;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use bytes::Bytes;
+use tokio::sync::watch;
 
 use crate::engine::Engine;
 use crate::machine::{
-    Action, CommandResult, CommittedTx, Database, LogPosition, Machine, NO_ROOT, RetireRoots, RootHash,
-    RootRef, Rules, State,
+    Action, Command, CommandResult, CommittedTx, Database, LogPosition, Machine, NO_ROOT, RetireRoots,
+    RootHash, RootRef, Rules, State,
 };
 use crate::raft::{Replicated, trace_contexts};
 use committed::{Committed, DatabaseSlot, Tip};
@@ -55,6 +58,10 @@ struct Inner<E: Engine> {
     unadopted: BTreeSet<Incarnation>,
     /// The databases whose root was opened without a check that this member's store has all of it.
     unchecked: BTreeSet<Incarnation>,
+    /// The databases whose slot has a damage mark.
+    damaged: watch::Sender<BTreeSet<Incarnation>>,
+    /// The transactions so far of each incomplete run of copies that a stranded database needs.
+    refills: BTreeMap<Incarnation, Vec<RingFrame>>,
     /// The deleted databases that still have an adopted root.
     dropped: BTreeSet<Incarnation>,
     /// The novelty of the databases that were deleted since the last checkpoint.
@@ -76,6 +83,8 @@ impl<E: Engine> Inner<E> {
             published: Vec::new(),
             unadopted: BTreeSet::new(),
             unchecked: BTreeSet::new(),
+            damaged: watch::Sender::default(),
+            refills: BTreeMap::new(),
             dropped: BTreeSet::new(),
             dropped_bytes: 0,
             unswept_deletions: 0,
@@ -164,9 +173,12 @@ impl<E: Engine> Replica<E> {
         !self.lock().unadopted.is_empty()
     }
 
-    /// Whether any database is unreadable until its latest root is adopted.
+    /// Whether any database is unreadable until this member has fetched segments that may still exist.
     pub(crate) fn has_stranded(&self) -> bool {
-        self.lock().unadopted.iter().any(|id| self.committed.get(*id).is_some_and(|slot| slot.is_stranded()))
+        let waits = |slot: Arc<DatabaseSlot<E>>| slot.damage().map_or(slot.is_stranded(), |it| !it.is_loss());
+        let inner = self.lock();
+        let damaged = inner.damaged.borrow();
+        inner.unadopted.union(&damaged).any(|id| self.committed.get(*id).is_some_and(waits))
     }
 
     /// Takes the databases whose adopted root may be incomplete in this member's store.
@@ -284,10 +296,8 @@ impl<E: Engine> Replica<E> {
     /// The database that prevents purging the log, if the pinned part exceeds `bytes`.
     #[must_use]
     pub fn pinning(&self, bytes: u64) -> Option<Arc<DatabaseSlot<E>>> {
-        let ledger = self.ledger();
-        let oldest = [Class::Small, Class::Large].map(|class| ledger.pinning(class, bytes).next());
-        drop(ledger);
-        self.committed.get(oldest.into_iter().max()??.1)
+        let oldest = self.ledger().oldest(bytes)?;
+        self.committed.get(oldest)
     }
 
     fn uncovered(&self, inner: &Inner<E>, slot: &DatabaseSlot<E>) -> u64 {
@@ -324,9 +334,11 @@ impl<E: Engine> Replica<E> {
                 Action::Dropped(incarnation) => {
                     // Its root stays adopted, because the next snapshot may be of a state that still has the database.
                     tips.remove(&incarnation);
-                    let slot = self.committed.remove(incarnation);
-                    inner.unswept_deletions +=
-                        usize::from(slot.is_some_and(|slot| self.may_have_excised(&slot)));
+                    if let Some(slot) = self.committed.remove(incarnation) {
+                        inner.unswept_deletions += usize::from(self.may_have_excised(&slot));
+                        self.unmark(inner, &slot);
+                    }
+                    inner.refills.remove(&incarnation);
                     inner.dropped_bytes += self.ledger().remove(incarnation);
                     inner.unadopted.remove(&incarnation);
                     inner.dropped.extend(inner.adopted.contains_key(&incarnation).then_some(incarnation));
@@ -347,6 +359,7 @@ impl<E: Engine> Replica<E> {
         let Some(slot) = self.committed.get(incarnation) else { return };
         slot.set_tip(Tip { root: Some(root), ..slot.tip() });
         inner.note_root(&slot);
+        self.unmark(inner, &slot);
         let is_overloaded = || self.committed.novelty_load() > self.committed.usage().budget.max_load();
         if inner.is_starting && inner.unadopted.contains(&incarnation) && is_overloaded() {
             // The log may hold more than fits into memory. The database is opened at its latest root afterwards.
@@ -438,6 +451,8 @@ impl<E: Engine> Replicated for Replica<E> {
         })?;
         if !inner.actions.is_empty() {
             self.perform(inner)?;
+        } else if Command::is_copy(command) {
+            self.take_copy(inner, command);
         }
         Ok(result)
     }
@@ -453,7 +468,8 @@ impl<E: Engine> Replicated for Replica<E> {
             // After a restart, only the replay of a deletion shows that it needs a sweep.
             return None;
         }
-        let checkpoint = inner.machine.checkpoint(&inner.adopted);
+        let roots = self.snapshot_roots(&inner.adopted, &inner.damaged.borrow());
+        let checkpoint = inner.machine.checkpoint(&roots);
         inner.dropped_bytes = 0;
         if checkpoint.is_some() {
             inner.remember_snapshot();
@@ -478,9 +494,11 @@ impl<E: Engine> Replicated for Replica<E> {
         inner.remember_snapshot();
         inner.unadopted.clear();
         inner.dropped.clear();
+        inner.refills.clear();
+        self.committed.all().iter().for_each(|slot| self.unmark(&inner, slot));
         inner.covered = CoveredFrames::default();
         self.ledger().clear();
-        for OpenedDatabase { slot, tip, covered_t, stranded } in &opened {
+        for OpenedDatabase { slot, tip, covered_t, stranded, .. } in &opened {
             slot.strand(*stranded);
             slot.reopen(tip.clone(), *covered_t);
             if *stranded {
@@ -489,7 +507,10 @@ impl<E: Engine> Replicated for Replica<E> {
             inner.note_root(slot);
             inner.unchecked.insert(slot.incarnation);
         }
-        self.committed.replace(opened.into_iter().map(|opened| opened.slot));
+        self.committed.replace(opened.iter().map(|opened| opened.slot.clone()));
+        for OpenedDatabase { slot, failure, .. } in &opened {
+            failure.iter().for_each(|(root, error)| self.mark_damaged(&mut inner, slot, root, error));
+        }
         inner.machine.install(position.unwrap_or_default(), state);
         Ok(())
     }

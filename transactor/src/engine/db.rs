@@ -19,6 +19,7 @@ use annals_db::tx::recorded_principal;
 use annals_db::{Db, Functions, Incarnation, Index, Limits, Options, T, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
+use annals_store::internal::register_root;
 use annals_store::{Probe, RemoteSegments, Store};
 use annals_transactions::{Evaluated, Evaluator};
 use annals_transport::SegmentSource;
@@ -319,7 +320,8 @@ impl Engine for DbEngine {
         }
         let value = value.adopt(base)?;
         if self.named().contains(&value.incarnation()) {
-            self.store()?.put_root(value.incarnation(), root.number, &Hash(root.hash))?;
+            let (store, id, hash) = (self.store()?, value.incarnation(), Hash(root.hash));
+            register_root(store, (id, root.number), &hash, || store.put_root(id, root.number, &hash))?;
         } else {
             self.register_root(value.incarnation(), root, name)?;
             self.named().insert(value.incarnation());

@@ -45,7 +45,7 @@ pub trait SegmentStore: Send + Sync {
     /// serving segments.
     ///
     /// # Errors
-    /// Storage errors.
+    /// `DATA_LOSS` if it is corrupt; storage errors, also if the store is unreachable.
     fn get(&self, hash: &RootHash) -> Result<Option<Bytes>, Error>;
 
     /// Stores segments durably. Blocks.
@@ -60,6 +60,12 @@ pub trait SegmentStore: Send + Sync {
     /// # Errors
     /// No reachable node has a segment; storage errors.
     fn fetch_missing(&self, root: &RootHash, thorough: bool) -> Result<(), Error>;
+
+    /// Like a thorough [`SegmentStore::fetch_missing`], but does not reset [`SegmentStore::has_missing_segments`].
+    #[doc(hidden)]
+    fn repair(&self, root: &RootHash) -> Result<(), Error> {
+        self.fetch_missing(root, true)
+    }
 
     /// The number of threads over which the operations for many databases should be spread.
     fn concurrency(&self) -> usize {
@@ -120,6 +126,20 @@ pub trait SegmentStore: Send + Sync {
         min_age: Duration,
         dry_run: bool,
     ) -> Result<Option<Collected>, Error>;
+
+    /// Like [`SegmentStore::collect_garbage`], but keeps what an unreadable root might reference instead of failing.
+    /// `owners` has the database of each root, as far as it is known.
+    #[doc(hidden)]
+    fn collect_around_damage(
+        &self,
+        roots: &[RootHash],
+        owners: &[(RootRef, Incarnation)],
+        min_age: Duration,
+        dry_run: bool,
+    ) -> Result<Option<Collected>, Error> {
+        let _ = owners;
+        self.collect_garbage(roots, min_age, dry_run)
+    }
 }
 
 /// The store of an engine that keeps no segments.

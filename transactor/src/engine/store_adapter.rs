@@ -67,6 +67,10 @@ impl<E: Engine> SegmentStore for StoreAdapter<E> {
         self.0.hold(root, thorough)
     }
 
+    fn repair(&self, root: &RootHash) -> Result<(), Error> {
+        self.0.segment_store().repair(root)
+    }
+
     fn concurrency(&self) -> usize {
         self.0.segment_store().concurrency()
     }
@@ -110,6 +114,16 @@ impl<E: Engine> SegmentStore for StoreAdapter<E> {
         dry_run: bool,
     ) -> Result<Option<Collected>, Error> {
         self.0.collect(roots, min_age, dry_run)
+    }
+
+    fn collect_around_damage(
+        &self,
+        roots: &[RootHash],
+        owners: &[(RootRef, Incarnation)],
+        min_age: Duration,
+        dry_run: bool,
+    ) -> Result<Option<Collected>, Error> {
+        self.0.segment_store().collect_around_damage(roots, owners, min_age, dry_run)
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::Error;
+use annals_store::internal::is_loss;
 use annals_store::parallel::for_each;
 
 use crate::engine::Engine;
@@ -20,8 +21,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const BATCH: usize = 128;
 
 /// Adopts the latest roots of `slots`, then truncates the log as far as the roots allow. Returns false if a root could
-/// not be adopted yet.
+/// not be adopted yet. Damaged databases are left to [`super::repair`].
 pub(crate) async fn adopt<E: Engine>(group: &GroupMember<E>, slots: &[Arc<DatabaseSlot<E>>]) -> bool {
+    adopt_roots(group, &Vec::from_iter(slots.iter().filter(|slot| !slot.is_damaged()).cloned())).await
+}
+
+/// Like [`adopt`], also for damaged databases.
+pub(super) async fn adopt_roots<E: Engine>(group: &GroupMember<E>, slots: &[Arc<DatabaseSlot<E>>]) -> bool {
     let Parts { replica, raft, .. } = group.parts();
     let is_new = |(slot, root): &(Arc<DatabaseSlot<E>>, RootRef)| {
         replica.adopted(slot.incarnation).is_none_or(|adopted| adopted.number < root.number)
@@ -37,12 +43,16 @@ pub(crate) async fn adopt<E: Engine>(group: &GroupMember<E>, slots: &[Arc<Databa
     }
     let (mut renewed, mut all) = (BTreeSet::new(), early.is_empty());
     for some in roots.chunks(BATCH) {
-        for ((slot, _), adopted) in some.iter().zip(adopt_batch(group, some.to_vec()).await) {
+        for ((slot, root), adopted) in some.iter().zip(adopt_batch(group, some.to_vec()).await) {
             match adopted {
                 Ok(()) => {
                     renewed.insert(slot.incarnation);
                     group.index_jobs().swept().remove(&slot.incarnation);
                 }
+                // A member that merely cannot reach the others keeps trying here, which bounds its novelty.
+                Err(error)
+                    if (is_loss(&error) || slot.is_stranded())
+                        && replica.note_failure(slot, root, &error) => {}
                 Err(error) => {
                     all = false;
                     tracing::warn!(database = slot.name, %error, "could not adopt root; will retry");

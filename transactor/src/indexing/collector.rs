@@ -16,10 +16,12 @@ use std::time::Duration;
 use annals_db::Incarnation;
 use annals_db::segment::{Hash, Segment};
 use annals_edn::{Code, Error};
+use annals_store::internal::is_damage;
 use annals_store::{Collected, Walk};
 use futures_util::future::join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout};
 
+use super::repair;
 use crate::engine::{Engine, SegmentStore};
 use crate::group::member_calls::GrpcCalls;
 use crate::group::{GroupMember, Parts, blocking};
@@ -56,7 +58,8 @@ pub(crate) async fn run<E: Engine>(group: GroupMember<E>) {
 /// Deletes unreferenced segments from this member's store, or only counts them in a dry run.
 ///
 /// # Errors
-/// `NOT_READY` until this process has run for the retention period, and while it receives segments; store errors.
+/// `NOT_READY` until this process has run for the retention period, and while it receives segments or an unreadable
+/// root might reference any segment; store errors.
 pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) -> Result<Collected, Error> {
     let state = &group.parts().collector;
     let not_yet =
@@ -73,7 +76,14 @@ pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) ->
     let _alone = state.collecting.lock().await;
     for _ in 0..START_ATTEMPTS {
         let ((roots, _), store) = (refresh(group).await, group.store().clone());
-        match blocking(group, move || store.collect_garbage(&roots, min_age, dry_run)).await? {
+        let replica = group.parts().replica.clone();
+        let collect = move || match store.collect_garbage(&roots, min_age, dry_run) {
+            Err(error) if is_damage(&error) => {
+                store.collect_around_damage(&roots, &replica.root_owners(), min_age, dry_run)
+            }
+            collected => collected,
+        };
+        match blocking(group, collect).await? {
             Some(collected) => return Ok(collected),
             None => sleep(START_RETRY).await,
         }
@@ -208,11 +218,8 @@ pub(crate) async fn scrub<E: Engine>(group: &GroupMember<E>) {
         }
     }
     // The walk skips missing segments, but the latest roots must have none.
-    for root in group.newest_roots() {
-        let store = store.clone();
-        if let Err(error) = blocking(group, move || store.fetch_missing(&root, true)).await {
-            tracing::warn!(%error, "part of the index is missing on this member");
-        }
+    for slot in group.committed().all() {
+        repair::check(group, vec![slot]).await;
     }
 }
 

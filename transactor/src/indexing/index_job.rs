@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::adoption::adopt;
+use super::repair::attribute_failures;
 use crate::engine::job_progress::{CancelOnDrop, JobProgress};
 use crate::engine::{Engine, IndexJob};
 use crate::group::{GroupMember, blocking};
@@ -57,7 +58,8 @@ pub(super) async fn build<E: Engine>(
     }
     attempt(group, &mut jobs, None).await;
     publish(group, &mut jobs).await;
-    let outcomes: Vec<_> = jobs.into_iter().filter_map(|job| Some((job.slot, job.outcome?))).collect();
+    let mut outcomes: Vec<_> = jobs.into_iter().filter_map(|job| Some((job.slot, job.outcome?))).collect();
+    attribute_failures(group, &mut outcomes).await;
     for (_, outcome) in &outcomes {
         match outcome {
             Ok(_) => shared.published.add(begun.elapsed()),

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_store::internal::is_self_contained;
 use annals_wire::db::not_found;
 
 use super::index_job::{MAX_JOBS, build};
+use super::repair::copy_novelty;
 use crate::engine::{Engine, Restored};
 use crate::group::{GroupMember, blocking, check_name};
 use crate::machine::{Command, CommandResult, Refusal, RestoreDb, RootHash};
@@ -16,12 +18,14 @@ use crate::replica::committed::DatabaseSlot;
 /// The time for a new leader to apply what its predecessor committed.
 const CATCH_UP: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_millis(50);
+/// After this long, callers no longer retry until a member returns that may have a missing segment.
+const UNAVAILABLE_SEGMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl<E: Engine> GroupMember<E> {
     /// Publishes an index of everything committed to a database so far.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`, `NOT_LEADER`, `UNREACHABLE`; `INVALID_ARGUMENT` for an empty database.
+    /// `DB_NOT_FOUND`, `NOT_LEADER`, `UNREACHABLE`; `INVALID_ARGUMENT` for an empty database; `DATA_LOSS`.
     pub async fn checkpoint(&self, name: &str) -> Result<Arc<DatabaseSlot<E>>, Error> {
         // A new or deposed leader may be behind, which would make an earlier backup appear to have diverged.
         self.parts().raft.read_index(CATCH_UP).await?;
@@ -30,6 +34,15 @@ impl<E: Engine> GroupMember<E> {
         if t == 0 {
             let message = format!("database '{name}' has no transactions");
             return Err(Error::new(Code::InvalidArgument, message).with("database", name));
+        }
+        if let Some(damage) = slot.damage() {
+            // The caller may be a member that must purge its log.
+            copy_novelty(self, &slot).await;
+            return Err(match damage.is_loss() || damage.since.elapsed() < UNAVAILABLE_SEGMENT_TIMEOUT {
+                true => damage.error,
+                // A backup of all databases must continue with the others.
+                false => Error::new(Code::Storage, damage.error.message()).with("database", name),
+            });
         }
         let (jobs, id) = (self.index_jobs(), slot.incarnation);
         let is_indexed = || slot.root().is_some_and(|root| root.covers_t >= t);
@@ -78,6 +91,10 @@ impl<E: Engine> GroupMember<E> {
             Some(slot) if slot.incarnation == incarnation => return Ok(self.named(slot).await),
             Some(_) => return Err(exists()),
             None => {}
+        }
+        if is_self_contained(incarnation) {
+            let message = "that incarnation is reserved for a database that is created empty";
+            return Err(Error::new(Code::InvalidArgument, message).hint("generate another one"));
         }
         let store = self.store().clone();
         let restored = blocking(self, move || store.restore_root(incarnation, &root)).await?;

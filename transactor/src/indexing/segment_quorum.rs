@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_store::internal::is_damage;
 use annals_store::parallel::for_each;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -71,7 +72,7 @@ impl<E: Engine> GroupMember<E> {
     /// older than the roots, because some may have been collected.
     ///
     /// # Errors
-    /// `NOT_LEADER`.
+    /// `NOT_LEADER`; a segment of one of the roots is damaged.
     pub(crate) async fn replicate_roots(
         &self,
         roots: &[RootHash],
@@ -87,6 +88,8 @@ impl<E: Engine> GroupMember<E> {
                     rounds += 1;
                     if rounds.is_power_of_two() {
                         tracing::warn!(%error, rounds, "waiting for a majority to store the new index");
+                        // A root that refers to a lost segment never reaches a majority.
+                        hold(self, roots.to_vec(), true).await.err().filter(is_damage).map_or(Ok(()), Err)?;
                     }
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -95,9 +98,10 @@ impl<E: Engine> GroupMember<E> {
         Err(Error::new(Code::NotLeader, "this member is no longer the leader"))
     }
 
-    /// The newest root of every database.
+    /// The newest root of every database that is not damaged.
     pub(crate) fn newest_roots(&self) -> Vec<RootHash> {
-        self.committed().all().iter().filter_map(|slot| slot.root()).map(|root| root.hash).collect()
+        let intact = self.committed().all().into_iter().filter(|slot| !slot.is_damaged());
+        intact.filter_map(|slot| slot.root()).map(|root| root.hash).collect()
     }
 }
 
@@ -136,10 +140,10 @@ pub(crate) async fn complete<E: Engine>(group: &GroupMember<E>) -> bool {
     for some in unchecked.chunks(BATCH) {
         let (store, roots) = (store.clone(), some.to_vec());
         let checked = blocking(group, move || Ok(check(&*store, &roots, is_lacking))).await;
-        for ((slot, _), checked) in
+        for ((slot, root), checked) in
             some.iter().zip(checked.unwrap_or_else(|error| vec![Err(error); some.len()]))
         {
-            if let Err(error) = checked {
+            if let Some(error) = checked.err().filter(|error| !replica.note_failure(slot, root, error)) {
                 all = false;
                 replica.mark_unchecked([slot.incarnation]);
                 tracing::warn!(database = slot.name, %error, "part of the index is missing on this member");

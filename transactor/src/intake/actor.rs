@@ -167,7 +167,7 @@ impl<E: Engine> Actor<E> {
         if let (Err(_), Some(chain)) = (&answer, &work.chain) {
             chain.end();
         }
-        self.pending.answer(work.request.tx_id, answer);
+        self.pending.answer(work.request.tx_id, answer.map_err(|error| self.slot.explain(error)));
     }
 
     pub(super) fn settle(&self, settled: Settled) {

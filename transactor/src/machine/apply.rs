@@ -11,7 +11,9 @@ use bytes::Bytes;
 
 use super::LogPosition;
 use super::checkpoint::Journal;
-use super::command::{BuildStart, Command, CreateDb, PublishRoot, RestoreDb, RetireRoots, Section};
+use super::command::{
+    BuildStart, COPY_EPOCH, Command, CreateDb, PublishRoot, RestoreDb, RetireRoots, Section,
+};
 use super::result::{CommandResult, Refusal, SectionResult};
 use super::rules::Rules;
 use super::state::{Build, Database, Lineage, RootRef, State};
@@ -93,7 +95,12 @@ impl Machine {
         let command = Command::decode(command)?;
         let result = apply(&mut self.state, position.index, &command, actions);
         match &command {
-            Command::Batch { sections, .. } => self.journal.advance(position, bytes, &self.state, sections),
+            Command::Batch { epoch, sections } => {
+                self.journal.advance(position, bytes, &self.state, sections);
+                if *epoch == COPY_EPOCH {
+                    self.journal.record_copies(position, &self.state, sections);
+                }
+            }
             _ => self.journal.record(position, bytes, command),
         }
         Ok(result)

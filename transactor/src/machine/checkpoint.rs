@@ -7,6 +7,9 @@
 //! No root ever covers the last transactions of a deleted database. If such databases overlap in the log, no index may
 //! be covered, so a snapshot is also taken at a deletion. It refers to the others, which a later entry deletes, by
 //! [`NO_ROOT`]. As with any root that no longer exists, a member replays their entries without reading them.
+//!
+//! Nor does a root cover the last transactions of a damaged database. The leader appends copies of them, and a snapshot
+//! before the copies may replace the originals. It refers to that database by [`NO_ROOT`] too.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -45,6 +48,14 @@ struct Advance {
     last_instant: i64,
 }
 
+/// A run of copies, which has all transactions of a database from its latest root up to `last_t`.
+#[derive(Debug)]
+struct Copies {
+    /// The position of its first entry.
+    start: LogPosition,
+    last_t: u64,
+}
+
 /// The state at the last checkpoint and what happened since.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
@@ -53,6 +64,8 @@ pub(super) struct Journal {
     changes: VecDeque<Entry>,
     /// The last deletion of each database among the changes.
     drops: BTreeMap<Incarnation, LogPosition>,
+    /// The last run of copies of each database among the changes.
+    copies: BTreeMap<Incarnation, Copies>,
     /// The size of the log entries after the base.
     bytes: usize,
 }
@@ -110,15 +123,47 @@ impl Journal {
         self.push(position, bytes, Change::Advanced(advanced));
     }
 
+    /// Records the sections of a batch of copies.
+    pub(super) fn record_copies(&mut self, position: LogPosition, state: &State, sections: &[Section]) {
+        for section in sections {
+            let (id, last_t) = (section.incarnation, section.last_t());
+            let Some(root) = state.databases.get(&id).and_then(Database::root) else { continue };
+            if section.first_t <= root.covers_t + 1 {
+                self.copies.insert(id, Copies { start: position, last_t });
+            } else if let Some(run) = self.copies.get_mut(&id).filter(|run| run.last_t + 1 == section.first_t)
+            {
+                run.last_t = last_t;
+            }
+        }
+    }
+
+    /// Whether a snapshot at `position` would lose transaction `t`, because no root and no later copy has it.
+    fn is_uncovered(
+        &self,
+        adopted: &BTreeMap<Incarnation, RootRef>,
+        position: LogPosition,
+        (id, t): (&Incarnation, u64),
+    ) -> bool {
+        t > adopted.get(id).map_or(0, |root| root.covers_t)
+            && self.copies.get(id).is_none_or(|run| run.start <= position || run.last_t < t)
+    }
+
+    /// The databases with transactions that the base does not cover.
+    fn uncovered_in_base(&self, adopted: &BTreeMap<Incarnation, RootRef>) -> BTreeSet<Incarnation> {
+        let databases = self.base.databases.iter();
+        let uncovered =
+            databases.filter(|(id, it)| self.is_uncovered(adopted, self.base_position, (id, it.t)));
+        uncovered.map(|(id, _)| *id).collect()
+    }
+
     /// Moves the base to the latest covered index. O(databases + entries up to the first that pins the log).
     fn settle(&mut self, now: &State, adopted: &BTreeMap<Incarnation, RootRef>) {
-        let uncovered = |id: &Incarnation, t: u64| t > adopted.get(id).map_or(0, |root| root.covers_t);
-        let based = self.base.databases.iter().filter(|(id, database)| uncovered(id, database.t));
         // The databases that have an uncovered transaction. Only their deletion makes a later index covered.
-        let mut open: BTreeSet<Incarnation> = based.map(|(id, _)| *id).collect();
+        let mut open = self.uncovered_in_base(adopted);
         let mut is_pinned = open.iter().any(|id| !self.drops.contains_key(id));
         let (mut covered, omits_deleted) = (0, now.rules().cluster_version() >= TENANTS_VERSION);
         for (count, entry) in self.changes.iter().enumerate() {
+            let uncovered = |id: &Incarnation, t: u64| self.is_uncovered(adopted, entry.position, (id, t));
             let is_deleted_later = |id| self.drops.get(id).is_some_and(|at| *at > entry.position);
             match &entry.change {
                 _ if is_pinned => break,
@@ -152,21 +197,18 @@ impl Journal {
             self.base_position = position;
         }
         self.drops.retain(|_, position| *position > self.base_position);
+        self.copies.retain(|_, run| run.start > self.base_position);
     }
 
     /// Returns the first database with an uncovered transaction, which prevents truncating the log beyond it.
     fn pinned_by(&self, adopted: &BTreeMap<Incarnation, RootRef>) -> Option<Incarnation> {
-        let uncovered = |id: &Incarnation, t: u64| t > adopted.get(id).map_or(0, |root| root.covers_t);
-        let based = self.base.databases.iter().find(|(id, database)| uncovered(id, database.t));
-        based.map(|(id, _)| *id).or_else(|| {
-            let advances = self.changes.iter().filter_map(|entry| match &entry.change {
-                Change::Advanced(advances) => Some(advances),
-                _ => None,
-            });
-            advances
-                .flatten()
-                .find(|advance| uncovered(&advance.incarnation, advance.t))
-                .map(|a| a.incarnation)
+        self.uncovered_in_base(adopted).first().copied().or_else(|| {
+            self.changes.iter().find_map(|entry| {
+                let Change::Advanced(advances) = &entry.change else { return None };
+                let is_uncovered =
+                    |it: &&Advance| self.is_uncovered(adopted, entry.position, (&it.incarnation, it.t));
+                advances.iter().find(is_uncovered).map(|advance| advance.incarnation)
+            })
         })
     }
 }

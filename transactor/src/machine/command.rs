@@ -18,7 +18,8 @@
 //! 11 ChangeAccess max_rules u32 | max_bytes u32 | changes u32 { annals.v1.AccessChange bytes }
 //! ```
 //!
-//! The transactions of a section are numbered `first_t, first_t + 1, …`.
+//! The transactions of a section are numbered `first_t, first_t + 1, …`. A batch of the epoch 2^64 - 1 repeats committed
+//! transactions.
 
 use annals_db::{Incarnation, Options};
 use annals_wire::{Message, v1};
@@ -43,6 +44,9 @@ const RETIRE_ROOTS: u8 = 8;
 const RESTORE_DB: u8 = 9;
 const FINALIZE: u8 = 10;
 const CHANGE_ACCESS: u8 = 11;
+
+/// The epoch of a batch that is a copy of committed transactions. It never opens, so the batch changes no state.
+pub(crate) const COPY_EPOCH: u64 = u64::MAX;
 
 /// One command of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,6 +126,11 @@ impl Section {
     #[must_use]
     pub fn encoded_len(&self) -> usize {
         SECTION_HEAD_BYTES + self.txs.iter().map(|tx| TX_HEAD_BYTES + tx.body.len()).sum::<usize>()
+    }
+
+    /// The number of its last transaction.
+    pub(crate) fn last_t(&self) -> u64 {
+        (self.first_t + self.txs.len() as u64).saturating_sub(1)
     }
 }
 
@@ -272,6 +281,13 @@ impl Command {
     #[must_use]
     pub fn reads_segments(encoded: &[u8]) -> bool {
         encoded.get(1) == Some(&RESTORE_DB)
+    }
+
+    /// Whether this encoded command is a batch of [`COPY_EPOCH`].
+    pub(crate) fn is_copy(encoded: &[u8]) -> bool {
+        encoded
+            .strip_prefix(&[VERSION, BATCH])
+            .is_some_and(|rest| rest.starts_with(&COPY_EPOCH.to_le_bytes()))
     }
 
     fn capacity(&self) -> usize {

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::changes::{ChangeReader, Changes};
+use super::damage::Damage;
 use super::ring::Ring;
 use super::usage::MemoryUsage;
 use crate::config::MemoryBudget;
@@ -53,9 +54,9 @@ pub struct DatabaseSlot<E: Engine> {
     expected: Mutex<VecDeque<Expected<E::Value>>>,
     /// Incremented whenever the adopted root changes. Values of an older line retain the memory that adoption released.
     line: AtomicU64,
-    /// The root that this member read from no longer exists anywhere. The value is invalid until a newer root is
-    /// adopted.
+    /// The root that this member read from is gone or damaged. The value is invalid until a root is adopted.
     stranded: AtomicBool,
+    damage: Mutex<Option<Damage>>,
     reached: watch::Sender<u64>,
 }
 
@@ -69,20 +70,41 @@ impl<E: Engine> DatabaseSlot<E> {
     pub(crate) fn new(incarnation: Incarnation, name: String, options: Options, tip: Tip<E::Value>) -> Self {
         let reached = watch::channel(tip.t).0;
         let (ring, expected, line) = (Mutex::default(), Mutex::default(), AtomicU64::new(0));
-        let (tip, stranded) = (RwLock::new(tip), AtomicBool::new(false));
-        Self { incarnation, name, options, tip, ring, expected, line, stranded, reached }
+        let (tip, stranded, damage) = (RwLock::new(tip), AtomicBool::new(false), Mutex::default());
+        Self { incarnation, name, options, tip, ring, expected, line, stranded, damage, reached }
     }
 
     /// Checks that the value of [`DatabaseSlot::tip`] is usable.
     ///
     /// # Errors
-    /// `SEGMENT_UNAVAILABLE` while only the t, lineage and root of the tip are valid.
+    /// `SEGMENT_UNAVAILABLE` while only the t, lineage and root of the tip are valid; `DATA_LOSS` while its index has
+    /// lost a segment.
     pub fn readable(&self) -> Result<(), Error> {
+        if let Some(damage) = self.damage().filter(|damage| damage.is_loss() || self.is_stranded()) {
+            return Err(damage.error);
+        }
         if !self.is_stranded() {
             return Ok(());
         }
         let message = format!("the index of database '{}' is not available on this member yet", self.name);
         Err(Error::new(Code::SegmentUnavailable, message).with("database", &self.name))
+    }
+
+    pub(crate) fn damage(&self) -> Option<Damage> {
+        self.lock_damage().clone()
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.lock_damage().is_some()
+    }
+
+    pub(crate) fn lock_damage(&self) -> MutexGuard<'_, Option<Damage>> {
+        self.damage.lock().expect("the damage lock is not poisoned")
+    }
+
+    /// Names this database in the error of a read of its value, if that has failed because of damage.
+    pub(crate) fn explain(&self, error: Error) -> Error {
+        annals_store::internal::damage_error(&self.name, &error)
     }
 
     pub(crate) fn is_stranded(&self) -> bool {

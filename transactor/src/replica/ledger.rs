@@ -3,8 +3,10 @@
 //! An index job has a fixed cost, so writes that are spread over thousands of databases must wait in memory for longer
 //! than those of one busy database. Databases are therefore in one of two classes, each with its own *load*, its own
 //! index jobs and its own backpressure. The thresholds of the configuration apply to each load.
+//!
+//! A damaged database cannot be indexed, so its novelty is part of neither load. It slows down only the damaged ones.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 
 use annals_db::Incarnation;
 
@@ -18,6 +20,8 @@ const LOG_BYTES_PER_SMALL: u64 = 64 << 10;
 const LOG_RESERVES: u64 = 3;
 /// The reserve divided by this is the maximum number of entries in that extension, because each one occupies memory.
 const RESERVE_PER_ENTRY: u64 = 512;
+/// The pool of the damaged databases, which follows those of the classes.
+const DAMAGED: usize = 2;
 
 /// How much novelty a database has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +38,8 @@ struct Account {
     datoms: u64,
     /// The offset of each transaction's entry in the log, oldest first.
     offsets: VecDeque<u64>,
+    /// Whether it is in the pool of the damaged databases.
+    is_damaged: bool,
 }
 
 /// The databases of one class.
@@ -48,7 +54,8 @@ struct Pool {
 pub(crate) struct Ledger {
     budget: MemoryBudget,
     accounts: HashMap<Incarnation, Account>,
-    pools: [Pool; 2],
+    damaged: HashSet<Incarnation>,
+    pools: [Pool; 3],
     /// The encoded size of all novelty.
     bytes: u64,
     /// The size of the entries that this process has applied, before and after the current one.
@@ -57,7 +64,8 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(super) fn new(budget: MemoryBudget) -> Self {
-        Self { budget, accounts: HashMap::new(), pools: Default::default(), bytes: 0, entry: (0, 0) }
+        let (accounts, damaged, pools) = Default::default();
+        Self { budget, accounts, damaged, pools, bytes: 0, entry: (0, 0) }
     }
 
     pub(super) fn clear(&mut self) {
@@ -69,7 +77,7 @@ impl Ledger {
         if budget == self.budget {
             return false;
         }
-        let empty = Self { entry: self.entry, ..Self::new(budget) };
+        let empty = Self { entry: self.entry, damaged: self.damaged.clone(), ..Self::new(budget) };
         for (id, old) in std::mem::replace(self, empty).accounts {
             self.update(id, |account| *account = old);
         }
@@ -97,6 +105,23 @@ impl Ledger {
             (account.bytes, account.datoms) = (bytes, datoms);
             account.offsets.drain(..account.offsets.len().saturating_sub(transactions as usize));
             account.offsets.shrink_to_fit();
+        });
+    }
+
+    /// Moves a database out of its class, or back into it.
+    pub(super) fn set_damaged(&mut self, id: Incarnation, is_damaged: bool) {
+        match is_damaged {
+            true => self.damaged.insert(id),
+            false => self.damaged.remove(&id),
+        };
+        self.update(id, |_| {});
+    }
+
+    /// Records that the current entry has copies of `count` transactions of a database, which has `later` ones.
+    pub(super) fn move_to_end(&mut self, id: Incarnation, count: usize, later: usize) {
+        let offset = self.entry.0;
+        self.update(id, |account| {
+            account.offsets.iter_mut().rev().skip(later).take(count).for_each(|old| *old = offset);
         });
     }
 
@@ -137,6 +162,9 @@ impl Ledger {
     /// class, or less for a large database that has less than half of their average. Far above `max`, which only
     /// happens if indexing fails, all databases are treated alike.
     pub(crate) fn pressure(&self, id: Incarnation, max: u64) -> u64 {
+        if self.damaged.contains(&id) {
+            return self.pools[DAMAGED].weight;
+        }
         if self.highest_load() > max.saturating_add(max / 2) {
             return self.highest_load();
         }
@@ -160,8 +188,25 @@ impl Ledger {
     /// The databases of a class whose novelty keeps more than `bytes` of the log from being purged, each with that
     /// size, in descending order.
     pub(crate) fn pinning(&self, class: Class, bytes: u64) -> impl Iterator<Item = (u64, Incarnation)> {
-        let pinned =
-            self.pools[class as usize].by_offset.iter().map(|(offset, id)| (self.entry.1 - offset, *id));
+        self.pinning_in(class as usize, bytes)
+    }
+
+    /// The database whose novelty is the oldest in the log, if it pins more than `bytes`.
+    pub(super) fn oldest(&self, bytes: u64) -> Option<Incarnation> {
+        (0..self.pools.len()).filter_map(|pool| self.pinning_in(pool, bytes).next()).max().map(|(_, id)| id)
+    }
+
+    /// The damaged databases that have novelty. With `bytes`, only those that pin more of the log than that, its
+    /// extension and two copies of their novelty, so that copies are a small part of the log.
+    pub(crate) fn damaged_pinning(&self, bytes: Option<u64>) -> Vec<Incarnation> {
+        let extra = self.log_extension() + 2 * self.pools[DAMAGED].weight;
+        self.pinning_in(DAMAGED, bytes.map_or(0, |bytes| bytes.saturating_add(extra)))
+            .map(|(_, id)| id)
+            .collect()
+    }
+
+    fn pinning_in(&self, pool: usize, bytes: u64) -> impl Iterator<Item = (u64, Incarnation)> {
+        let pinned = self.pools[pool].by_offset.iter().map(|(offset, id)| (self.entry.1 - offset, *id));
         pinned.take_while(move |(pinned, _)| *pinned > bytes)
     }
 
@@ -179,10 +224,12 @@ impl Ledger {
         let account = self.accounts.entry(id).or_default();
         let place = |account: &Account| {
             let (class, weight) = account.weigh(&self.budget);
-            account.offsets.front().map(|offset| ((class as usize, *offset), weight, account.bytes))
+            let pool = if account.is_damaged { DAMAGED } else { class as usize };
+            account.offsets.front().map(|offset| ((pool, *offset), weight, account.bytes))
         };
         let before = place(account);
         change(account);
+        account.is_damaged = self.damaged.contains(&id);
         let after = place(account);
         // Most commits change neither the class nor the oldest offset.
         let has_moved = before.map(|(key, ..)| key) != after.map(|(key, ..)| key);
@@ -273,6 +320,24 @@ mod tests {
         assert_eq!(Vec::from_iter(ledger.largest(Class::Large)), [Incarnation(1)]);
         write(&mut ledger, 1, MAX);
         assert_eq!(pressures(&ledger), [8_300; 4], "memory is bounded even if indexing fails");
+    }
+
+    #[test]
+    fn a_damaged_database_slows_down_no_other_and_gets_no_index_job() {
+        let (mut ledger, damaged) = (ledger(), Incarnation(1));
+        write(&mut ledger, 1, 2 * MAX);
+        write(&mut ledger, 2, 300);
+        ledger.set_damaged(damaged, true);
+        assert_eq!([Incarnation(2), damaged].map(|id| ledger.pressure(id, MAX)), [300, 2 * MAX]);
+        assert_eq!(Vec::from_iter(ledger.largest(Class::Large)), [Incarnation(2)]);
+        assert_eq!((ledger.oldest(0), ledger.damaged_pinning(Some(0))), (Some(damaged), vec![]));
+        ledger.begin_entry(3 * MAX);
+        assert_eq!(ledger.damaged_pinning(Some(0)), [damaged]);
+        ledger.begin_entry(2 * MAX);
+        ledger.move_to_end(damaged, 1, 0);
+        assert_eq!((ledger.oldest(0), ledger.damaged_pinning(Some(0))), (Some(Incarnation(2)), vec![]));
+        ledger.set_damaged(damaged, false);
+        assert_eq!(ledger.load(Class::Large), 2 * MAX + 300);
     }
 
     #[test]

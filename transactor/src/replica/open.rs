@@ -1,12 +1,19 @@
 //! Opens databases at the roots that a snapshot or a restore refers to.
+//!
+//! A root that is gone or damaged strands its database, and fails nothing else. A member that replays its log or was down
+//! for long also encounters superseded roots, and continues from the latest root in the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use annals_db::segment::Hash;
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_store::internal::{is_damage, unavailable};
 use annals_store::parallel::for_each;
+use tokio::time::Instant;
 
 use super::Replica;
 use super::committed::{DatabaseSlot, Tip};
@@ -16,6 +23,8 @@ use crate::machine::{Database, NO_ROOT, RootRef, State};
 /// How many times a member tries to open the root of a restored database before it stops.
 const OPENING_ATTEMPTS: u32 = 60;
 const OPENING_PAUSE: Duration = Duration::from_secs(1);
+/// A root that takes this long to fail has waited for a member that is down.
+const SLOW_FAILURE: Duration = Duration::from_secs(1);
 
 /// A database opened from a snapshot, with its slot and its new tip.
 pub(super) struct OpenedDatabase<E: Engine> {
@@ -24,11 +33,13 @@ pub(super) struct OpenedDatabase<E: Engine> {
     /// The t that its root covers.
     pub(super) covered_t: u64,
     pub(super) stranded: bool,
+    /// The root that could not be opened, and why.
+    pub(super) failure: Option<(RootRef, Error)>,
 }
 
 impl<E: Engine> Replica<E> {
-    /// Retries, because this member may not be in the majority that stores the root. Returns `None` if the root no
-    /// longer exists.
+    /// Retries, because this member may not be in the majority that stores the root. Returns `None` if the root is
+    /// gone or damaged.
     pub(super) fn open_with_retries(
         &self,
         incarnation: Incarnation,
@@ -47,8 +58,6 @@ impl<E: Engine> Replica<E> {
         self.open_if_there(incarnation, options, root)
     }
 
-    /// Opens a database at a root, or returns `None` if no member has that root. A member that replays its log or was
-    /// down for long encounters superseded roots, and continues from the latest root in the log.
     fn open_if_there(
         &self,
         incarnation: Incarnation,
@@ -56,10 +65,7 @@ impl<E: Engine> Replica<E> {
         root: &RootRef,
     ) -> Result<Option<E::Value>, Error> {
         match self.engine.open(incarnation, options, root) {
-            Err(error) if is_gone(&error) => {
-                tracing::info!(%error, "root no longer exists; the database will be read from a newer root");
-                Ok(None)
-            }
+            Err(error) if is_damage(&error) => Ok(None),
             opened => opened.map(Some),
         }
     }
@@ -70,11 +76,25 @@ impl<E: Engine> Replica<E> {
         state: &State,
         adopted: &BTreeMap<Incarnation, RootRef>,
     ) -> Result<Vec<OpenedDatabase<E>>, Error> {
+        let (store, is_member_down) = (self.engine.segment_store(), AtomicBool::new(false));
         let open = |&(incarnation, database): &(&Incarnation, &Database)| {
             let options: Options = database.options;
+            let (mut failure, begun) = (None, Instant::now());
             let value = match adopted.get(incarnation) {
                 Some(root) if root.hash == NO_ROOT => None,
-                Some(root) => self.open_if_there(*incarnation, options, root)?,
+                // Each such root could wait for that member again.
+                Some(root) if is_member_down.load(Ordering::Relaxed) && !store.contains(&root.hash) => {
+                    failure = Some((*root, unavailable(&Hash(root.hash))));
+                    None
+                }
+                Some(root) => match self.engine.open(*incarnation, options, root) {
+                    Err(error) if is_damage(&error) => {
+                        is_member_down.fetch_or(begun.elapsed() > SLOW_FAILURE, Ordering::Relaxed);
+                        failure = Some((*root, error));
+                        None
+                    }
+                    opened => Some(opened?),
+                },
                 None => Some(self.engine.empty(*incarnation, options)),
             };
             let stranded = value.is_none();
@@ -85,14 +105,9 @@ impl<E: Engine> Replica<E> {
                 Arc::new(DatabaseSlot::new(*incarnation, database.name.clone(), options, tip.clone()))
             });
             let covered_t = adopted.get(incarnation).map_or(0, |root| root.covers_t);
-            Ok(OpenedDatabase { slot, tip, covered_t, stranded })
+            Ok(OpenedDatabase { slot, tip, covered_t, stranded, failure })
         };
         let databases = Vec::from_iter(&state.databases);
-        for_each(&databases, self.engine.segment_store().concurrency(), open).into_iter().collect()
+        for_each(&databases, store.concurrency(), open).into_iter().collect()
     }
-}
-
-/// Whether every node that could have a segment has responded that it does not.
-fn is_gone(error: &Error) -> bool {
-    error.code() == Code::SegmentUnavailable && error.detail("segment").is_some()
 }

@@ -59,6 +59,20 @@ impl Ring {
         self.trim();
     }
 
+    /// Adds the transactions directly before the first frame, which no root covers.
+    pub(super) fn prepend(&mut self, frames: Vec<RingFrame>) {
+        for frame in frames.into_iter().rev() {
+            debug_assert!(self.first_t().is_none_or(|t| frame.t + 1 == t), "the feed has no holes");
+            (self.bytes, self.covered_t) = (self.bytes + frame.encoded.len(), frame.t - 1);
+            self.frames.push_front(frame);
+        }
+    }
+
+    /// The t of the first frame.
+    pub(super) fn first_t(&self) -> Option<u64> {
+        self.frames.front().map(|frame| frame.t)
+    }
+
     /// Records that the adopted root covers everything up to `t`.
     pub fn cover(&mut self, t: u64) {
         self.covered_t = self.covered_t.max(t);

@@ -2,6 +2,7 @@
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
+use annals_store::internal::self_contained;
 use annals_transactions::catalog::options_of;
 use annals_transport::client::LINEARIZABLE;
 use annals_transport::{Caller, timed};
@@ -81,7 +82,7 @@ impl<E: Engine> DatabaseService for Service<E> {
         let options = options_of(call.options.as_ref());
         check_name(&call.name).map_err(|error| to_status(&error))?;
         // Generated once per request, so that a retry recognizes the database that it created.
-        let incarnation = Incarnation(uuid::Uuid::now_v7().as_u128());
+        let incarnation = self_contained(Incarnation(uuid::Uuid::now_v7().as_u128()));
         let local = || self.create(&call, options, incarnation);
         let remote =
             |channel, call| async { DatabaseServiceClient::new(channel).create_database(call).await };

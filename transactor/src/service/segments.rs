@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_store::internal::is_loss;
 use annals_wire::v1::segment_service_server::SegmentService;
 use annals_wire::{to_status, v1};
 use bytes::Bytes;
@@ -57,7 +58,7 @@ impl<E: Engine> Service<E> {
             slot.ok_or_else(|| Error::new(Code::DbNotFound, "the database does not exist on this member"))?;
         let tip = slot.tip();
         // The ring and the last root have what was excised, and no later copy may get it.
-        if self.group.parts().engine.has_excised(&tip.value) {
+        if self.group.parts().replica.may_have_excised(&slot) {
             return Ok(v1::ReadTailResponse { needs_root: true, ..Default::default() });
         }
         let mut answer = v1::ReadTailResponse::default();
@@ -88,10 +89,13 @@ impl<E: Engine> SegmentService for Service<E> {
             for name in hashes {
                 let found = match names_only {
                     true => store.contains(&name).then(Bytes::new),
-                    false => store.get(&name).unwrap_or_else(|error| {
-                        tracing::warn!(%error, "cannot read a segment that another node requested");
-                        None
-                    }),
+                    false => match store.get(&name) {
+                        // The caller would take a segment that is missing everywhere for lost.
+                        Err(error) if !is_loss(&error) => {
+                            return drop(send.blocking_send(Err(to_status(&error))));
+                        }
+                        read => read.unwrap_or_default(),
+                    },
                 };
                 let (hash, missing) = (Bytes::copy_from_slice(&name), found.is_none());
                 let answer = v1::FetchResponse { hash, missing, data: found.unwrap_or_default() };

@@ -139,7 +139,8 @@ impl<E: Engine> TransactService for Service<E> {
             self.group.parts().raft.read_index(timeout(0)).await?;
             let engine = &self.group.parts().engine;
             slot.readable()?;
-            let known = run_blocking(|| engine::find_as(&**engine, &slot.tip().value, &author, tx_id))?;
+            let known = run_blocking(|| engine::find_as(&**engine, &slot.tip().value, &author, tx_id));
+            let known = known.map_err(|error| slot.explain(error))?;
             Ok(v1::TxStatusResponse {
                 t: known.map(|known| known.t),
                 incarnation: incarnation_to_wire(slot.incarnation),

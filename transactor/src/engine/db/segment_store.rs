@@ -7,7 +7,7 @@ use std::time::Duration;
 use annals_db::segment::{Build, Hash};
 use annals_db::{Incarnation, Lineage};
 use annals_edn::{Code, Error};
-use annals_store::{Collected, Probe, Store};
+use annals_store::{Collected, Probe, Store, internal};
 use annals_transport::SegmentSource;
 use bytes::Bytes;
 
@@ -53,7 +53,7 @@ impl SegmentStore for DbEngine {
     }
 
     fn get(&self, hash: &RootHash) -> Result<Option<Bytes>, Error> {
-        let stored = self.store()?.stored(&Hash(*hash))?;
+        let stored = internal::serve(self.store()?, &Hash(*hash))?;
         self.rate_limiter.wait(stored.as_ref().map_or(0, Bytes::len));
         Ok(stored)
     }
@@ -64,6 +64,10 @@ impl SegmentStore for DbEngine {
 
     fn fetch_missing(&self, root: &RootHash, thorough: bool) -> Result<(), Error> {
         self.store()?.fill(Hash(*root), thorough)
+    }
+
+    fn repair(&self, root: &RootHash) -> Result<(), Error> {
+        internal::repair(self.store()?, Hash(*root))
     }
 
     fn concurrency(&self) -> usize {
@@ -95,12 +99,17 @@ impl SegmentStore for DbEngine {
 
     /// Only published roots are registered under a number, and every member writes the same registration.
     fn register_root(&self, incarnation: Incarnation, root: &RootRef, name: &str) -> Result<(), Error> {
-        self.store()?.take_for_cluster()?;
-        self.store()?.put_named_root(incarnation, name, root.number, &Hash(root.hash))
+        let (store, hash) = (self.store()?, Hash(root.hash));
+        store.take_for_cluster()?;
+        let register = || store.put_named_root(incarnation, name, root.number, &hash);
+        internal::register_root(store, (incarnation, root.number), &hash, register)
     }
 
     fn is_registered(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error> {
-        Ok(self.store()?.root(incarnation, root.number)? == Some(Hash(root.hash)))
+        match self.store()?.root(incarnation, root.number) {
+            Err(error) if error.code() == Code::DataLoss => Ok(false),
+            registered => Ok(registered? == Some(Hash(root.hash))),
+        }
     }
 
     fn unregister_database(&self, incarnation: Incarnation) -> Result<(), Error> {
@@ -139,5 +148,17 @@ impl SegmentStore for DbEngine {
     ) -> Result<Option<Collected>, Error> {
         let roots: Vec<Hash> = roots.iter().copied().map(Hash).collect();
         self.store()?.collect(&roots, min_age, dry_run)
+    }
+
+    fn collect_around_damage(
+        &self,
+        roots: &[RootHash],
+        owners: &[(RootRef, Incarnation)],
+        min_age: Duration,
+        dry_run: bool,
+    ) -> Result<Option<Collected>, Error> {
+        let roots: Vec<Hash> = roots.iter().copied().map(Hash).collect();
+        let owners = owners.iter().map(|(root, owner)| (Hash(root.hash), *owner)).collect();
+        internal::collect_around_damage(self.store()?, &roots, owners, min_age, dry_run)
     }
 }
