@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_peer::internal::report_data_loss;
 use annals_peer::query::{QueryLimits, Resources};
 use annals_peer::store::{CacheConfig, MemoryConfig};
 use annals_peer::{Peer, Selection};
@@ -242,6 +243,7 @@ impl PeerServer {
         if let Some(address) = web.address {
             tracing::info!(%address, tls = web.tls.is_some(), "web listener started");
         }
+        tasks.spawn("data loss report", report_data_loss(peer.clone(), handle.readiness()));
         tasks.spawn("readiness report", report(peer, handle.readiness()));
         Ok(PeerServer { api, handle, web, http_routes, stop: CancellationToken::new(), tasks })
     }

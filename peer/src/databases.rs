@@ -1,22 +1,24 @@
 //! The databases of a peer. Readers look them up by name, and the feed by incarnation.
 //!
 //! Only the feed or the stores change them. `catalog` also describes the databases of the cluster that are not in
-//! memory, and `demand` has the names that readers are waiting for.
+//! memory, and `demand` has the names that readers are waiting for. `damage` records lost segments.
 
 mod catalog;
+mod damage;
 mod demand;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use annals_db::segment::Base;
+use annals_db::segment::{Base, SegmentPort};
 use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::{Code, Error, Kind};
 use annals_wire::v1;
 use tokio::sync::watch;
 
 use self::catalog::Catalog;
+use self::damage::{DatabasePort, LostSegments};
 use self::demand::Demand;
 use crate::Result;
 pub use crate::database::Database;
@@ -31,6 +33,18 @@ pub trait Roots: Send + Sync {
     /// # Errors
     /// `SEGMENT_UNAVAILABLE`, `DATA_LOSS`.
     fn open(&self, incarnation: Incarnation, root: &[u8]) -> Result<(Base, Lineage)>;
+
+    /// Like [`Roots::open`], but the root is read through the port that `wrap` returns.
+    #[doc(hidden)]
+    fn open_through(
+        &self,
+        incarnation: Incarnation,
+        root: &[u8],
+        wrap: &WrapPort,
+    ) -> Result<(Base, Lineage)> {
+        let _ = wrap;
+        self.open(incarnation, root)
+    }
 
     /// Evicts from this peer's disk cache the segments of a database that its newest root does not need.
     ///
@@ -50,6 +64,9 @@ pub trait Roots: Send + Sync {
     }
 }
 
+/// Decorates the port of a store.
+pub(crate) type WrapPort = dyn Fn(Arc<dyn SegmentPort>) -> Arc<dyn SegmentPort>;
+
 /// The databases by name and by incarnation.
 pub struct Databases {
     roots: Arc<dyn Roots>,
@@ -59,6 +76,7 @@ pub struct Databases {
     /// orders the uses of databases, for eviction
     clock: AtomicU64,
     pub(crate) leases: Leases,
+    lost: Mutex<LostSegments>,
     /// `None` if readers maintain the databases themselves
     maintenance: Option<MaintenanceQueue>,
 }
@@ -84,6 +102,7 @@ impl Databases {
             demand: Demand::default(),
             clock: AtomicU64::new(0),
             leases: Leases::default(),
+            lost: Mutex::default(),
             maintenance: None,
         }
     }
@@ -96,10 +115,14 @@ impl Databases {
     /// The database of that name.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`; `NOT_READY` until a transactor has sent the catalog, and while this database is not loaded.
+    /// `DB_NOT_FOUND`; `NOT_READY` until a transactor has sent the catalog, and while this database is not loaded;
+    /// `DATA_LOSS` if it cannot be loaded or advance because its root has lost a segment.
     pub fn get(&self, name: &str) -> Result<Arc<Database>> {
         let catalog = self.read();
         if let Some(database) = catalog.readable(name) {
+            if let Some(loss) = (database.lag() > 0).then(|| catalog.entry(name)?.loss()).flatten() {
+                return Err(loss.clone());
+            }
             database.mark_used(self.clock.load(Ordering::Relaxed));
             return Ok(database.clone());
         }
@@ -107,7 +130,9 @@ impl Databases {
             return Err(why.clone().with("database", name));
         }
         match catalog.entry(name) {
-            Some(entry) => Err(not_loaded(name, entry.error.as_ref())),
+            Some(entry) => {
+                Err(entry.loss().cloned().unwrap_or_else(|| not_loaded(name, entry.error.as_ref())))
+            }
             None if catalog.heard => Err(not_found(name)),
             None => Err(unheard().with("database", name)),
         }
@@ -177,9 +202,12 @@ impl Databases {
         timeout: Duration,
     ) -> Result<Arc<Database>> {
         let find = || {
-            let database = self.get(name)?;
-            if incarnation_of(incarnation) == Some(database.incarnation) {
-                return Ok(database);
+            let wanted = incarnation_of(incarnation);
+            match self.get(name) {
+                Ok(database) if wanted != Some(database.incarnation) => {}
+                // The damaged database may have been deleted and restored.
+                Err(error) if error.code() == Code::DataLoss && wanted != self.read().incarnation(name) => {}
+                found => return found,
             }
             let message =
                 format!("database '{name}' was recreated, and this peer has not received the new one yet");
@@ -199,7 +227,7 @@ impl Databases {
         }
         let mut waiter = self.demand.request(name);
         let arrival = async {
-            while find().is_err() {
+            while find().is_err_and(|error| error.code() != Code::DataLoss) {
                 waiter.woken().await;
             }
         };
@@ -236,9 +264,10 @@ impl Databases {
         self.read().by_incarnation.get(&incarnation).cloned()
     }
 
-    /// Whether the cluster has a database of that name, and no attempt to load it has failed.
+    /// Whether the cluster has a database of that name, and no attempt to load it has failed. One that has lost data
+    /// counts too, because it may have been replaced.
     pub(crate) fn can_load(&self, name: &str) -> bool {
-        self.read().entry(name).is_some_and(|entry| entry.error.is_none())
+        self.read().entry(name).is_some_and(|entry| entry.error.is_none() || entry.loss().is_some())
     }
 
     /// Advances the clock of uses, and returns it.
@@ -256,8 +285,17 @@ impl Databases {
     ///
     /// # Errors
     /// Store errors.
-    pub(crate) fn read_root(&self, id: Incarnation, hash: &[u8], tidies: bool) -> Result<(Base, Lineage)> {
-        let (base, lineage) = self.roots.open(id, hash)?;
+    pub(crate) fn read_root(
+        self: &Arc<Self>,
+        id: Incarnation,
+        hash: &[u8],
+        tidies: bool,
+    ) -> Result<(Base, Lineage)> {
+        let (databases, root) = (Arc::downgrade(self), hash.to_vec());
+        let wrap = move |port| -> Arc<dyn SegmentPort> {
+            Arc::new(DatabasePort { port, databases: databases.clone(), incarnation: id, root: root.clone() })
+        };
+        let (base, lineage) = self.roots.open_through(id, hash, &wrap)?;
         if tidies {
             self.roots.tidy(&base)?;
         }

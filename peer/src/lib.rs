@@ -12,13 +12,14 @@
 //! Layout: [`peer`] is the handle, [`databases`] the catalog, `database` one advancing value, [`feed`] the
 //! subscription, and `maintenance` the worker that prepares values for readers. [`roots`] opens published roots,
 //! [`spill`] provides disk space for large queries, [`Stores`] serves the databases in stores, and [`open`] opens one
-//! without a runtime.
+//! without a runtime. `loss_report` reports the databases that have lost a segment.
 
 mod database;
 pub mod databases;
 pub mod feed;
 mod leases;
 mod loading;
+mod loss_report;
 mod maintenance;
 pub mod peer;
 pub mod roots;
@@ -35,6 +36,12 @@ pub use loading::Loading;
 pub use peer::{Config, Peer, Selection};
 pub use stores::Stores;
 pub use unserved::open;
+
+/// Items for the other crates of this workspace. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::loss_report::report_data_loss;
+}
 
 /// The result type of this crate.
 pub type Result<T, E = annals_edn::Error> = std::result::Result<T, E>;

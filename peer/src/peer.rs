@@ -344,7 +344,8 @@ impl Peer {
             let committed = database.basis() + database.lag();
             let exists =
                 || self.databases.of(database.incarnation).is_some_and(|it| Arc::ptr_eq(&it, &database));
-            while database.reached(committed, READY_CHECK_INTERVAL).await.is_err() && exists() {}
+            let may_advance = || exists() && self.databases.root_damage(database.incarnation).is_none();
+            while database.reached(committed, READY_CHECK_INTERVAL).await.is_err() && may_advance() {}
         }
         Ok(())
     }

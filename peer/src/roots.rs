@@ -11,7 +11,7 @@ use annals_transport::{SegmentSource, TlsIdentity};
 use tokio::sync::watch;
 
 use crate::Result;
-use crate::databases::Roots;
+use crate::databases::{Roots, WrapPort};
 
 /// The time between two calls of [`Roots::check_store`].
 pub const CHECK_INTERVAL: Duration = Probe::INTERVAL;
@@ -57,7 +57,16 @@ struct Fetched(Arc<CachedPort>);
 
 impl Roots for Fetched {
     fn open(&self, incarnation: Incarnation, root: &[u8]) -> Result<(Base, Lineage)> {
-        annals_store::open_root(self.0.clone(), incarnation, hash_of(root)?)
+        self.open_through(incarnation, root, &|port| port)
+    }
+
+    fn open_through(
+        &self,
+        incarnation: Incarnation,
+        root: &[u8],
+        wrap: &WrapPort,
+    ) -> Result<(Base, Lineage)> {
+        annals_store::open_root(wrap(self.0.clone()), incarnation, hash_of(root)?)
     }
 
     fn tidy(&self, base: &Base) -> Result<()> {
@@ -79,8 +88,17 @@ impl Stored {
 
 impl Roots for Stored {
     fn open(&self, incarnation: Incarnation, root: &[u8]) -> Result<(Base, Lineage)> {
+        self.open_through(incarnation, root, &|port| port)
+    }
+
+    fn open_through(
+        &self,
+        incarnation: Incarnation,
+        root: &[u8],
+        wrap: &WrapPort,
+    ) -> Result<(Base, Lineage)> {
         self.probe.expect_store();
-        self.store.open_root(incarnation, hash_of(root)?)
+        annals_store::open_root(wrap(self.store.port()), incarnation, hash_of(root)?)
     }
 
     fn tidy(&self, base: &Base) -> Result<()> {

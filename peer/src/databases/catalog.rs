@@ -4,14 +4,18 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use annals_db::{Incarnation, Lineage, Options};
-use annals_edn::Error;
+use annals_edn::{Code, Error};
 use annals_transactions::catalog::{options_of, options_to_wire};
 use annals_wire::db::{incarnation_from_wire, incarnation_to_wire};
 use annals_wire::v1;
 
 use crate::database::Database;
+
+/// The time in which the transactors that are not among the first majority usually fetch a new root.
+const REPLICATION_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(crate) struct Catalog {
@@ -41,7 +45,7 @@ pub(crate) struct Entry {
     pub(crate) root: Option<PublishedRoot>,
     /// The database is in memory, or is being loaded.
     pub(crate) is_wanted: bool,
-    /// Why the last attempt to load it failed.
+    /// Why the last attempt to load it failed, or the damage that keeps it from adopting its newest root.
     pub(crate) error: Option<Error>,
 }
 
@@ -51,6 +55,15 @@ pub(crate) struct PublishedRoot {
     pub(crate) t: u64,
     /// It has been read before, which removed excised data from the disk cache.
     pub(crate) was_read: bool,
+    /// When it was announced, unless the database had it when this peer learned of the database.
+    announced: Option<Instant>,
+}
+
+impl PublishedRoot {
+    /// Whether every transactor has had the time to fetch it.
+    pub(super) fn is_settled(&self) -> bool {
+        self.announced.is_none_or(|announced| announced.elapsed() >= REPLICATION_TIME)
+    }
 }
 
 impl Catalog {
@@ -99,6 +112,7 @@ impl Catalog {
 
     /// Adds or updates the entry of a database. Returns whether its root has changed.
     pub(crate) fn announce(&mut self, id: Incarnation, info: &v1::DatabaseInfo, is_current: bool) -> bool {
+        let is_known = self.entries.contains_key(&id);
         let entry = self.entries.entry(id).or_insert_with(|| {
             self.names.insert(info.name.clone(), id);
             Entry::new(info)
@@ -108,12 +122,16 @@ impl Catalog {
             entry.root.take_if(|root| root.hash[..] != info.root_hash[..]);
         }
         entry.advance(info.t, &info.lineage);
-        entry.publish(&info.root_hash, info.root_t)
+        let is_new = entry.publish(&info.root_hash, info.root_t);
+        entry.root.iter_mut().filter(|_| !is_known).for_each(|root| root.announced = None);
+        is_new
     }
 
     /// Records that a root has been read, if it is still the newest.
     pub(crate) fn mark_read(&mut self, id: Incarnation, hash: &[u8]) {
-        if let Some(root) = self.entries.get_mut(&id).and_then(|entry| entry.root.as_mut()) {
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        entry.error = None;
+        if let Some(root) = &mut entry.root {
             root.was_read |= root.hash == hash;
         }
     }
@@ -180,6 +198,11 @@ impl Entry {
         self.t.max(self.acknowledged_t.load(Ordering::Relaxed))
     }
 
+    /// The error of the last attempt to read its root, if that has lost a segment.
+    pub(super) fn loss(&self) -> Option<&Error> {
+        self.error.as_ref().filter(|error| error.code() == Code::DataLoss)
+    }
+
     /// Records a committed position, unless a later one is known.
     pub(crate) fn advance(&mut self, t: u64, lineage: &[u8]) {
         if t >= self.t {
@@ -192,7 +215,8 @@ impl Entry {
         let is_newer = |known: &PublishedRoot| t >= known.t && known.hash != hash;
         let is_new = !hash.is_empty() && self.root.as_ref().is_none_or(is_newer);
         if is_new {
-            self.root = Some(PublishedRoot { hash: hash.to_vec(), t, was_read: false });
+            let announced = Some(Instant::now());
+            self.root = Some(PublishedRoot { hash: hash.to_vec(), t, was_read: false, announced });
         }
         is_new
     }

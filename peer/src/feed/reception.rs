@@ -134,22 +134,25 @@ impl Reception {
         Ok(())
     }
 
-    /// Why readers may not see what the cluster has committed; `None` while every database is keeping up.
+    /// Why readers may not see what the cluster has committed; `None` while every database is keeping up. A
+    /// damaged database does not count, because no other peer could read it either.
     pub(super) fn trouble(&self) -> Option<String> {
-        let closed = self.reads.failing().filter_map(|id| {
+        let is_intact = |id: &Incarnation| self.databases.root_damage(*id).is_none();
+        let closed = self.reads.failing().filter(is_intact).filter_map(|id| {
             let catalog = self.databases.read();
             let entry = catalog.entries.get(&id).filter(|entry| entry.error.is_some())?;
             Some(format!("the root of database '{}' cannot be read", entry.name))
         });
-        let stuck = self.lagging.iter().filter(|(_, lag)| lag.stuck).filter_map(|(id, lag)| {
-            let database = self.databases.of(*id).filter(|database| database.lag() > 0)?;
-            let (basis, committed) = (database.basis(), database.basis() + database.lag());
-            let why = lag.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
-            Some(format!(
-                "database '{}' is stalled at t {basis}, while the cluster is at t {committed}{why}",
-                database.name
-            ))
-        });
+        let stuck =
+            self.lagging.iter().filter(|(id, lag)| lag.stuck && is_intact(id)).filter_map(|(id, lag)| {
+                let database = self.databases.of(*id).filter(|database| database.lag() > 0)?;
+                let (basis, committed) = (database.basis(), database.basis() + database.lag());
+                let why = lag.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+                Some(format!(
+                    "database '{}' is stalled at t {basis}, while the cluster is at t {committed}{why}",
+                    database.name
+                ))
+            });
         let mut all = closed.chain(stuck);
         let first = all.next()?;
         Some(match all.count() {

@@ -415,7 +415,7 @@ impl<'a> Resolver<'a> {
         }
         match (Box::pin(peer.synced(&wanted.name, self.wait())).await, here) {
             // A load needs a transactor, but no leader.
-            (Err(error), Err(unknown)) if error.code() != Code::DbNotFound => {
+            (Err(error), Err(unknown)) if !matches!(error.code(), Code::DbNotFound | Code::DataLoss) => {
                 peer.database(&wanted.name).ok().filter(is_meant).ok_or(unknown)
             }
             (there, _) => there,

@@ -3,6 +3,7 @@
 use annals_db::segment::Base;
 use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::Error;
+use annals_store::internal::is_damage;
 
 use super::Reception;
 use crate::Result;
@@ -193,11 +194,12 @@ impl Reception {
         let (failures, is_loaded) = (self.reads.retry(id), self.databases.of(id).is_some());
         let mut catalog = self.databases.write();
         let Some(entry) = catalog.entries.get_mut(&id) else { return };
-        if entry.is_wanted && !is_loaded {
-            entry.error = Some(error.clone());
+        if entry.is_wanted {
+            entry.error = (!is_loaded || is_damage(&error)).then(|| error.clone());
         }
         let database = entry.name.clone();
         drop(catalog);
+        self.databases.demand.wake(&database);
         if failures.is_power_of_two() {
             tracing::warn!(database, %error, failures, "cannot read a root; retrying");
         }
