@@ -9,7 +9,7 @@ use annals_wire::v1;
 
 use super::INDEX_TIMEOUT;
 use super::copy::{Index, SourceDatabase, incarnation, is_empty_or_deleted, no_transactions, root};
-use super::history::NewRoot;
+use super::history::{NewRoot, concerns_one_database};
 
 /// A cluster to copy from.
 #[derive(Clone)]
@@ -44,7 +44,8 @@ impl Cluster {
             return Ok(());
         }
         match self.checkpoint(&first.name).await {
-            Err(error) if !is_empty_or_deleted(&error) => Err(error),
+            // A damaged database has an index, so the store exists.
+            Err(error) if !is_empty_or_deleted(&error) && !concerns_one_database(&error) => Err(error),
             _ => Ok(()),
         }
     }

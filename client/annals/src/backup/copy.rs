@@ -6,6 +6,7 @@ use annals_client::{Code, Error};
 use annals_db::layout::is_lost;
 use annals_db::segment::Hash;
 use annals_db::{Incarnation, T};
+use annals_store::internal::damage_error;
 use annals_store::{End, Point, Store};
 use annals_wire::db::{incarnation_from_wire, incarnation_to_wire};
 use annals_wire::v1;
@@ -95,7 +96,9 @@ impl Cluster {
                     restarts += 1;
                     // A segment that is missing from the current index is lost, and newer ones may need it too. Any
                     // other error may be that of another root in the batch.
-                    if (newer.root == new.root && is_lost(&error)) || restarts > MAX_RESTARTS {
+                    if newer.root == new.root && is_lost(&error) {
+                        return Err(damage_error(name, &error));
+                    } else if restarts > MAX_RESTARTS {
                         return Err(error);
                     }
                     new = newer;

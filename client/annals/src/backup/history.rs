@@ -116,7 +116,9 @@ pub(super) fn isolating_failures<I, R>(
 
 /// Whether an error is caused by the data of a database, and not by the state of a server or a location.
 pub(super) fn concerns_one_database(error: &Error) -> bool {
-    is_lost(error) || matches!(error.code(), Code::Diverged | Code::FormatUnsupported)
+    is_lost(error)
+        || matches!(error.code(), Code::Diverged | Code::FormatUnsupported)
+        || (error.code() == Code::Storage && error.detail("database").is_some())
 }
 
 /// Records roots whose segments are stored, and returns for each the t of its database's newest restore point.
