@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use annals_suite::harness::{Folder, Signal, accept, eventually, files, signal, wait_until};
 
 /// Nothing in it repeats, so that no compression breaks it up.
-const SECRET: &str = "qV7#zK!pX2@mW9&rT5";
+pub(crate) const SECRET: &str = "qV7#zK!pX2@mW9&rT5";
 
 /// The files below `folder` that have the secret in them.
-fn with_secret(folder: &Path) -> Vec<PathBuf> {
+pub(crate) fn with_secret(folder: &Path) -> Vec<PathBuf> {
     let has = |bytes: Vec<u8>| bytes.windows(SECRET.len()).any(|part| part == SECRET.as_bytes());
     // Files come and go meanwhile.
     files(folder).into_iter().filter(|file| std::fs::read(file).is_ok_and(has)).collect()
@@ -61,13 +61,13 @@ async fn an_excised_text_leaves_every_answer_at_once_and_then_every_file() {
 }
 
 /// Creates a database with the secret, and returns the transaction that excises it.
-fn create_with_secret(folder: &Folder) -> String {
+pub(crate) fn create_with_secret(folder: &Folder) -> String {
     folder.create("people", &format!("[{{:db/doc \"{SECRET}\"}}]"));
     let e = folder.ok(&["query", "people", &format!("[:find ?e . :where [?e :db/doc \"{SECRET}\"]]")]);
     format!("[{{:db/excise {e}}}]")
 }
 
-fn is_in_log(folder: &Folder, member: &str) -> bool {
+pub(crate) fn is_in_log(folder: &Folder, member: &str) -> bool {
     !with_secret(&folder.path().join(format!("node-{member}/raft"))).is_empty()
 }
 

@@ -12,6 +12,7 @@ mod compatibility;
 mod conformance;
 mod contract;
 mod copies;
+mod damage;
 mod dev_settings;
 mod durability;
 mod excisions;
