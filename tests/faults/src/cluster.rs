@@ -1,5 +1,7 @@
 //! A cluster under test: transactors and peer servers, each with its own network namespace and disk.
 
+mod config;
+
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -16,8 +18,10 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::load::DATABASE;
-use crate::network::{self, Machine, Network};
+use crate::network::{self, CLIENTS, Machine, Network};
 use crate::shim::{self, Dials};
+
+pub use config::{Servers, Setup};
 
 /// The first machine with a peer server. Those before it are transactors, whose node id is the machine's number.
 pub const FIRST_PEER: Machine = 101;
@@ -25,24 +29,21 @@ pub const FIRST_PEER: Machine = 101;
 pub const PATIENCE: Duration = Duration::from_secs(60);
 /// Between two looks at something that is waited for.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// The interval of [`wait_for`], whose conditions may open connections.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// More than a process takes from the failure of its log to its end.
 const LAST_WORDS: Duration = Duration::from_secs(6);
 /// How long one process may take to say how it is.
 const ASKED: Duration = Duration::from_secs(1);
 const NAME: &str = "faults";
-const PORT: u16 = 7100;
-const DISK: &str = "size=256m,nr_inodes=4096";
-/// Each index job writes several files, and they are retained for longer than a scenario takes.
-const DISK_WITH_TENANTS: &str = "size=2g,nr_inodes=500k";
-
-/// What a scenario needs of its cluster.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Setup {
-    /// Whether all processes use one store. Otherwise each transactor has its own.
-    pub shares_store: bool,
-    /// The number of further databases that clients use.
-    pub tenants: usize,
-}
+pub(crate) const PORT: u16 = 7100;
+/// Serves probes and metrics, and the clients of etcd.
+pub(crate) const HTTP_PORT: u16 = 7101;
+/// The store of a transactor that shares none, relative to its disk.
+pub(crate) const OWN_STORE: &str = "data/store";
+const CERTIFICATE_LIFE: Duration = Duration::from_secs(30 * 86_400);
+/// Longer than the 30 s after which a server has reloaded its certificate.
+const SHORT_CERTIFICATE_LIFE: Duration = Duration::from_secs(33);
 
 /// A process and what it was started with.
 struct Process {
@@ -61,7 +62,6 @@ pub struct Cluster {
     shim: PathBuf,
     /// what is between the machines
     pub network: Network,
-    authority: Authority,
     client: TlsFiles,
     founders: Vec<Machine>,
     setup: Setup,
@@ -85,6 +85,9 @@ impl Cluster {
         let sibling = std::env::current_exe()?.with_file_name("annals");
         let binary = std::env::var_os("ANNALS").map_or(sibling, PathBuf::from);
         ensure!(binary.exists(), "{} is missing: cargo build --bin annals", binary.display());
+        if setup.shares_store {
+            config::make_disk(&folder.join("store"), Some(config::LARGE_DISK))?;
+        }
         let authority = Authority::create(&folder.join("pki"), NAME)?;
         let tester = Identity::client(NAME, "tester", &[Role::Admin])?;
         let client = authority.issue(&tester, &[], &folder.join("pki"), "tester")?;
@@ -93,7 +96,6 @@ impl Cluster {
             binary,
             shim: shim::compile(folder)?,
             network: Network::new(folder)?,
-            authority,
             client,
             founders: (1..=transactors).collect(),
             setup,
@@ -108,16 +110,10 @@ impl Cluster {
     /// Sets a machine up, with an empty disk.
     fn add(&mut self, machine: Machine) -> Result<()> {
         self.network.add(machine)?;
-        let disk = self.disk(machine);
-        fs::create_dir_all(&disk)?;
-        let size = if self.setup.tenants > 0 { DISK_WITH_TENANTS } else { DISK };
-        network::run(Command::new("mount").args(["-t", "tmpfs", "-o", size, "none"]).arg(&disk))?;
-        let id = if machine < FIRST_PEER { machine.to_string() } else { format!("peer-{machine}") };
+        config::make_disk(&self.disk(machine), self.setup.disk_options())?;
         let name = self.folder.join(format!("m{machine}"));
-        let hosts = [network::name(machine)];
-        let tls = self.authority.issue(&Identity::node(NAME, &id)?, &hosts, &self.folder.join("pki"), &id)?;
-        let config = name.with_extension("toml");
-        fs::write(&config, self.config(machine, &id, &tls))?;
+        let config = name.with_extension(if self.setup.servers == Servers::Etcd { "yaml" } else { "toml" });
+        fs::write(&config, self.config(machine, &self.issue_certificate(machine, CERTIFICATE_LIFE)?))?;
         let process = Process {
             config,
             log: name.with_extension("log"),
@@ -129,34 +125,24 @@ impl Cluster {
         Ok(())
     }
 
-    fn config(&self, machine: Machine, id: &str, tls: &TlsFiles) -> String {
-        let mut common = format!(
-            "cluster_id = \"{NAME}\"\nlisten = \"{}\"\n\
-             tls = {{ ca = {:?}, cert = {:?}, key = {:?} }}\n",
-            endpoint(machine),
-            tls.ca,
-            tls.cert,
-            tls.key
-        );
-        if self.setup.shares_store {
-            common += &format!("store = \"file://{}/store\"\n", self.folder.display());
-        }
-        if machine >= FIRST_PEER {
-            return format!("{common}id = {id:?}\ntransactors = {:?}\n", self.endpoints(&self.founders));
-        }
-        let group = if self.founders.contains(&machine) {
-            let member = |id: &Machine| format!("{{ id = {id}, addr = {:?} }}", endpoint(*id));
-            let members: Vec<String> = self.founders.iter().map(member).collect();
-            format!("bootstrap = {}\nmembers = [{}]\n", machine == 1, members.join(", "))
-        } else {
-            format!("join = {:?}\nadvertise = {:?}\n", self.endpoints(&self.transactors()), endpoint(machine))
-        };
-        // Small enough that roots are published all the time.
-        let threshold = if self.setup.shares_store || self.setup.tenants > 0 { 20_000 } else { 100_000 };
-        let data = self.disk(machine).join("data");
-        format!(
-            "{common}{group}node_id = {id}\ndata_dir = {data:?}\nindex = {{ threshold_bytes = {threshold} }}\n"
-        )
+    /// Writes or replaces the certificate of a machine, which is also valid for a balancer on the clients' machine.
+    fn issue_certificate(&self, machine: Machine, life: Duration) -> Result<TlsFiles> {
+        let (pki, id, hosts) =
+            (self.folder.join("pki"), config::id(machine), [machine, CLIENTS].map(network::name));
+        Ok(Authority::open(&pki)?.lasting(life).issue(&Identity::node(NAME, &id)?, &hosts, &pki, &id)?)
+    }
+
+    /// Gives a running process a short-lived certificate, and waits until that has expired.
+    pub(crate) async fn expire_certificate(&self, machine: Machine) -> Result<()> {
+        self.issue_certificate(machine, SHORT_CERTIFICATE_LIFE)?;
+        // A certificate is valid through its last second.
+        tokio::time::sleep(SHORT_CERTIFICATE_LIFE + Duration::from_secs(1)).await;
+        ensure!(self.basis(machine).await.is_none(), "machine {machine} still accepts connections");
+        Ok(())
+    }
+
+    pub(crate) fn renew_certificate(&self, machine: Machine) -> Result<()> {
+        self.issue_certificate(machine, CERTIFICATE_LIFE).map(drop)
     }
 
     /// Runs `annals` where the clients are, as an operator does.
@@ -201,6 +187,19 @@ impl Cluster {
         self.folder.join(format!("m{machine}"))
     }
 
+    /// The directory of the store that a machine uses.
+    pub(crate) fn store(&self, machine: Machine) -> PathBuf {
+        if self.setup.shares_store { self.folder.join("store") } else { self.disk(machine).join(OWN_STORE) }
+    }
+
+    pub(crate) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    pub(crate) fn setup(&self) -> Setup {
+        self.setup
+    }
+
     fn endpoints(&self, machines: &[Machine]) -> Vec<String> {
         machines.iter().map(|machine| endpoint(*machine)).collect()
     }
@@ -232,7 +231,10 @@ impl Cluster {
         for (name, value) in process.dials.environment(&self.shim) {
             command.arg(format!("{name}={}", value.display()));
         }
-        command.arg(&self.binary).args([role, "--config"]).arg(&process.config);
+        match self.setup.servers {
+            Servers::Etcd => command.arg(etcd_binary()).arg("--config-file").arg(&process.config),
+            _ => command.arg(&self.binary).args([role, "--config"]).arg(&process.config),
+        };
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         process.child = Some(command.spawn()?);
         Ok(())
@@ -318,6 +320,12 @@ impl Cluster {
         Ok(&self.processes.get(&machine).context("no such machine")?.dials)
     }
 
+    /// The transactors and the peer servers, running or not.
+    #[must_use]
+    pub fn machines(&self) -> Vec<Machine> {
+        self.processes.keys().copied().collect()
+    }
+
     /// The transactors, running or not.
     #[must_use]
     pub fn transactors(&self) -> Vec<Machine> {
@@ -338,6 +346,13 @@ impl Cluster {
         Ok(Client::new(&self.profile(first))?)
     }
 
+    /// A client that knows only the address of a balancer on the clients' machine.
+    pub(crate) fn balancer_client(&self) -> Result<Client> {
+        let profile =
+            Profile { endpoints: vec![endpoint(CLIENTS)], transactors: Vec::new(), ..self.profile(0) };
+        Ok(Client::new(&profile)?)
+    }
+
     fn profile(&self, first: usize) -> Profile {
         let mut peers = self.peers();
         let shift = first % peers.len();
@@ -354,13 +369,13 @@ impl Cluster {
 
     /// How far a process is, nothing if it does not say.
     pub async fn basis(&self, machine: Machine) -> Option<Basis> {
-        let database = self.database(machine).await?;
+        let database = self.database(machine, DATABASE).await?;
         Some(Basis { t: database.t, lineage: database.lineage.to_vec() })
     }
 
-    async fn database(&self, machine: Machine) -> Option<v1::DatabaseInfo> {
+    pub(crate) async fn database(&self, machine: Machine, name: &str) -> Option<v1::DatabaseInfo> {
         let mut client = DatabaseServiceClient::new(self.channel(machine).ok()?);
-        let call = client.basis(v1::BasisRequest { database: DATABASE.into() });
+        let call = client.basis(v1::BasisRequest { database: name.into() });
         tokio::time::timeout(ASKED, call).await.ok()?.ok()?.into_inner().database
     }
 
@@ -423,7 +438,7 @@ impl Cluster {
         let (mut ends, until) = (Vec::new(), Instant::now() + PATIENCE);
         for machine in self.transactors() {
             while self.setup.shares_store
-                && self.database(machine).await.is_none_or(|database| database.root_t == 0)
+                && self.database(machine, DATABASE).await.is_none_or(|database| database.root_t == 0)
             {
                 ensure!(Instant::now() < until, "machine {machine} has no index");
                 tokio::time::sleep(LOOK_EVERY).await;
@@ -445,6 +460,22 @@ impl Cluster {
         };
         self.processes.iter().map(tail).collect()
     }
+}
+
+/// Polls `condition` until it returns a value, for at most [`PATIENCE`].
+pub(crate) async fn wait_for<T>(what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> Result<T> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        if let Some(value) = condition().await {
+            return Ok(value);
+        }
+        ensure!(Instant::now() < deadline, "timed out waiting for {what}");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+pub(crate) fn etcd_binary() -> PathBuf {
+    std::env::var_os("ETCD").unwrap_or("etcd".into()).into()
 }
 
 fn endpoint(machine: Machine) -> String {

@@ -1,5 +1,6 @@
 //! Faults that can be injected and healed.
 
+mod damage;
 mod disk;
 mod limits;
 
@@ -11,11 +12,14 @@ use anyhow::{Result, ensure};
 use rustix::process::Signal;
 
 use crate::cluster::Cluster;
+use crate::names::Lookups;
 use crate::network::{self, CLIENTS, Machine};
-use crate::shim::Dial;
+use crate::shim::{Dial, Io};
 use crate::wire::Wire;
 
+pub use damage::{DAMAGED_DATABASE, Damage};
 pub use disk::Spoil;
+pub use limits::Limit;
 pub(crate) use limits::forget;
 
 /// The error number of a failed device.
@@ -36,6 +40,8 @@ pub enum Fault {
     KilledWhileFilled(Machine),
     /// The process is asked to stop.
     Stopped(Machine),
+    /// The process is asked to stop, and started again at once.
+    Restarted(Machine),
     /// The process is stopped, and started with one more line in its configuration.
     Configured(Machine, &'static str),
     /// The process does nothing for a time, and does not know.
@@ -53,9 +59,19 @@ pub enum Fault {
     BadWire(Machine, Wire),
     /// Packets to and from the machine have 1,280 bytes at most.
     SmallPackets(Machine),
-    /// No name of a machine has an address.
-    NoNames,
+    /// The name servers misbehave.
+    Names(Lookups),
+    /// The certificate of the running process expires. Its connections stay open.
+    CertificateExpired(Machine),
 
+    /// These calls block, on the machine's disk and on its store.
+    DiskHangs(Machine, Io),
+    /// Every read from the machine's disk and from its store fails.
+    ReadsFail(Machine),
+    /// Every call on the shared store blocks, on all machines.
+    StoreHangs,
+    /// Every read from the shared store fails, on all machines.
+    StoreFails,
     /// The next sync fails with this number.
     SyncFails(Machine, i64),
     /// Every sync takes this much longer.
@@ -75,6 +91,8 @@ pub enum Fault {
 
     /// Its segments are deleted under the running process.
     IndexLost(Machine),
+    /// The index of one database is damaged in the machine's store. This is never healed.
+    Damaged(Machine, Damage),
 
     /// The time of day is off by so many seconds.
     Clock(Machine, i64),
@@ -88,18 +106,8 @@ pub enum Fault {
     /// A transactor was taken out of the group and is started all the same; the second one comes in its place.
     Removed(Machine, Machine),
 
-    /// No file may grow.
-    FilesFull(Machine),
-    /// The process may open no more files and connections.
-    NoDescriptors(Machine),
-    /// The process may start no more threads.
-    NoThreads(Machine),
-    /// The process may take so many megabytes more.
-    LittleMemory(Machine, u32),
-    /// The system kills the process for its memory.
-    OutOfMemory(Machine),
-    /// The process gets so many hundredths of a core.
-    Throttled(Machine, u32),
+    /// The system limits a resource of the process.
+    Limited(Machine, Limit),
 }
 
 /// A fault that this machine cannot bring about.
@@ -123,6 +131,7 @@ impl Fault {
         match self {
             Fault::Killed(machine) | Fault::KilledWhileFilled(machine) => kill(cluster, *machine).await,
             Fault::Stopped(machine) => stop(cluster, *machine).await,
+            Fault::Restarted(machine) => restart(cluster, *machine).await,
             Fault::Configured(machine, line) => {
                 cluster.configure(*machine, line)?;
                 stop(cluster, *machine).await
@@ -136,7 +145,12 @@ impl Fault {
             Fault::BadWire(machine, wire) => cluster.network.worsen(*machine, *wire),
             Fault::Narrow(machine, megabits) => narrow(*machine, *megabits),
             Fault::SmallPackets(machine) => packets(*machine, 1_280),
-            Fault::NoNames => cluster.network.name(false),
+            Fault::Names(lookups) => set_lookups(cluster, *lookups),
+            Fault::CertificateExpired(machine) => cluster.expire_certificate(*machine).await,
+            Fault::DiskHangs(machine, io) => disk::impair(cluster, *machine, Dial::Hung, *io as i64),
+            Fault::ReadsFail(machine) => disk::impair(cluster, *machine, Dial::ReadError, EIO),
+            Fault::StoreHangs => disk::impair_store(cluster, Dial::Hung, Io::All as i64),
+            Fault::StoreFails => disk::impair_store(cluster, Dial::ReadError, EIO),
             Fault::SyncFails(machine, error) => {
                 cluster.dials(*machine)?.set(Dial::SyncError, *error)?;
                 cluster.dials(*machine)?.set(Dial::SyncFails, 1)
@@ -154,6 +168,7 @@ impl Fault {
             }
             Fault::Spoilt(machine, how) => spoil(cluster, *machine, *how).await,
             Fault::IndexLost(machine) => disk::lose_index(&cluster.disk(*machine)).await,
+            Fault::Damaged(machine, damage) => damage::inflict(cluster, *machine, *damage).await,
             Fault::Clock(machine, seconds) => cluster.dials(*machine)?.set(Dial::Clock, seconds * 1_000),
             Fault::Uptime(machine, seconds) => {
                 kill(cluster, *machine).await?;
@@ -169,21 +184,7 @@ impl Fault {
                 kill(cluster, *machine).await?;
                 cluster.run(*machine)
             }
-            Fault::FilesFull(machine) => limits::set(cluster.process(*machine)?, "--fsize=1:"),
-            Fault::NoDescriptors(machine) => limits::no_descriptors(cluster.process(*machine)?),
-            Fault::NoThreads(machine) => {
-                limits::no_threads(&cluster.group(*machine), cluster.process(*machine)?)
-            }
-            Fault::LittleMemory(machine, megabytes) => {
-                limits::little_memory(&cluster.group(*machine), cluster.process(*machine)?, *megabytes)
-            }
-            Fault::OutOfMemory(machine) => {
-                limits::out_of_memory(&cluster.group(*machine), cluster.process(*machine)?)?;
-                cluster.ended(*machine).await.map(drop)
-            }
-            Fault::Throttled(machine, percent) => {
-                limits::throttle(&cluster.group(*machine), cluster.process(*machine)?, *percent)
-            }
+            Fault::Limited(machine, limit) => limit.impose(cluster, *machine).await,
         }
     }
 
@@ -197,9 +198,7 @@ impl Fault {
             | Fault::Stopped(machine)
             | Fault::Configured(machine, _)
             | Fault::TornLog(machine, _)
-            | Fault::Uptime(machine, _)
-            | Fault::FilesFull(machine)
-            | Fault::OutOfMemory(machine) => cluster.run_again(*machine).await,
+            | Fault::Uptime(machine, _) => cluster.run_again(*machine).await,
             Fault::KilledWhileFilled(machine) => {
                 for pause in [20, 50, 100, 150, 200, 300, 400, 600] {
                     cluster.run(*machine)?;
@@ -213,17 +212,24 @@ impl Fault {
                 pairs(from, to).try_for_each(|(from, to)| cluster.network.hear(from, to))
             }
             Fault::Unplugged(machine) => cluster.network.plug(*machine, true),
-            Fault::Reset(_) => Ok(()),
+            Fault::Reset(_) | Fault::Restarted(_) | Fault::Damaged(..) => Ok(()),
             Fault::BadWire(machine, _) => cluster.network.mend(*machine),
             Fault::Narrow(machine, _) => {
                 network::run(network::on(*machine, "tc").args("qdisc del dev eth0 root".split(' ')))
             }
             Fault::SmallPackets(machine) => packets(*machine, 1_500),
-            Fault::NoNames => cluster.network.name(true),
+            Fault::Names(_) => set_lookups(cluster, Lookups::Normal),
+            Fault::CertificateExpired(machine) => cluster.renew_certificate(*machine),
+            Fault::StoreHangs | Fault::StoreFails => {
+                cluster.machines().into_iter().try_for_each(|machine| cluster.dials(machine)?.reset())
+            }
             Fault::SyncSlow(machine, _) | Fault::WritesSlow(machine, _) | Fault::Clock(machine, _) => {
                 cluster.dials(*machine)?.reset()
             }
-            Fault::SyncFails(machine, _) | Fault::WritesFail(machine, _) => {
+            Fault::SyncFails(machine, _)
+            | Fault::WritesFail(machine, _)
+            | Fault::DiskHangs(machine, _)
+            | Fault::ReadsFail(machine) => {
                 cluster.dials(*machine)?.reset()?;
                 cluster.run_again(*machine).await
             }
@@ -244,10 +250,7 @@ impl Fault {
                 cluster.join(*other).await
             }
             Fault::IndexLost(machine) => disk::await_index(&cluster.disk(*machine)).await,
-            Fault::NoDescriptors(machine) => limits::descriptors(cluster.process(*machine)?),
-            Fault::NoThreads(machine) => limits::threads(&cluster.group(*machine)),
-            Fault::LittleMemory(machine, _) => limits::memory(&cluster.group(*machine)),
-            Fault::Throttled(machine, _) => limits::unthrottle(&cluster.group(*machine)),
+            Fault::Limited(machine, limit) => limit.lift(cluster, *machine).await,
         }
     }
 }
@@ -280,6 +283,17 @@ async fn stop(cluster: &mut Cluster, machine: Machine) -> Result<()> {
     cluster.signal(machine, Signal::TERM)?;
     let code = cluster.ended(machine).await?;
     ensure!(code == Some(0), "machine {machine} stopped with {code:?}");
+    Ok(())
+}
+
+async fn restart(cluster: &mut Cluster, machine: Machine) -> Result<()> {
+    cluster.signal(machine, Signal::TERM)?;
+    cluster.ended(machine).await?;
+    cluster.run(machine)
+}
+
+fn set_lookups(cluster: &Cluster, lookups: Lookups) -> Result<()> {
+    cluster.network.names.set(lookups);
     Ok(())
 }
 

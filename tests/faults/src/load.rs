@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use annals_client::{Client, Code, Edn, Error, Read, Results, TxId};
 use annals_edn::Node;
@@ -125,6 +125,12 @@ impl Load {
         let mut pauses = self.shared.pauses.lock().unwrap_or_else(PoisonError::into_inner);
         let longest = std::mem::take(&mut pauses.longest);
         (self.shared.calls.load(Ordering::Relaxed), longest)
+    }
+
+    /// The wall time from which the times of events count, in milliseconds since 1970.
+    #[must_use]
+    pub fn started_ms(&self) -> i64 {
+        (UNIX_EPOCH.elapsed().unwrap_or_default() - self.shared.begun.elapsed()).as_millis() as i64
     }
 
     /// How often a client was told something else than an answer.
@@ -274,7 +280,7 @@ async fn read(client: &Client, database: &str, keys: &[Key], strict: bool) -> Re
     Ok(Answer::Facts(basis, facts.collect::<BTreeSet<_>>()))
 }
 
-async fn rows(mut results: Results) -> Result<Vec<Vec<Edn>>, Error> {
+pub(crate) async fn rows(mut results: Results) -> Result<Vec<Vec<Edn>>, Error> {
     let mut rows = Vec::new();
     while let Some(row) = results.next().await? {
         rows.push(row);

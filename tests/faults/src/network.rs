@@ -4,11 +4,13 @@
 //! both existing and new connections.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::names::NameServers;
 use crate::wire::{Relay, Wire};
 
 /// A machine by its number, which is the last part of its address too.
@@ -19,7 +21,8 @@ pub const CLIENTS: Machine = 254;
 /// The switch and what is plugged in.
 pub struct Network {
     machines: Vec<Machine>,
-    names: PathBuf,
+    /// The name servers of all machines.
+    pub names: NameServers,
     wires: BTreeMap<Machine, Relay>,
     folder: PathBuf,
 }
@@ -30,8 +33,8 @@ pub fn name(machine: Machine) -> String {
     format!("m{machine}")
 }
 
-fn address(machine: Machine) -> String {
-    format!("10.77.0.{machine}")
+pub(crate) fn address(machine: Machine) -> Ipv4Addr {
+    Ipv4Addr::new(10, 77, 0, machine)
 }
 
 fn hardware(machine: Machine) -> String {
@@ -68,21 +71,28 @@ pub(crate) fn ip(machine: Machine, arguments: &str) -> Result<()> {
     run(on(machine, "ip").args(arguments.split_whitespace()))
 }
 
+/// The bytes that `from` has sent to `to` on the connections that are open.
+pub(crate) fn bytes_sent(from: Machine, to: Machine) -> Result<u64> {
+    let sockets =
+        on(from, "ss").args(["-tin", "dst", &address(to).to_string()]).output().context("ss")?.stdout;
+    let counter = |field: &str| field.strip_prefix("bytes_acked:")?.parse::<u64>().ok();
+    Ok(String::from_utf8_lossy(&sockets).split_whitespace().filter_map(counter).sum())
+}
+
 impl Network {
     /// A switch with the clients and nobody else.
     ///
     /// # Errors
     /// Where this process may not do so.
     pub fn new(folder: &Path) -> Result<Network> {
-        let names = folder.join("hosts");
-        std::fs::write(&names, "")?;
-        run(Command::new("mount").arg("--bind").args([names.as_path(), Path::new("/etc/hosts")]))?;
         std::fs::create_dir_all("/run/netns")?;
         run(Command::new("mount").args(["-t", "tmpfs", "none", "/run/netns"]))?;
         ip(CLIENTS, "link set lo up")?;
         ip(CLIENTS, &format!("link add switch address {} type bridge", hardware(CLIENTS)))?;
         ip(CLIENTS, &format!("addr add {}/24 dev switch", address(CLIENTS)))?;
         ip(CLIENTS, "link set switch up")?;
+        let names = NameServers::new(folder)?;
+        names.start(CLIENTS)?;
         Ok(Network { machines: vec![CLIENTS], names, wires: BTreeMap::new(), folder: folder.to_owned() })
     }
 
@@ -104,17 +114,7 @@ impl Network {
             self.hear(other, machine)?;
         }
         self.machines.push(machine);
-        self.name(true)
-    }
-
-    /// Makes the names of machines known, or unknown.
-    ///
-    /// # Errors
-    /// If the file of names cannot be written.
-    pub fn name(&self, known: bool) -> Result<()> {
-        let line = |machine: &Machine| format!("{} {}\n", address(*machine), name(*machine));
-        let lines: String = self.machines.iter().filter(|_| known).map(line).collect();
-        Ok(std::fs::write(&self.names, format!("127.0.0.1 localhost\n{lines}"))?)
+        self.names.start(machine)
     }
 
     /// Nothing that `from` sends reaches `to` any more.
@@ -152,12 +152,13 @@ impl Network {
     /// If the machine is not there or has one.
     pub fn worsen(&mut self, machine: Machine, wire: Wire) -> Result<()> {
         let ends = [format!("p{machine}"), format!("w{machine}")];
-        ip(CLIENTS, &format!("link set p{machine} nomaster"))?;
         ip(CLIENTS, &format!("link add w{machine} type veth peer name s{machine}"))?;
         ip(CLIENTS, &format!("link set w{machine} up"))?;
-        ip(CLIENTS, &format!("link set s{machine} master switch up"))?;
+        ip(CLIENTS, &format!("link set s{machine} up"))?;
+        // The machine is disconnected between the last two steps, so everything slow comes before them.
         self.wires.insert(machine, Relay::start(&self.folder, wire, [&ends[0], &ends[1]])?);
-        Ok(())
+        ip(CLIENTS, &format!("link set p{machine} nomaster"))?;
+        ip(CLIENTS, &format!("link set s{machine} master switch"))
     }
 
     /// Takes the bad wire out.

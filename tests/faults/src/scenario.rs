@@ -40,6 +40,12 @@ impl Roles {
     pub fn transactors(&self) -> Vec<Machine> {
         [&[self.leader][..], &self.followers].concat()
     }
+
+    /// The transactors, then the peer servers.
+    #[must_use]
+    pub fn servers(&self) -> Vec<Machine> {
+        [self.transactors(), self.peers.clone()].concat()
+    }
 }
 
 /// Faults that come together, and what must happen before they heal.
@@ -139,13 +145,18 @@ async fn one(scenario: &Scenario, cluster: &mut Cluster, load: &Load) -> Result<
 
 /// The history must break no rule, and the checker must see every fault that is written into it.
 fn judge(history: &History) -> Result<()> {
-    let found = check(history);
-    let shown: String = found.iter().take(20).map(|violation| format!("\n  {violation}")).collect();
-    ensure!(found.is_empty(), "{} rules are broken in {} calls:{shown}", found.len(), history.events.len());
+    check_rules(history)?;
     for (planted, rule) in Planted::ALL {
         let mut history = history.clone();
         planted.plant(&mut history).with_context(|| format!("no place for {planted:?}"))?;
         ensure!(check(&history).iter().any(|violation| violation.rule == rule), "{planted:?} is not seen");
     }
+    Ok(())
+}
+
+pub(crate) fn check_rules(history: &History) -> Result<()> {
+    let found = check(history);
+    let shown: String = found.iter().take(20).map(|violation| format!("\n  {violation}")).collect();
+    ensure!(found.is_empty(), "{} rules are broken in {} calls:{shown}", found.len(), history.events.len());
     Ok(())
 }

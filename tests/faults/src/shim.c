@@ -20,7 +20,13 @@ struct dials {
     int64_t sync_ms;    /* how long a sync takes at least */
     int64_t write_errno; /* what every write to a file says, if anything */
     int64_t write_rate;  /* kilobytes that are written to files in a second, if limited */
+    int64_t devices[2];  /* the file systems to which the next two apply */
+    int64_t hung;        /* the kinds of calls that block until this changes */
+    int64_t read_errno;  /* the error of every read, if any */
 };
+
+/* The bits of `hung`, as in `Io` of shim.rs. */
+enum { READS = 1, WRITES = 2, SYNCS = 4 };
 
 static volatile struct dials *dials;
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
@@ -55,8 +61,32 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return result;
 }
 
+static int is_on_faulty_device(int file) {
+    struct stat what;
+    return !fstat(file, &what) && (what.st_dev == dials->devices[0] || what.st_dev == dials->devices[1]);
+}
+
+static void block_while_hung(int file, int kind) {
+    while (dials && dials->hung & kind && is_on_faulty_device(file)) usleep(20000);
+}
+
+static int read_fails(int file) {
+    block_while_hung(file, READS);
+    int error = dials ? dials->read_errno : 0;
+    if (!error || !is_on_faulty_device(file)) return 0;
+    errno = error;
+    return 1;
+}
+
+ssize_t read(int file, void *to, size_t bytes) { return read_fails(file) ? -1 : syscall(SYS_read, file, to, bytes); }
+
+ssize_t pread64(int file, void *to, size_t bytes, off_t at) {
+    return read_fails(file) ? -1 : syscall(SYS_pread64, file, to, bytes, at);
+}
+
 static int synced(int file, int (*real)(int)) {
     if (!dials) return real(file);
+    block_while_hung(file, SYNCS);
     if (dials->sync_ms > 0) usleep(dials->sync_ms * 1000);
     if (dials->sync_fails > 0) {
         dials->sync_fails--;
@@ -72,6 +102,7 @@ int fdatasync(int file) { return synced(file, real_fdatasync); }
 /* Whether a write of so many bytes fails; takes its time if not. Streams of the process and sockets are no files. */
 static int refused(int file, size_t bytes) {
     struct stat what;
+    block_while_hung(file, WRITES);
     if (!dials || file < 3 || (!dials->write_errno && !dials->write_rate)) return 0;
     if (fstat(file, &what) || !S_ISREG(what.st_mode)) return 0;
     if (dials->write_errno) {

@@ -1,7 +1,7 @@
 //! Controls the disk and clock of a running process through a small preloaded C library.
 
 use std::fs::{self, File, OpenOptions};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -25,10 +25,29 @@ pub enum Dial {
     WriteError,
     /// kilobytes that can be written to files in a second
     WriteRate,
+    /// the device number of a file system to which the last two dials apply
+    Device,
+    /// that of another
+    OtherDevice,
+    /// the [`Io`] that blocks
+    Hung,
+    /// the error number of every read
+    ReadError,
+}
+
+/// Kinds of calls on files, as the bits that shim.c tests.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Io {
+    /// Only reads.
+    Reads = 1,
+    /// Only syncs.
+    Syncs = 4,
+    /// Reads, writes and syncs.
+    All = 7,
 }
 
 /// The number of [`Dial`]s.
-const DIALS: usize = 6;
+const DIALS: usize = 10;
 
 /// The dials of one process.
 pub struct Dials {
@@ -53,6 +72,17 @@ impl Dials {
     /// If the file cannot be written.
     pub fn set(&self, dial: Dial, value: i64) -> Result<()> {
         Ok(self.file.write_all_at(&value.to_ne_bytes(), 8 * dial as u64)?)
+    }
+
+    /// Sets [`Dial::Hung`] or [`Dial::ReadError`] for the file systems of two directories.
+    ///
+    /// # Errors
+    /// If one of them is missing.
+    pub fn set_for(&self, directories: [&Path; 2], dial: Dial, value: i64) -> Result<()> {
+        for (device, directory) in [Dial::Device, Dial::OtherDevice].into_iter().zip(directories) {
+            self.set(device, fs::metadata(directory)?.dev() as i64)?;
+        }
+        self.set(dial, value)
     }
 
     /// Everything back to zero.

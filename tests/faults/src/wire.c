@@ -1,7 +1,8 @@
-/* A bad wire between two network devices: wire A B DELAY_MS JITTER_MS LOST_PERCENT TWICE_PERCENT
+/* A bad wire between two network devices: wire A B DELAY_MS JITTER_MS LOST_PERCENT TWICE_PERCENT MAX_FRAME_BYTES
  *
  * Passes every frame on after DELAY_MS plus up to JITTER_MS, which lets frames overtake one another, and loses or
- * doubles some. Frames travel with the offloading headers of the kernel, so that they may be longer than a packet. */
+ * doubles some. Frames travel with the offloading headers of the kernel, so that they may be longer than a packet.
+ * Those above MAX_FRAME_BYTES are dropped. */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <linux/if_packet.h>
@@ -62,10 +63,11 @@ static void wait_for(int to, const char *data, ssize_t bytes, int64_t due_us) {
 
 int main(int count_of, char **given) {
     static char data[LONGEST];
-    if (count_of != 7) return 2;
+    if (count_of != 8) return 2;
     struct pollfd ends[2] = {{device(given[1]), POLLIN, 0}, {device(given[2]), POLLIN, 0}};
     int64_t delay_us = atoll(given[3]) * 1000, jitter_us = atoll(given[4]) * 1000 + 1;
     int lost = atoi(given[5]), twice = atoi(given[6]);
+    int64_t max_bytes = atoll(given[7]) + sizeof(struct virtio_net_hdr);
     puts("ready");
     fflush(stdout);
     for (;;) {
@@ -76,7 +78,7 @@ int main(int count_of, char **given) {
         for (int from = 0; from < 2; from++) {
             if (!(ends[from].revents & POLLIN)) continue;
             ssize_t bytes = recv(ends[from].fd, data, sizeof data, MSG_DONTWAIT);
-            if (bytes <= 0 || rand() % 100 < lost) continue;
+            if (bytes <= 0 || bytes > max_bytes || rand() % 100 < lost) continue;
             /* What the kernel has checked on the way in is no request for the way out. */
             ((struct virtio_net_hdr *)data)->flags &= VIRTIO_NET_HDR_F_NEEDS_CSUM;
             for (int copies = 1 + (rand() % 100 < twice); copies > 0; copies--)

@@ -20,6 +20,8 @@ pub struct Wire {
     pub lost: u32,
     /// of a hundred packets, those that come twice
     pub twice: u32,
+    /// Larger frames are dropped without notice.
+    pub max_frame_bytes: Option<u32>,
 }
 
 /// A wire in use; it is cut when this is dropped.
@@ -28,7 +30,9 @@ pub(crate) struct Relay(Child);
 impl Relay {
     /// Passes on what comes to two devices until it is dropped.
     pub(crate) fn start(folder: &Path, wire: Wire, ends: [&str; 2]) -> Result<Relay> {
-        let numbers = [wire.delay_ms, wire.jitter_ms, wire.lost, wire.twice].map(|number| number.to_string());
+        let numbers =
+            [wire.delay_ms, wire.jitter_ms, wire.lost, wire.twice, wire.max_frame_bytes.unwrap_or(u32::MAX)];
+        let numbers = numbers.map(|number| number.to_string());
         let mut command = Command::new(program(folder)?);
         let child = command.args(ends).args(numbers).stdout(Stdio::piped()).spawn()?;
         let mut relay = Relay(child);

@@ -10,12 +10,26 @@ use annals_db::segment::Hash;
 use annals_store::Store;
 use anyhow::{Context, Result, ensure};
 
-use crate::cluster::{LOOK_EVERY, PATIENCE};
+use crate::cluster::{Cluster, LOOK_EVERY, OWN_STORE, PATIENCE};
+use crate::network::Machine;
+use crate::shim::Dial;
 
-/// Where a member keeps its segments, from its disk on.
-const SEGMENTS: &str = "data/store";
 /// A folder that takes up what others need.
 pub(super) const BALLAST: &str = "ballast";
+
+/// Sets a dial for all files of one machine.
+pub(super) fn impair(cluster: &Cluster, machine: Machine, dial: Dial, value: i64) -> Result<()> {
+    cluster.dials(machine)?.set_for([&cluster.disk(machine), &cluster.store(machine)], dial, value)
+}
+
+/// Sets a dial for the files of the shared store, on every machine.
+pub(super) fn impair_store(cluster: &Cluster, dial: Dial, value: i64) -> Result<()> {
+    for machine in cluster.machines() {
+        let store = cluster.store(machine);
+        cluster.dials(machine)?.set_for([&store, &store], dial, value)?;
+    }
+    Ok(())
+}
 
 /// Leaves not a byte.
 pub(super) fn fill(disk: &Path) -> Result<()> {
@@ -89,7 +103,7 @@ pub(super) fn empty(disk: &Path) -> Result<()> {
 /// Deletes a member's segments, once there are some; it may be writing there.
 pub(super) async fn lose_index(disk: &Path) -> Result<()> {
     await_index(disk).await?;
-    let folder = disk.join(SEGMENTS);
+    let folder = disk.join(OWN_STORE);
     let begun = Instant::now();
     while let Err(error) = fs::remove_dir_all(&folder) {
         ensure!(begun.elapsed() < PATIENCE, "{}: {error}", folder.display());
@@ -100,8 +114,8 @@ pub(super) async fn lose_index(disk: &Path) -> Result<()> {
 /// Waits until a member has all of its index again.
 pub(super) async fn await_index(disk: &Path) -> Result<()> {
     let begun = Instant::now();
-    while !has_index(&disk.join(SEGMENTS)).unwrap_or(false) {
-        ensure!(begun.elapsed() < PATIENCE, "{} is not whole again", disk.join(SEGMENTS).display());
+    while !has_index(&disk.join(OWN_STORE)).unwrap_or(false) {
+        ensure!(begun.elapsed() < PATIENCE, "{} is not whole again", disk.join(OWN_STORE).display());
         tokio::time::sleep(LOOK_EVERY).await;
     }
     Ok(())

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use super::{Roles, Scenario, Step, Until};
-use crate::cluster::Setup;
-use crate::fault::{EIO, ENOSPC, EROFS, Fault, Spoil};
+use crate::cluster::{Servers, Setup};
+use crate::fault::{EIO, ENOSPC, EROFS, Fault, Limit, Spoil};
+use crate::names::Lookups;
 use crate::network::{CLIENTS, Machine};
 use crate::wire::Wire;
 
-const PLAIN: Setup = Setup { shares_store: false, tenants: 0 };
+const PLAIN: Setup = Setup { shares_store: false, tenants: 0, servers: Servers::FrequentIndexing };
 
 const fn gate(name: &'static str, steps: fn(&Roles) -> Vec<Step>) -> Scenario {
     Scenario { name, short: true, setup: PLAIN, steps }
@@ -151,7 +152,7 @@ pub const ALL: &[Scenario] = &[
         vec![through(300, vec![Fault::BadWire(roles.leader, Wire { lost: 30, ..Wire::default() })])]
     }),
     long("packets_are_lost_doubled_and_overtake_one_another", |roles| {
-        let bad = Wire { delay_ms: 0, jitter_ms: 4, lost: 2, twice: 10 };
+        let bad = Wire { jitter_ms: 4, lost: 2, twice: 10, ..Wire::default() };
         vec![through(
             300,
             roles.transactors().into_iter().map(|machine| Fault::BadWire(machine, bad)).collect(),
@@ -160,7 +161,7 @@ pub const ALL: &[Scenario] = &[
     long("packets_of_the_leader_are_small", |roles| {
         vec![through(300, vec![Fault::SmallPackets(roles.leader)])]
     }),
-    long("names_are_not_resolved_for_a_while", |_| vec![through(300, vec![Fault::NoNames])]),
+    long("names_are_not_resolved_for_a_while", |_| vec![through(300, vec![Fault::Names(Lookups::NotFound)])]),
     // Disks.
     long("a_sync_of_the_leader_fails", |roles| vec![under(vec![Fault::SyncFails(roles.leader, EIO)])]),
     long("a_sync_of_the_leader_finds_no_room", |roles| {
@@ -173,7 +174,9 @@ pub const ALL: &[Scenario] = &[
     long("the_disk_of_the_leader_takes_no_more_files", |roles| {
         vec![through(2_000, vec![Fault::NoMoreFiles(roles.leader)])]
     }),
-    long("files_of_the_leader_may_not_grow", |roles| vec![under(vec![Fault::FilesFull(roles.leader)])]),
+    long("files_of_the_leader_may_not_grow", |roles| {
+        vec![under(vec![Fault::Limited(roles.leader, Limit::FilesFull)])]
+    }),
     gate("every_sync_takes_300_ms", |roles| {
         let slow = |machine| Fault::SyncSlow(machine, Duration::from_millis(300));
         vec![under(roles.transactors().into_iter().map(slow).collect())]
@@ -212,24 +215,32 @@ pub const ALL: &[Scenario] = &[
         ]
     }),
     // What the system gives a process.
-    long("the_leader_is_killed_for_its_memory", |roles| vec![under(vec![Fault::OutOfMemory(roles.leader)])]),
+    long("the_leader_is_killed_for_its_memory", |roles| {
+        vec![under(vec![Fault::Limited(roles.leader, Limit::OutOfMemory)])]
+    }),
     long("a_peer_server_is_killed_for_its_memory", |roles| {
-        vec![under(vec![Fault::OutOfMemory(roles.peers[0])])]
+        vec![under(vec![Fault::Limited(roles.peers[0], Limit::OutOfMemory)])]
     }),
     long("a_peer_server_may_take_little_more_memory", |roles| {
-        vec![through(1_000, vec![Fault::LittleMemory(roles.peers[0], 64)])]
+        vec![through(1_000, vec![Fault::Limited(roles.peers[0], Limit::LittleMemory(64))])]
     }),
     long("no_process_may_start_another_thread", |roles| {
         let all = roles.transactors().into_iter().chain(roles.peers.clone());
-        vec![through(300, all.map(Fault::NoThreads).collect())]
+        vec![through(300, all.map(|machine| Fault::Limited(machine, Limit::NoThreads)).collect())]
     }),
     long("the_leader_has_a_tenth_of_a_core", |roles| {
-        vec![through(300, vec![Fault::Throttled(roles.leader, 10)])]
+        vec![through(300, vec![Fault::Limited(roles.leader, Limit::Throttled(10))])]
     }),
     long("the_leader_may_open_no_more_files", |roles| {
-        vec![through(300, vec![Fault::NoDescriptors(roles.leader), Fault::Reset(roles.leader)])]
+        vec![through(
+            300,
+            vec![Fault::Limited(roles.leader, Limit::NoDescriptors), Fault::Reset(roles.leader)],
+        )]
     }),
     long("a_peer_server_may_open_no_more_files", |roles| {
-        vec![through(300, vec![Fault::NoDescriptors(roles.peers[0]), Fault::Reset(roles.peers[0])])]
+        vec![through(
+            300,
+            vec![Fault::Limited(roles.peers[0], Limit::NoDescriptors), Fault::Reset(roles.peers[0])],
+        )]
     }),
 ];

@@ -5,7 +5,7 @@ mod checker;
 use std::path::Path;
 use std::process::Command;
 
-use annals_faults::{namespace, scenario};
+use annals_faults::{namespace, partial, scenario};
 use annals_suite::harness::{annals, files, skip_test};
 
 #[test]
@@ -59,4 +59,13 @@ fn the_tables_of_faults_name_tests_that_exist() {
         }
     }
     assert!(named > 20, "the tables name {named} tests");
+}
+
+#[test]
+fn every_partial_fault_is_documented() {
+    let text = include_str!("../../../../docs/faults.md");
+    for case in partial::table::cases(0, 0) {
+        let (fault, _) = case.name.split_once('.').expect("a fault and a target");
+        assert!(text.contains(&format!("`{fault}`")), "docs/faults.md does not describe {fault}");
+    }
 }
