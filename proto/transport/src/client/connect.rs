@@ -1,11 +1,13 @@
 //! Opens a channel to one endpoint over mutual TLS. The channel reconnects automatically.
 //!
 //! The endpoint's host name is verified against the server's certificate. Certificate files are read for each
-//! connection, so a renewed certificate applies from the next one. All addresses of the host are tried ([`dial`]).
+//! connection, so a renewed certificate applies from the next one. All addresses of the host are tried ([`dial`]),
+//! and remembered in case the name server fails ([`names`]).
 //! HTTP/2 starts as soon as the client has completed the handshake, although the server may still reject the
 //! certificate ([`opening`]).
 
 mod dial;
+pub(crate) mod names;
 mod opening;
 
 use std::io;
@@ -107,9 +109,10 @@ pub(crate) async fn connect_to_each_address(
         let message = format!("{host} is not the address of a host; set `advertise` on that server");
         return Err(Error::new(Code::Config, message));
     }
-    let found = tokio::net::lookup_host((host.as_str(), port)).await;
+    let found = dial::addresses(&host, port).await;
     let found = found.map_err(|error| Error::new(Code::Unreachable, format!("{host}: {error}")))?;
-    let addresses = found.map(|found| Address { host: found.ip().to_string(), port, name: name.clone() });
+    let addresses =
+        found.into_iter().map(|found| Address { host: found.ip().to_string(), port, name: name.clone() });
     Ok(addresses.map(|address| channel(Traffic::Calls, uri.clone(), address, identity, options)).collect())
 }
 

@@ -3,21 +3,63 @@
 //! Attempts run concurrently with staggered starts, as in RFC 8305 (Happy Eyeballs). A firewall that drops one address
 //! family, or a host that is down, then causes a short delay instead of a failure. The caller applies the overall
 //! timeout.
+//!
+//! If the name does not resolve at once, the addresses that it had before are used.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+
+use super::names::{Lookup, NAMES, Names};
 
 /// The delay before the next address is also tried.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// How long a lookup may take before remembered addresses are used.
+const LOOKUP_WAIT: Duration = Duration::from_millis(50);
 
 /// Connects to whichever address answers first.
 pub(super) async fn dial(host: &str, port: u16) -> io::Result<TcpStream> {
-    race(interleaved(shuffled(lookup_host((host, port)).await?.collect()))).await
+    dial_with(&NAMES, host, port).await
+}
+
+/// The current addresses of `host`, or else the remembered ones.
+pub(super) async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    Ok(resolve(&NAMES, host, port).await?.0)
+}
+
+async fn dial_with(names: &'static Names, host: &str, port: u16) -> io::Result<TcpStream> {
+    let connect = |addresses| race(interleaved(shuffled(addresses)));
+    let (addresses, pending) = resolve(names, host, port).await?;
+    let Some(mut lookup) = pending else { return connect(addresses).await };
+    // The host may have moved, and its former address may be silent.
+    let to_current = async { connect(lookup.addresses().await?).await };
+    tokio::select! {
+        connected = connect(addresses) => connected,
+        Ok(stream) = to_current => Ok(stream),
+    }
+}
+
+/// Returns the addresses to use now, and the lookup if it is still running.
+async fn resolve(
+    names: &'static Names,
+    host: &str,
+    port: u16,
+) -> io::Result<(Vec<SocketAddr>, Option<Lookup>)> {
+    if let Ok(ip) = host.parse() {
+        return Ok((vec![SocketAddr::new(ip, port)], None));
+    }
+    let (remembered, mut lookup) = names.look_up(host, port);
+    if remembered.is_empty() {
+        return Ok((lookup.addresses().await?, None));
+    }
+    Ok(match tokio::time::timeout(LOOKUP_WAIT, lookup.addresses()).await {
+        Ok(current) => (current.unwrap_or(remembered), None),
+        Err(_) => (remembered, Some(lookup)),
+    })
 }
 
 /// Puts the system's preferred family first and shuffles each family, so that clients spread over the servers of a
@@ -61,6 +103,8 @@ async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;
+    use std::sync::mpsc::{Receiver, Sender, channel};
+    use std::sync::{LazyLock, Mutex};
 
     use tokio::net::TcpSocket;
 
@@ -95,6 +139,47 @@ mod tests {
 
         let stream = race(vec![silent_address, silent_address, good_address]).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good_address);
+    }
+
+    /// A name server that blocks until it is given each response.
+    fn name_server() -> &'static NameServer {
+        static SERVER: LazyLock<NameServer> = LazyLock::new(|| {
+            let (responses, queue) = channel();
+            NameServer { responses, queue: Mutex::new(queue) }
+        });
+        &SERVER
+    }
+
+    struct NameServer {
+        responses: Sender<io::Result<Vec<SocketAddr>>>,
+        queue: Mutex<Receiver<io::Result<Vec<SocketAddr>>>>,
+    }
+
+    #[tokio::test]
+    async fn remembered_addresses_are_used_while_lookups_hang_or_fail() {
+        static NAMES: Names = Names::new(|_, _| {
+            let response = name_server().queue.lock().unwrap().recv_timeout(Duration::from_secs(60));
+            response.map_err(io::Error::other)?
+        });
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [old, new] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        let dial = async || dial_with(&NAMES, "db.example", 1).await.unwrap().peer_addr().unwrap();
+        let respond = async |response| {
+            let (_, mut lookup) = NAMES.look_up("db.example", 1);
+            name_server().responses.send(response).unwrap();
+            drop(lookup.addresses().await);
+        };
+
+        // The lookup completes after the attempt that started it has timed out.
+        assert!(tokio::time::timeout(Duration::from_millis(1), dial()).await.is_err());
+        respond(Ok(vec![old])).await;
+        assert_eq!(dial().await, old);
+        respond(Err(io::Error::other("no name server"))).await;
+        assert_eq!(NAMES.problem().unwrap(), "the lookup of db.example failed: no name server");
+        assert_eq!(dial().await, old);
+        respond(Ok(vec![new])).await;
+        assert_eq!(dial().await, new);
+        respond(Ok(vec![new])).await;
     }
 
     #[tokio::test]
