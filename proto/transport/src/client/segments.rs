@@ -1,20 +1,23 @@
 //! Fetches segments from other nodes, with a blocking API.
 //!
-//! Nodes are tried in turn until no segment is missing, starting with the last one that returned data. Each segment is
-//! verified against its hash, so a corrupt copy counts as missing. Requests run on a dedicated thread, because the
-//! blocked callers may be workers of the process's main runtime.
+//! Nodes are tried in turn until no segment is missing, starting with the last one that returned data. If a node sends
+//! nothing for a second, the next one is asked as well. Each segment is verified against its hash, so a corrupt copy
+//! counts as missing. Requests run on a dedicated thread, because the blocked callers may be workers of the process's
+//! main runtime.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_wire::v1;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
@@ -39,7 +42,9 @@ const MAX_NAMES: usize = 1_024;
 const MESSAGE_BYTES: usize = 64 << 20;
 /// The time allowed for a response to start.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time allowed for the next segment. It is long because a node may throttle transfers; pings detect a dead node.
+/// The time without a segment after which another node is asked as well.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// The time allowed for the next segment. It is long because a node may throttle transfers, and be the only source.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long unresponsive nodes are retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,6 +66,16 @@ struct Fetcher {
     last: AtomicUsize,
     /// When the fetcher last moved away from the leader.
     leader_skipped: Mutex<Option<Instant>>,
+}
+
+/// The state of one fetch, which its requests to several nodes share.
+struct Transfer {
+    wanted: HashSet<Name>,
+    found: Vec<(Name, Bytes)>,
+    /// When a request last started or a segment last arrived.
+    progressed: Instant,
+    /// The index of the node that sent the last segment.
+    sender: Option<usize>,
 }
 
 impl SegmentSource {
@@ -134,37 +149,57 @@ fn blocking<T>(wait: impl FnOnce() -> T) -> T {
 }
 
 impl Fetcher {
-    async fn fetch(&self, mut wanted: HashSet<Name>) -> Result<Vec<(Name, Bytes)>, Error> {
-        let (mut found, mut backoff, begun) = (Vec::new(), BACKOFF, Instant::now());
+    async fn fetch(&self, wanted: HashSet<Name>) -> Result<Vec<(Name, Bytes)>, Error> {
+        let (nodes, first, begun) =
+            (self.nodes.borrow().clone(), self.last.load(Ordering::Relaxed), Instant::now());
+        let transfer = Mutex::new(Transfer { wanted, found: Vec::new(), progressed: begun, sender: None });
+        let request = async |at: usize, pause| {
+            if let Some(pause) = pause {
+                tokio::time::sleep(pause).await;
+            }
+            (at, self.fetch_from(&nodes[at], at, &transfer).await)
+        };
+        let mut untried: VecDeque<usize> = (first..first + nodes.len()).map(|at| at % nodes.len()).collect();
+        let (mut requests, mut backoffs) = (FuturesUnordered::new(), vec![BACKOFF; nodes.len()]);
+        let (mut failure, mut denial, mut starts_next) = (None, None, true);
         loop {
-            let nodes = self.nodes.borrow().clone();
-            let (first, mut failure, mut denial) = (self.last.load(Ordering::Relaxed), None, None);
-            for at in (first..first + nodes.len()).map(|at| at % nodes.len()) {
-                let before = found.len();
-                let leads = self.fetch_from(&nodes[at], &mut wanted, &mut found).await;
-                if found.len() > before {
-                    let moves_on = matches!(leads, Ok(true)) && self.should_skip_leader();
-                    self.last.store(at + usize::from(moves_on), Ordering::Relaxed);
-                }
-                match leads {
-                    Err(error) if self.is_denial(&error) => denial = Some(error),
-                    leads => failure = leads.err().or(failure),
-                }
-                if wanted.is_empty() {
-                    return Ok(found);
-                }
+            if let Some(at) = untried.pop_front_if(|_| starts_next) {
+                lock(&transfer).progressed = Instant::now();
+                requests.push(request(at, None));
             }
-            let is_over = failure.is_none() || begun.elapsed() >= RETRY_TIMEOUT;
-            match (denial, failure) {
-                (Some(denial), _) if is_over => return Err(denial),
-                (None, None) => return Ok(found),
-                (None, Some(error)) if is_over => {
-                    let message = format!("no reachable node has a required segment: {}", error.message());
-                    return Err(Error::new(Code::SegmentUnavailable, message));
+            let hedge_at = lock(&transfer).progressed + HEDGE_DELAY;
+            let ended = tokio::select! {
+                ended = requests.next() => ended,
+                () = tokio::time::sleep_until(hedge_at.into()), if !untried.is_empty() => {
+                    starts_next = lock(&transfer).progressed.elapsed() >= HEDGE_DELAY;
+                    continue;
                 }
-                _ => tokio::time::sleep(backoff.pause()).await,
+            };
+            let Some((at, leads)) = ended else { break };
+            if let Some(sender) = lock(&transfer).sender.take() {
+                let moves_on = sender == at && matches!(leads, Ok(true)) && self.should_skip_leader();
+                self.last.store(sender + usize::from(moves_on), Ordering::Relaxed);
             }
+            match leads {
+                _ if lock(&transfer).wanted.is_empty() => {
+                    return Ok(std::mem::take(&mut lock(&transfer).found));
+                }
+                Err(error) if self.is_denial(&error) => denial = Some(error),
+                Err(_) if begun.elapsed() < RETRY_TIMEOUT => {
+                    requests.push(request(at, Some(backoffs[at].pause())))
+                }
+                Err(error) => failure = Some(error),
+                Ok(_) => {}
+            }
+            starts_next = true;
         }
+        let unavailable = |error: Error| {
+            let message = format!("no reachable node has a required segment: {}", error.message());
+            Error::new(Code::SegmentUnavailable, message)
+        };
+        denial
+            .or(failure.map(unavailable))
+            .map_or_else(|| Ok(std::mem::take(&mut lock(&transfer).found)), Err)
     }
 
     fn is_denial(&self, error: &Error) -> bool {
@@ -181,17 +216,14 @@ impl Fetcher {
     }
 
     /// Returns whether the node is the leader.
-    async fn fetch_from(
-        &self,
-        node: &str,
-        wanted: &mut HashSet<Name>,
-        found: &mut Vec<(Name, Bytes)>,
-    ) -> Result<bool, Error> {
+    async fn fetch_from(&self, node: &str, at: usize, transfer: &Mutex<Transfer>) -> Result<bool, Error> {
         let silent = |_| Error::new(Code::Unreachable, format!("{node} is not responding"));
         let failed = |status| annals_wire::from_status(&status);
         let mut client =
             SegmentServiceClient::new(self.connections.to(node)?).max_decoding_message_size(MESSAGE_BYTES);
-        let hashes = wanted.iter().map(|name| Bytes::copy_from_slice(name)).collect();
+        let hashes: Vec<_> = lock(transfer).wanted.iter().map(|name| Bytes::copy_from_slice(name)).collect();
+        let last = hashes.last().cloned();
+        let is_last = |hash: &Bytes| last.as_ref() == Some(hash);
         let mut request = tonic::Request::new(v1::FetchRequest { hashes, names_only: false });
         if let Some(bearer) = &self.bearer {
             bearer.attach(request.metadata_mut())?;
@@ -204,10 +236,20 @@ impl Fetcher {
             .map_err(failed)?
         {
             let name = *blake3::hash(&segment.data).as_bytes();
-            if !segment.missing && segment.hash == name[..] && wanted.remove(&name) {
-                found.push((name, segment.data));
+            let mut transfer = lock(transfer);
+            if !segment.missing && segment.hash == name[..] && transfer.wanted.remove(&name) {
+                transfer.found.push((name, segment.data));
+                (transfer.progressed, transfer.sender) = (Instant::now(), Some(at));
+            }
+            // Another node has sent the rest. A complete response is read to its end, so that the call succeeds.
+            if transfer.wanted.is_empty() && !is_last(&segment.hash) {
+                break;
             }
         }
         Ok(metadata.contains_key(LEADS))
     }
+}
+
+fn lock(transfer: &Mutex<Transfer>) -> MutexGuard<'_, Transfer> {
+    transfer.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,5 +1,6 @@
 //! Node selection for segment fetches, and the runtime that serves them.
 
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use annals_transport::client::segments::LEADS;
@@ -8,9 +9,10 @@ use annals_wire::v1;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use annals_wire::v1::segment_service_server::{SegmentService, SegmentServiceServer};
 use tokio::sync::watch;
+use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::stand::{Reply, Stand};
+use crate::stand::{Reply, Stand, TIMEOUT};
 
 const SEGMENT: &[u8] = b"the bytes of a segment";
 
@@ -19,6 +21,8 @@ const SEGMENT: &[u8] = b"the bytes of a segment";
 struct Member {
     leads: bool,
     has: &'static [u8],
+    /// It accepts requests, but never sends a segment.
+    hangs: bool,
     /// the name of the thread that took each question
     asked: Arc<Mutex<Vec<String>>>,
 }
@@ -39,6 +43,16 @@ async fn a_follower_with_other_bytes_is_left_for_the_leader() {
     let stand = Stand::start().await;
     fetch(&stand, vec![leader.serve(&stand).await, follower.serve(&stand).await], 4).await;
     assert_eq!((leader.asked().len(), follower.asked().len()), (4, 1));
+}
+
+#[tokio::test]
+async fn a_member_that_sends_nothing_is_left_for_another() {
+    let hung = Member { hangs: true, ..Member::default() };
+    let healthy = Member { has: SEGMENT, ..Member::default() };
+    let stand = Stand::start().await;
+    let nodes = vec![hung.serve(&stand).await, healthy.serve(&stand).await];
+    tokio::time::timeout(TIMEOUT, fetch(&stand, nodes, 4)).await.unwrap();
+    assert_eq!((hung.asked().len(), healthy.asked().len()), (1, 4));
 }
 
 #[tokio::test]
@@ -77,14 +91,18 @@ impl Member {
 
 #[tonic::async_trait]
 impl SegmentService for Member {
-    type FetchStream = tokio_stream::Once<Result<v1::FetchResponse, Status>>;
+    type FetchStream = Pin<Box<dyn Stream<Item = Result<v1::FetchResponse, Status>> + Send>>;
     type BuildIndexStream = tokio_stream::Empty<Result<v1::BuildIndexResponse, Status>>;
 
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Reply<Self::FetchStream> {
         self.asked.lock().unwrap().push(std::thread::current().name().unwrap().to_owned());
         let hash = request.into_inner().hashes.pop().unwrap_or_default();
         let segment = v1::FetchResponse { hash, missing: false, data: self.has.into() };
-        let mut response = Response::new(tokio_stream::once(Ok(segment)));
+        let segments: Self::FetchStream = match self.hangs {
+            true => Box::pin(tokio_stream::pending()),
+            false => Box::pin(tokio_stream::once(Ok(segment))),
+        };
+        let mut response = Response::new(segments);
         if self.leads {
             response.metadata_mut().insert(LEADS, 1_u32.into());
         }
