@@ -72,6 +72,10 @@ impl Roots for Fetched {
     fn tidy(&self, base: &Base) -> Result<()> {
         self.0.tidy(base)
     }
+
+    fn check_store(&self) -> Result<()> {
+        annals_store::internal::check_disk_cache(&self.0)
+    }
 }
 
 /// In a store.

@@ -16,13 +16,14 @@ use bytes::Bytes;
 
 use crate::Result;
 use crate::backend::Backend;
-use crate::backend::remote::is_outage;
+use crate::backend::remote::{MAX_CONCURRENT, is_outage};
 use crate::damage::{Suspects, is_damage};
 use crate::disk::CachedFiles;
 pub use crate::disk::DiskCache;
 use crate::remote_segments::{self, RemoteSegments};
 use crate::spans::FetchSpan;
 use crate::traffic::{Event, Origin, Wait, came, happened};
+use crate::watchdog::{self, Watchdog};
 use memory::MemoryCache;
 pub use memory_only::MemoryOnly;
 use policy::Residents;
@@ -67,6 +68,8 @@ struct CacheTiers {
     others: Option<Arc<RemoteSegments>>,
     cache: Arc<MemoryCache>,
     suspects: Suspects,
+    /// bounds the reads of the backend, if there are other sources
+    watchdog: Watchdog,
     /// the stored bytes of segments other than leaves, which cannot be recovered from their decoded form
     spares: OnceLock<Mutex<Residents<Hash, Bytes>>>,
 }
@@ -124,8 +127,8 @@ impl CachedPort {
         let cache = shared.unwrap_or_else(|| MemoryCache::new(caches.memory_bytes));
         let is_near = backend.as_ref().is_some_and(|backend| !backend.is_afar());
         let disk = caches.disk.as_ref().filter(|_| !is_near).map(CachedFiles::open).transpose()?;
-        let (suspects, spares) = (Suspects::default(), OnceLock::new());
-        let shelf = Arc::new(CacheTiers { backend, disk, others, cache, suspects, spares });
+        let (suspects, watchdog, spares) = Default::default();
+        let shelf = Arc::new(CacheTiers { backend, disk, others, cache, suspects, watchdog, spares });
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|shelf| shelf.strong_count() > 0);
         all.push(Arc::downgrade(&shelf));
@@ -161,6 +164,16 @@ impl CachedPort {
     /// The stored bytes of a segment, if a cache has them.
     pub(crate) fn cached_bytes(&self, hash: &Hash) -> Option<Bytes> {
         self.shelf.spare(hash).or_else(|| self.shelf.disk.as_ref()?.stored(hash))
+    }
+
+    /// Checks that no operation on the disk cache hangs.
+    pub(crate) fn check_disk(&self) -> Result<()> {
+        self.shelf.disk.as_ref().map_or(Ok(()), |disk| disk.watchdog.check("the disk cache"))
+    }
+
+    /// Checks that no read of the backend hangs.
+    pub(crate) fn check_backend(&self) -> Result<()> {
+        self.shelf.watchdog.check("the store")
     }
 
     /// The size of the cached segments in bytes.
@@ -200,16 +213,43 @@ impl CacheTiers {
             return Ok(Arc::new(kept));
         }
         let own = match &self.backend {
-            Some(backend) => backend.read(&[*hash]).pop().ok_or_else(|| missing(hash)).flatten(),
+            Some(backend) => self.read(backend, *hash),
             None => Err(missing(hash)),
         };
-        let own = own.and_then(|stored| self.take(hash, &stored, Origin::Store));
+        let own = own.and_then(|(stored, origin)| self.take(hash, &stored, origin));
         match (own, &self.others) {
             (Err(error), Some(others)) if error.code() != Code::FormatUnsupported => {
                 self.fetch_elsewhere(&**others, hash, error).map(Arc::new)
             }
             (own, _) => own.map(Arc::new),
         }
+    }
+
+    /// Reads a segment from the backend, or from another source if the backend hangs.
+    fn read(&self, backend: &Arc<dyn Backend>, hash: Hash) -> Result<(Bytes, Origin)> {
+        let read = move |backend: &dyn Backend| {
+            let stored = backend.read(&[hash]).pop().ok_or_else(|| missing(&hash)).flatten();
+            stored.map(|stored| (stored, Origin::Store))
+        };
+        let elsewhere = || {
+            let mut found = remote_segments::fetch(&**self.others.as_ref()?, &[hash]).ok()?;
+            found.find(|(found, _)| *found == hash).map(|(_, stored)| Ok((stored, Origin::Remote)))
+        };
+        self.unless_hung(backend, 1, read).or_else(elsewhere).unwrap_or_else(|| read(&**backend))
+    }
+
+    /// Runs an operation on this many `segments` of the backend. Returns `None` if it hangs and there are other sources.
+    fn unless_hung<T: Send + 'static>(
+        &self,
+        backend: &Arc<dyn Backend>,
+        segments: usize,
+        work: impl FnOnce(&dyn Backend) -> T + Send + 'static,
+    ) -> Option<T> {
+        if self.others.is_none() {
+            return Some(work(&**backend));
+        }
+        let (backend, rounds) = (Arc::clone(backend), segments.div_ceil(MAX_CONCURRENT) as u32);
+        self.watchdog.run(watchdog::TIMEOUT * rounds, move || work(&*backend))
     }
 
     /// Fetches a segment that the backend has failed to return with `error`.
@@ -265,7 +305,10 @@ impl CacheTiers {
             && let Some(backend) = &self.backend
         {
             if backend.is_afar() {
-                let read = backend.read(&wanted);
+                let names = wanted.clone();
+                let Some(read) = self.unless_hung(backend, names.len(), move |it| it.read(&names)) else {
+                    return Ok(self.fetch_many_remotely(&wanted));
+                };
                 for (hash, read) in std::mem::take(&mut wanted).into_iter().zip(read) {
                     match read {
                         Ok(read) => stored.push((hash, read, Origin::Store)),
@@ -276,7 +319,11 @@ impl CacheTiers {
                     }
                 }
             } else if self.others.is_some() {
-                let mut here = backend.have(&wanted)?.into_iter();
+                let names = wanted.clone();
+                let Some(here) = self.unless_hung(backend, names.len(), move |it| it.have(&names)) else {
+                    return Ok(self.fetch_many_remotely(&wanted));
+                };
+                let mut here = here?.into_iter();
                 wanted.retain(|_| here.next() == Some(false));
             } else {
                 wanted.clear();
@@ -292,13 +339,25 @@ impl CacheTiers {
             })?;
             stored.extend(found.map(|(hash, stored)| (hash, stored, Origin::Remote)));
         }
-        // The caller fetches a corrupt segment again, from any source.
+        Ok(self.take_many(stored))
+    }
+
+    /// Fetches what the other sources have of `hashes`, while the backend hangs.
+    fn fetch_many_remotely(&self, hashes: &[Hash]) -> HashMap<Hash, Arc<Segment>> {
+        let found = self.others.as_ref().and_then(|others| remote_segments::fetch(&**others, hashes).ok());
+        self.take_many(
+            found.into_iter().flatten().map(|(hash, stored)| (hash, stored, Origin::Remote)).collect(),
+        )
+    }
+
+    /// Decodes and caches fetched segments. The caller fetches a corrupt one again, from any source.
+    fn take_many(&self, stored: Vec<(Hash, Bytes, Origin)>) -> HashMap<Hash, Arc<Segment>> {
         let taken = stored.into_iter().filter_map(|(hash, stored, origin)| {
             let segment = Arc::new(self.take(&hash, &stored, origin).ok()?);
             self.cache.insert(hash, &segment);
             Some((hash, segment))
         });
-        Ok(taken.collect())
+        taken.collect()
     }
 }
 

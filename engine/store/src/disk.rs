@@ -19,6 +19,7 @@ use moka::sync::Cache;
 use crate::Result;
 use crate::backend::files::trouble;
 use crate::traffic::{Origin, Tier, came, evicted};
+use crate::watchdog::{TIMEOUT, Watchdog};
 
 /// The prefix of temporary files, followed by a number.
 const DRAFT: &str = "draft-";
@@ -39,6 +40,8 @@ pub(crate) struct CachedFiles {
     sizes: Cache<Hash, (u32, Arc<OnceLock<Incarnation>>)>,
     /// makes temporary names unique within the process
     next: AtomicU64,
+    /// while the disk hangs, nothing is read from it or added to it
+    pub(crate) watchdog: Watchdog,
 }
 
 impl CachedFiles {
@@ -72,7 +75,12 @@ impl CachedFiles {
                 fs::remove_file(entry.path()).unwrap_or_default();
             }
         }
-        Ok(CachedFiles { folder: config.folder.clone(), sizes, next: AtomicU64::new(0) })
+        Ok(CachedFiles {
+            folder: config.folder.clone(),
+            sizes,
+            next: AtomicU64::new(0),
+            watchdog: Watchdog::default(),
+        })
     }
 
     /// Its size and capacity, in bytes.
@@ -87,7 +95,7 @@ impl CachedFiles {
 
     pub(crate) fn get(&self, hash: &Hash) -> Option<Segment> {
         self.sizes.get(hash)?;
-        let read = fs::read(path(&self.folder, hash)).ok();
+        let read = self.read(hash)?.ok();
         let segment = read.and_then(|stored| {
             let segment = Segment::decode(hash, &stored).ok()?;
             came(Origin::Disk, stored.len());
@@ -101,7 +109,13 @@ impl CachedFiles {
 
     /// The stored bytes of a segment, if they are here and intact.
     pub(crate) fn stored(&self, hash: &Hash) -> Option<Bytes> {
-        fs::read(path(&self.folder, hash)).ok().filter(|stored| Hash::of(stored) == *hash).map(Bytes::from)
+        self.read(hash)?.ok().filter(|stored| Hash::of(stored) == *hash).map(Bytes::from)
+    }
+
+    /// Returns `None` if the disk hangs.
+    fn read(&self, hash: &Hash) -> Option<std::io::Result<Vec<u8>>> {
+        let file = path(&self.folder, hash);
+        self.watchdog.run(TIMEOUT, move || fs::read(file))
     }
 
     /// Evicts the segments that a database wrote and that are not `needed`.
@@ -118,11 +132,13 @@ impl CachedFiles {
     /// Caches a segment, ignoring failures: nothing depends on it.
     pub(crate) fn put(&self, hash: Hash, stored: &Bytes) {
         let draft = self.folder.join(format!("{DRAFT}{}", self.next.fetch_add(1, Ordering::Relaxed)));
-        let written = fs::write(&draft, stored).and_then(|()| fs::rename(&draft, path(&self.folder, &hash)));
-        match written {
-            Ok(()) => self.sizes.insert(hash, (size(stored.len() as u64), Arc::default())),
-            Err(_) => fs::remove_file(&draft).unwrap_or_default(),
-        }
+        let (file, stored, sizes) = (path(&self.folder, &hash), stored.clone(), self.sizes.clone());
+        self.watchdog.run(TIMEOUT, move || {
+            match fs::write(&draft, &stored).and_then(|()| fs::rename(&draft, file)) {
+                Ok(()) => sizes.insert(hash, (size(stored.len() as u64), Arc::default())),
+                Err(_) => fs::remove_file(&draft).unwrap_or_default(),
+            }
+        });
     }
 }
 

@@ -26,7 +26,8 @@
 //! Layout: [`store`] is the entry point. `location` parses URLs, `backend` accesses directories, buckets and web
 //! servers, and `owned` recognises the store's own files. [`cache`], `disk` and [`config`] serve reads, and [`sink`]
 //! writes. `fill` fetches a root's segments from [`remote_segments`], [`walk`] traverses them, and `collect` removes
-//! garbage. `damage` classifies corrupt and missing segments, and `repair` replaces them.
+//! garbage. `damage` classifies corrupt and missing segments, and `repair` replaces them. `watchdog` bounds
+//! the wait for a hung disk.
 //! [`listing`] lists databases, `inventory` verifies the metadata files, `probe` checks readiness, and
 //! [`traffic`] counts requests, which `spans` adds to traces. [`parallel`] overlaps the requests for many databases.
 //! `backup` has the parts that only backups use, and [`standalone`] is a store that processes write without a cluster.
@@ -56,6 +57,7 @@ pub mod standalone;
 pub mod store;
 pub mod traffic;
 pub mod walk;
+mod watchdog;
 
 #[cfg(test)]
 mod tests;
@@ -80,10 +82,12 @@ pub use walk::Walk;
 /// Items for the other crates of this workspace. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::backend::remote::is_outage;
     pub use crate::collect::unreadable::collect_around_damage;
     pub use crate::damage::{
         damage_error, data_loss_note, is_damage, is_loss, is_self_contained, self_contained, unavailable,
     };
+    pub use crate::probe::check_disk_cache;
     pub use crate::repair::{register_root, repair, serve};
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::Result;
 use crate::backend;
+use crate::cache::CachedPort;
 use crate::store::Store;
 
 /// Repeated checks of one store.
@@ -53,6 +54,12 @@ impl Probe {
     /// # Errors
     /// Why the store is unusable: it has disappeared, or it cannot be read or written.
     pub fn check(&self) -> Result<()> {
+        check_disk_cache(&self.store.port)?;
+        // The file below may be in the page cache, unlike a segment. In a shared store, a segment may hang for every
+        // member, and each would hand over to the next.
+        if self.store.is_own() || !self.writes {
+            self.store.port.check_backend()?;
+        }
         if self.store.is_there()? {
             self.expected.store(true, Ordering::Relaxed);
         } else if self.expected.load(Ordering::Relaxed) && !self.store.is_own() {
@@ -64,6 +71,14 @@ impl Probe {
         }
         Ok(())
     }
+}
+
+/// Checks the disk cache of `port`, if it has one.
+///
+/// # Errors
+/// `STORAGE` while an operation on it hangs.
+pub fn check_disk_cache(port: &CachedPort) -> Result<()> {
+    port.check_disk()
 }
 
 #[cfg(test)]

@@ -19,7 +19,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::Result;
 use crate::traffic::{self, Request, Wait};
-pub(crate) use failure::{Cause, Failure, causes, is_outage, is_remote};
+pub use failure::is_outage;
+pub(crate) use failure::{Cause, Failure, causes, is_remote};
 
 /// The maximum number of concurrent requests of one call.
 pub(crate) const MAX_CONCURRENT: usize = 32;

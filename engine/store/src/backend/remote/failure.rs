@@ -149,7 +149,8 @@ pub(crate) fn is_remote(error: &Error) -> bool {
 }
 
 /// Whether a request was retried until its deadline, so that further requests would probably only add to the wait.
-pub(crate) fn is_outage(error: &Error) -> bool {
+#[must_use]
+pub fn is_outage(error: &Error) -> bool {
     error.detail(DEADLINE).is_some()
 }
 
