@@ -1,6 +1,6 @@
 //! The gRPC client that forwards writes to the transactors.
 //!
-//! A request goes to the leader if it is known, and otherwise to any transactor, which forwards it or names the leader.
+//! A request goes to the leader if it is known and responds, and otherwise to any transactor, which forwards it.
 //! It is retried unchanged for as long as that is safe: a transaction carries the client's id, so it is applied once
 //! however often it arrives. [`crate::api`] calls the methods in `unary` and `stream`, whose signatures have no gRPC
 //! types; `status` preserves the errors that they receive. Once this server is cut off from the transactors
@@ -59,10 +59,15 @@ impl Forward {
     /// Creates a client of the transactors that `peer` knows.
     #[must_use]
     pub fn new(peer: Peer, identity: TlsIdentity) -> Forward {
-        let contact = Arc::new(Contact::new(peer.group()));
+        let contact = Arc::new(Contact::of(&peer));
         let streams = Connections::new(identity.clone(), ConnectOptions::node());
         let transactors = Connections::new(identity, ConnectOptions::node());
         Forward { peer, transactors, streams, contact, local: OnceLock::new() }
+    }
+
+    /// Whether this server has lost contact with the transactors.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.peer.is_written() && self.contact.is_cut_off()
     }
 
     /// Waits for `read`, which depends on the transactors, unless this server is cut off from them.
@@ -152,12 +157,9 @@ impl Forward {
                     .contact
                     .wait(Box::pin(call(connection, request)), Some(now + timeout.min(left)))
                     .await;
+                self.record(&endpoint, response.as_ref(), deadline);
                 let last = match response {
-                    Some(Ok(answer)) => {
-                        self.contact.responded();
-                        self.peer.record_attempt(endpoint, true);
-                        return Ok(answer.into_inner());
-                    }
+                    Some(Ok(answer)) => return Ok(answer.into_inner()),
                     Some(Err(status)) if self.is_retryable(&status) => status,
                     Some(Err(status)) if unknown.is_some() && is_denial(&from_status(&status)) => {
                         return Err(to_status(&unknown_outcome(&from_status(&status))));
@@ -165,7 +167,6 @@ impl Forward {
                     Some(Err(status)) => return Err(status),
                     None => to_status(&unanswered(&endpoint)),
                 };
-                self.peer.record_attempt(endpoint.clone(), false);
                 // Only a connection that was refused proves that the request did not arrive.
                 maybe_applied |= !is_broken(&last) || may_have_acted(&last);
                 if may_have_acted(&last) {
@@ -182,6 +183,23 @@ impl Forward {
             }
             let left = deadline.saturating_duration_since(Instant::now());
             tokio::time::sleep(backoff.pause().min(left)).await;
+        }
+    }
+
+    /// Records the outcome of an attempt, so that the next requests avoid a transactor that has not responded.
+    fn record<A>(&self, endpoint: &str, response: Option<&Result<A, Status>>, deadline: Instant) {
+        match response {
+            Some(Ok(_)) => self.contact.responded(),
+            Some(Err(status)) if !is_broken(status) => {}
+            // A caller's own short deadline says nothing about the transactor.
+            _ if Instant::now() >= deadline => {}
+            Some(Err(_)) => self.peer.record_attempt(endpoint.to_owned(), false),
+            None => {
+                self.peer.record_attempt(endpoint.to_owned(), false);
+                // The connections may be stuck.
+                self.transactors.reconnect(endpoint);
+                self.streams.reconnect(endpoint);
+            }
         }
     }
 

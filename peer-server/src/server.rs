@@ -1,6 +1,7 @@
 //! Starting and stopping a peer server.
 
 mod credentials;
+mod health;
 mod in_process;
 mod web;
 
@@ -12,18 +13,20 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use annals_peer::internal::report_data_loss;
 use annals_peer::query::{QueryLimits, Resources};
+use annals_peer::store::internal::is_outage;
 use annals_peer::store::{CacheConfig, MemoryConfig};
-use annals_peer::{Peer, Selection};
+use annals_peer::{Peer, Roots, Selection};
 use annals_transport::auth::routes::Route;
+use annals_transport::internal::{ProgressWatch, Startup};
 use annals_transport::process::memory::choose_page_size;
 use annals_transport::server::LocalTransactions;
 use annals_transport::{
-    Audit, CancellationToken, Handle, Limits, Readiness, Server, State, Tasks, TlsFiles, TlsIdentity,
-    machine_name,
+    Audit, CancellationToken, Handle, Limits, Server, State, Tasks, TlsFiles, TlsIdentity, machine_name,
 };
 use annals_wire::v1;
 
 use self::credentials::Credentials;
+use self::health::HealthMonitor;
 pub use self::in_process::in_process;
 use self::web::Web;
 use crate::Result;
@@ -131,6 +134,8 @@ pub struct PeerServer {
     handle: Handle,
     http_routes: Vec<&'static Route>,
     web: Web,
+    /// The checks of the store.
+    store: ProgressWatch,
     stop: CancellationToken,
     tasks: Tasks,
 }
@@ -169,9 +174,7 @@ impl PeerServer {
             server = server.with_plain_health(listen)?.0;
         }
         let endpoint = config.advertise.clone().unwrap_or_else(|| server.local_addr().to_string());
-        let store = Some(config.store.as_str()).filter(|store| !store.is_empty());
-        let transactors = config.transactors.clone();
-        let roots = annals_peer::roots::published(store, transactors, identity.clone(), &config.caches())?;
+        let roots = open_roots(&server, &config, &identity).await?;
         let peer = Peer::start_on_demand(
             annals_peer::Config {
                 transactors: config.transactors.clone(),
@@ -191,12 +194,9 @@ impl PeerServer {
         let names = Names { id: config.id, cluster_id: config.cluster_id, endpoint };
         let server = Self::serve(server, peer, identity, names, reads, web)?;
         credentials.maintain(&server.tasks);
-        if store.is_some() {
-            let (readiness, interval) = (server.handle.readiness(), annals_peer::roots::CHECK_INTERVAL);
-            server
-                .tasks
-                .spawn("store check", readiness.monitor("store", interval, move || roots.check_store()));
-        }
+        let probe =
+            server.store.clone().probe(annals_peer::roots::CHECK_INTERVAL, move || roots.check_store());
+        server.tasks.spawn("store check", probe);
         Ok(server)
     }
 
@@ -243,9 +243,13 @@ impl PeerServer {
         if let Some(address) = web.address {
             tracing::info!(%address, tls = web.tls.is_some(), "web listener started");
         }
-        tasks.spawn("data loss report", report_data_loss(peer.clone(), handle.readiness()));
-        tasks.spawn("readiness report", report(peer, handle.readiness()));
-        Ok(PeerServer { api, handle, web, http_routes, stop: CancellationToken::new(), tasks })
+        tasks.spawn("data loss report", report_data_loss(peer, handle.readiness()));
+        let store = ProgressWatch::default();
+        tasks.spawn(
+            "health monitor",
+            HealthMonitor::new(api.clone(), handle.readiness(), store.clone()).run(),
+        );
+        Ok(PeerServer { api, handle, web, store, http_routes, stop: CancellationToken::new(), tasks })
     }
 
     /// Sends single transactions to a transactor in this process by calling it. It must be the only one that this
@@ -311,22 +315,14 @@ impl PeerServer {
     }
 }
 
-/// Reports the state of the feed to the readiness probe. Without a transactor, reads continue at the last basis.
-async fn report(peer: Peer, readiness: Readiness) {
-    let mut changes = peer.group();
-    loop {
-        let group = changes.borrow_and_update().clone();
-        let unheard = || Some("the list of databases has not been received from a transactor yet".to_owned());
-        let alone = "no transactor is reachable: reads may be stale, and writes fail";
-        readiness
-            .report_problem("databases", if group.catalog_seen { group.trouble } else { unheard() })
-            .await;
-        readiness.report_note("transactors", group.source.is_empty().then(|| alone.to_owned())).await;
-        if changes.changed().await.is_err() {
-            // The feed has ended. Its supervisor reports that.
-            return std::future::pending().await;
-        }
-    }
+/// Opens the store and the caches. A store that does not respond is waited for.
+async fn open_roots(server: &Server, config: &Config, identity: &TlsIdentity) -> Result<Arc<dyn Roots>> {
+    let (config, identity) = (config.clone(), identity.clone());
+    let open = move || {
+        let store = Some(config.store.as_str()).filter(|store| !store.is_empty());
+        annals_peer::roots::published(store, config.transactors.clone(), identity.clone(), &config.caches())
+    };
+    Startup::begin(server)?.open_store(open, is_outage).await
 }
 
 /// Runs the peer server that the file `config` describes; see [`run_as`].
@@ -377,7 +373,13 @@ pub async fn run_configured(
 ) -> Result<()> {
     config.core = config.core.of_host(&machine_name().unwrap_or_default());
     choose_page_size(config.core.memory.limit_bytes());
-    let server = PeerServer::start_configured(config).await?;
+    let mut stop = std::pin::pin!(stop);
+    let server = tokio::select! {
+        biased;
+        server = PeerServer::start_configured(config) => server?,
+        // The startup may be waiting for the store.
+        () = &mut stop => return Ok(()),
+    };
     let announced = async {
         server.ready().await?;
         ready(&server);

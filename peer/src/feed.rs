@@ -28,6 +28,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 use crate::databases::Databases;
+use crate::observations::Observations;
+use crate::paths::request_status;
 use crate::peer::{Config, Selection};
 use crate::{Loading, Result};
 use access::RuleReceiver;
@@ -38,6 +40,9 @@ use root_reads::ReadOutcome;
 const SILENCE: Duration = Duration::from_secs(3);
 /// The delay after all transactors have failed.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2)).with_jitter();
+/// The time until a peer returns to its own transactor. Without that, a rolling restart would leave all peers on one
+/// member. It grows, in case that member passes probes but cannot serve the feed.
+const RETURN_DELAY: Backoff = Backoff::new(Duration::from_secs(60), Duration::from_secs(3_600)).with_jitter();
 /// Maximum size of a feed message. A batch is 1 MiB, but a large transaction is sent whole in its own message.
 const MESSAGE_BYTES: usize = 64 << 20;
 /// The acknowledgement interval while frames are arriving. Otherwise, heartbeats trigger acknowledgements.
@@ -72,26 +77,34 @@ pub(crate) struct Feed {
     pub(crate) databases: Arc<Databases>,
     pub(crate) group: watch::Sender<Group>,
     pub(crate) access: AccessControl,
+    pub(crate) observations: Arc<Observations>,
     pub(crate) stop: CancellationToken,
 }
 
 impl Feed {
     /// Runs until stopped: subscribes to one transactor, and moves to the next when the stream ends.
     pub(crate) async fn run(self) {
-        let (mut at, mut failures, mut backoff) = (self.config.first_transactor(), 0, BACKOFF);
+        let (own, mut return_delay) = (self.config.first_transactor(), RETURN_DELAY);
+        let (mut at, mut failures, mut backoff) = (own, 0, BACKOFF);
         let (mut reception, mut reads) =
             (Reception::new(self.databases.clone(), self.loading), JoinSet::new());
         let mut rules = RuleReceiver::new(self.access.clone());
         while !self.stop.is_cancelled() {
-            let endpoint = self.config.transactors[at % self.config.transactors.len()].clone();
+            let endpoint = self.config.transactors[at].clone();
             let ended = tokio::select! {
                 () = self.stop.cancelled() => return,
                 ended = self.listen(&endpoint, &mut reception, &mut rules, &mut reads) => ended,
+                () = self.until_ready(own, return_delay), if at != own => {
+                    return_delay.pause();
+                    at = own;
+                    self.group.send_modify(|group| group.source.clear());
+                    continue;
+                }
             };
             let heard = self.group.borrow().source == endpoint;
             self.group.send_modify(|group| group.source.clear());
             log_end(&endpoint, ended);
-            at += 1;
+            at = (at + 1) % self.config.transactors.len();
             if heard {
                 (failures, backoff) = (0, BACKOFF);
                 continue;
@@ -102,6 +115,16 @@ impl Feed {
                     () = self.stop.cancelled() => return,
                     () = tokio::time::sleep(backoff.pause()) => {}
                 }
+            }
+        }
+    }
+
+    /// Waits until a transactor is ready, checking after each `delay`.
+    async fn until_ready(&self, transactor: usize, delay: Backoff) {
+        loop {
+            tokio::time::sleep({ delay }.pause()).await;
+            if request_status(&self.config.transactors[transactor], &self.identity).await == Some(true) {
+                return;
             }
         }
     }
@@ -153,7 +176,10 @@ impl Feed {
                 // The queue is closed once the call has ended, which the response stream reports.
                 Ok(permit) = send.reserve(), if reception.outgoing.is_due() => {
                     let term = self.group.borrow().term;
-                    if let Some(request) = reception.outgoing.next(&self.databases, term) {
+                    if let Some(mut request) = reception.outgoing.next(&self.databases, term) {
+                        if let Some(Request::Ack(ack)) = &mut request.request {
+                            ack.conditions = self.observations.conditions();
+                        }
                         permit.send(request);
                     }
                 }
@@ -232,6 +258,7 @@ impl Feed {
                     group.limits = update.limits.as_ref().map_or(group.limits, limits_from_wire);
                 }
                 Message::Heartbeat(heartbeat) => {
+                    self.observations.record_heartbeat(heartbeat);
                     group.trouble = trouble.flatten();
                     group.term = heartbeat.term;
                     group.leader_id = heartbeat.leader_id;

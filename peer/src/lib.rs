@@ -10,7 +10,8 @@
 //! of the standalone ones; see [`Peer::standalone`].
 //!
 //! Layout: [`peer`] is the handle, [`databases`] the catalog, `database` one advancing value, [`feed`] the
-//! subscription, and `maintenance` the worker that prepares values for readers. [`roots`] opens published roots,
+//! subscription, `paths` the transactors that respond, `observations` the health of the process, and `maintenance`
+//! the worker that prepares values for readers. [`roots`] opens published roots,
 //! [`spill`] provides disk space for large queries, [`Stores`] serves the databases in stores, and [`open`] opens one
 //! without a runtime. `loss_report` reports the databases that have lost a segment.
 
@@ -21,6 +22,8 @@ mod leases;
 mod loading;
 mod loss_report;
 mod maintenance;
+mod observations;
+mod paths;
 pub mod peer;
 pub mod roots;
 mod shared_basis;
@@ -41,6 +44,7 @@ pub use unserved::open;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::loss_report::report_data_loss;
+    pub use crate::observations::{Observations, request_outage};
 }
 
 /// The result type of this crate.

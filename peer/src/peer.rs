@@ -1,15 +1,15 @@
 //! The handle of a running peer.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_db::{Db, Limits};
 use annals_edn::{Code, Error, Kind};
 use annals_transport::auth::AccessControl;
 use annals_transport::{Backoff, ConnectOptions, Connections, Tasks, TlsIdentity};
-use annals_wire::from_status;
-use annals_wire::v1;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
+use annals_wire::{from_status, is_broken, v1};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -17,6 +17,8 @@ use tonic::{Request, Response};
 
 use crate::databases::{Database, Databases, Roots};
 use crate::feed::{Feed, Group};
+use crate::observations::Observations;
+use crate::paths::Paths;
 use crate::shared_basis::SharedBasis;
 use crate::stores::{Freshness, Mode, Stores};
 use crate::{Loading, Result, maintenance};
@@ -51,9 +53,13 @@ pub struct Config {
 }
 
 impl Config {
-    /// The transactor to try first. Peers are spread over the transactors by process id.
+    /// The transactor to try first. Peers with consecutive names get different ones, also in containers, where all have
+    /// the same process id.
     pub(crate) fn first_transactor(&self) -> usize {
-        self.subscriber.pid as usize % self.transactors.len()
+        let v1::SubscriberInfo { id, endpoint, pid, .. } = &self.subscriber;
+        // An embedded peer has no endpoint, and its name need not be unique. In a container, only chance tells it apart.
+        let unnamed = if endpoint.is_empty() { RandomState::new().hash_one(pid) as u32 } else { 0 };
+        (id.bytes().map(usize::from).sum::<usize>() + unnamed as usize) % self.transactors.len()
     }
 }
 
@@ -63,7 +69,7 @@ pub struct Peer {
     databases: Arc<Databases>,
     group: watch::Receiver<Group>,
     access: AccessControl,
-    transactors: Arc<[String]>,
+    pub(crate) paths: Arc<Paths>,
     selection: Arc<Selection>,
     connections: Arc<Connections>,
     stop: CancellationToken,
@@ -71,12 +77,11 @@ pub struct Peer {
     task: Arc<tokio::sync::Mutex<Option<JoinHandle<()>>>>,
     stores: Option<Stores>,
     shared_basis: Arc<SharedBasis>,
-    /// The address of the last attempt outside `transactors`, if it succeeded.
-    reached: Arc<Mutex<Option<String>>>,
+    pub(crate) observations: Arc<Observations>,
 }
 
 annals_db::thread_safe! {
-    Peer: databases, group, access, transactors, selection, connections, stop, tasks, task, stores, shared_basis, reached
+    Peer: databases, group, access, paths, selection, connections, stop, tasks, task, stores, shared_basis, observations
 }
 
 impl Peer {
@@ -131,7 +136,7 @@ impl Peer {
         let databases = Arc::new(Databases::maintained(roots, queue));
         let (sender, group) = watch::channel(Group::default());
         let stop = CancellationToken::new();
-        let transactors = config.transactors.clone().into();
+        let (paths, observations) = (Arc::new(Paths::new(config.transactors.clone())), Arc::default());
         let selection = Arc::new(config.selection.clone());
         let feed = Feed {
             config,
@@ -140,10 +145,12 @@ impl Peer {
             databases: databases.clone(),
             group: sender,
             access: access.clone(),
+            observations: Arc::clone(&observations),
             stop: stop.clone(),
         };
-        let connections = Arc::new(Connections::new(identity, ConnectOptions::node()));
         let tasks = Tasks::default();
+        tasks.spawn("transactor probes", paths.clone().maintain(identity.clone(), group.clone()));
+        let connections = Arc::new(Connections::new(identity, ConnectOptions::node()));
         tasks.spawn("maintenance worker", worker);
         let vital = tasks.vital("novelty feed");
         let running = tokio::spawn(async move {
@@ -153,11 +160,11 @@ impl Peer {
         let task = Arc::new(tokio::sync::Mutex::new(Some(running)));
         Ok(Peer {
             shared_basis: Arc::default(),
-            reached: Arc::default(),
+            observations,
             databases,
             group,
             access,
-            transactors,
+            paths,
             selection,
             connections,
             stop,
@@ -201,11 +208,11 @@ impl Peer {
     fn without_cluster(stores: Stores, identity: TlsIdentity) -> Peer {
         Peer {
             shared_basis: Arc::default(),
-            reached: Arc::default(),
+            observations: Arc::default(),
             databases: stores.catalog().clone(),
             group: watch::channel(Group { catalog_seen: true, ..Group::default() }).1,
             access: AccessControl::default(),
-            transactors: Arc::default(),
+            paths: Arc::new(Paths::new(Vec::new())),
             selection: Arc::new(Selection::All),
             connections: Arc::new(Connections::new(identity, ConnectOptions::node())),
             stop: CancellationToken::new(),
@@ -297,7 +304,7 @@ impl Peer {
     /// Whether a cluster writes to its databases.
     #[must_use]
     pub fn is_written(&self) -> bool {
-        !self.transactors.is_empty()
+        !self.paths.transactors.is_empty()
     }
 
     /// Waits until the feed or the maintenance worker ends unexpectedly. This indicates a bug, after which the peer's
@@ -433,6 +440,11 @@ impl Peer {
                     }
                     Ok(Err(error)) => last = error,
                     Err(_) => {
+                        // A caller's own short deadline says nothing about the transactor.
+                        if !left().is_zero() {
+                            self.connections.reconnect(&endpoint);
+                            self.paths.record(endpoint.clone(), false);
+                        }
                         let message = format!("the transactor at {endpoint} did not respond in time");
                         last = Error::new(Code::Unreachable, message);
                     }
@@ -484,37 +496,38 @@ impl Peer {
         });
         request.set_timeout(timeout);
         let answer = DatabaseServiceClient::new(channel).sync(request).await;
+        if answer.as_ref().is_err_and(|status| is_broken(status) && status.code() != tonic::Code::Cancelled) {
+            self.paths.record(endpoint.to_owned(), false);
+        }
         answer.map(Response::into_inner).map_err(|status| from_status(&status))
     }
 
-    /// The configured transactors: first the leader, then the source of the feed, which has responded recently.
+    /// The configured transactors: first the leader, then the source of the feed, and last those that have stopped
+    /// responding.
     #[must_use]
     pub fn by_likelihood(&self) -> Vec<String> {
-        let mut endpoints: Vec<String> = self.transactors.to_vec();
-        let group = self.group.borrow();
-        endpoints.sort_by_key(|endpoint| (*endpoint != group.leader_endpoint, *endpoint != group.source));
+        let mut endpoints = self.paths.transactors.clone();
+        self.paths.sort(&mut endpoints, &self.group.borrow());
         endpoints
     }
 
     /// Like [`Peer::by_likelihood`], with the leader if it is not configured, since it may have joined later. It may
-    /// also be a configured transactor under an address that is unreachable from here, so it is first only if the last
-    /// attempt at it succeeded ([`Peer::record_attempt`]), and last otherwise.
+    /// also be a configured transactor under an address that is unreachable from here, so it is last until it has
+    /// responded.
     #[must_use]
     pub fn with_leader(&self) -> Vec<String> {
-        let (mut endpoints, leader) = (self.by_likelihood(), self.group.borrow().leader_endpoint.clone());
-        if !leader.is_empty() && !endpoints.contains(&leader) {
-            let is_reachable =
-                self.reached.lock().unwrap_or_else(PoisonError::into_inner).as_ref() == Some(&leader);
-            endpoints.insert(if is_reachable { 0 } else { endpoints.len() }, leader);
+        let (mut endpoints, group) = (self.paths.transactors.clone(), self.group.borrow());
+        if !group.leader_endpoint.is_empty() && !endpoints.contains(&group.leader_endpoint) {
+            endpoints.push(group.leader_endpoint.clone());
         }
+        self.paths.sort(&mut endpoints, &group);
         endpoints
     }
 
-    /// Records whether a request to `endpoint`, one of [`Peer::with_leader`], succeeded or has to be retried.
+    /// Records whether `endpoint`, one of [`Peer::with_leader`], has responded to a request. If not, it is tried last
+    /// until it responds to a probe.
     pub fn record_attempt(&self, endpoint: String, succeeded: bool) {
-        if !self.transactors.contains(&endpoint) {
-            *self.reached.lock().unwrap_or_else(PoisonError::into_inner) = succeeded.then_some(endpoint);
-        }
+        self.paths.record(endpoint, succeeded);
     }
 
     /// Ends the feed and the maintenance worker, and waits for the feed.

@@ -8,12 +8,13 @@ mod collector_state;
 pub(crate) mod index_jobs;
 pub(crate) mod member_calls;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
 use annals_transactions::errors::exists;
+use annals_transport::internal::Conditions;
 use annals_wire::db::not_found;
 use tokio::time::Instant;
 
@@ -41,6 +42,7 @@ pub struct GroupMember<E: Engine> {
     calls: Arc<dyn MemberCalls>,
     store: Arc<dyn SegmentStore>,
     enforcement: Arc<Enforcement>,
+    conditions: Arc<OnceLock<Conditions>>,
 }
 
 /// The components of a member.
@@ -80,6 +82,7 @@ impl<E: Engine> Clone for GroupMember<E> {
             calls: Arc::clone(&self.calls),
             store: Arc::clone(&self.store),
             enforcement: Arc::clone(&self.enforcement),
+            conditions: Arc::clone(&self.conditions),
         }
     }
 }
@@ -95,7 +98,8 @@ impl<E: Engine> GroupMember<E> {
     /// Like [`GroupMember::new`], with a custom transport for calls to other members.
     pub(crate) fn with_calls(parts: Parts<E>, calls: Arc<dyn MemberCalls>) -> Self {
         let store = store_of(&parts.engine);
-        Self { inner: Arc::new(parts), jobs: Arc::default(), calls, store, enforcement: Arc::default() }
+        let (jobs, enforcement, conditions) = Default::default();
+        Self { inner: Arc::new(parts), jobs, calls, store, enforcement, conditions }
     }
 
     /// The components of this member.
@@ -109,7 +113,12 @@ impl<E: Engine> GroupMember<E> {
         &self.store
     }
 
-    /// The client for index requests to other members.
+    /// The conditions of the process, once it has a listener.
+    pub(crate) fn conditions(&self) -> &OnceLock<Conditions> {
+        &self.conditions
+    }
+
+    /// The client for requests to other members.
     pub(crate) fn calls(&self) -> &dyn MemberCalls {
         &*self.calls
     }

@@ -42,7 +42,7 @@ use annals_transport::Tasks;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::engine::{Author, Engine, Request};
-use crate::raft::RaftHandle;
+use crate::raft::{HealthBoard, RaftHandle};
 use crate::replica::committed::Committed;
 
 use account::WriteLoad;
@@ -93,6 +93,8 @@ pub(crate) struct Shared<E: Engine> {
     engine: Arc<E>,
     committed: Arc<Committed<E>>,
     gate: Gate,
+    /// Has the clock that stamps transactions.
+    health: Arc<HealthBoard>,
     leadership: Leadership<E>,
     actors: Actors<E>,
     workers: Workers<E>,
@@ -121,6 +123,7 @@ impl<E: Engine> Intake<E> {
             engine,
             committed,
             gate: Gate::new(),
+            health: Arc::clone(raft.health()),
             leadership: Leadership::default(),
             actors: Actors::new(),
             workers: Workers::new(sections, evaluators),
@@ -250,6 +253,13 @@ impl<E: Engine> Intake<E> {
     #[must_use]
     pub fn phase(&self) -> tokio::sync::watch::Receiver<Phase> {
         self.shared.gate.watch()
+    }
+
+    /// Retries the requests that wait because the other members contradict this member's clock.
+    pub(crate) fn retry_unstamped(&self) {
+        if self.shared.health.clock.take_withheld() {
+            self.shared.wake_all();
+        }
     }
 
     /// The writer's statistics.

@@ -12,6 +12,7 @@
 //! | [`replica`] | This member's copy of the committed databases |
 //! | [`intake`] | The write path on the leader |
 //! | [`group`] | The operations of one member |
+//! | `health` | Comparison with the other members, and giving way to healthier ones |
 //! | [`feed`] | Subscriptions of peers to committed transactions |
 //! | [`indexing`] | Index jobs, restore and garbage collection |
 //! | [`membership`] | Bootstrap, and adding, replacing and removing members |
@@ -20,6 +21,7 @@
 
 mod clock;
 mod encoding;
+mod health;
 
 pub mod config;
 pub mod engine;

@@ -25,8 +25,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MEASURE_INTERVAL: Duration = Duration::from_secs(30);
 /// The number of greetings per measurement.
 const GREETINGS: usize = 4;
-/// Clocks synchronized by NTP differ by less than this.
-const MAX_CLOCK_SKEW_MS: i64 = 2_000;
 /// How long the leader waits for a learner in one round of maintenance.
 const CATCH_UP_STEP: Duration = Duration::from_secs(2);
 /// A member that responded within this time is not considered lost.
@@ -266,32 +264,19 @@ pub(crate) async fn maintain<E: Engine>(group: GroupMember<E>) {
     }
 }
 
-/// Warns about clock skew, and about round-trip times that are too long for the heartbeat interval. Returns the
-/// suggested interval.
+/// Warns about round-trip times that are too long for the heartbeat interval. Returns the suggested interval.
 async fn measure(raft: &RaftHandle, warned: u64) -> u64 {
     let members = raft.status().borrow().members.clone();
-    let (mut longest, mut ahead) = (Duration::ZERO, Vec::new());
+    let mut longest = Duration::ZERO;
     for (id, (member, _)) in members.iter().filter(|(id, _)| **id != raft.node_id()) {
         // The first call opens the connection, and any call may be delayed, so the fastest one is used.
-        let mut quickest: Option<(Duration, i64)> = None;
+        let mut times = Vec::new();
         for _ in 0..GREETINGS {
             let begun = Instant::now();
-            let Ok(answer) = raft.greet_one(*id, member).await else { break };
-            let (taken, now) = (begun.elapsed(), crate::clock::now_ms());
-            if quickest.is_none_or(|(known, _)| taken < known) {
-                let halfway = i64::try_from(taken.as_millis() / 2).unwrap_or_default();
-                quickest =
-                    Some((taken, if answer.wall_ms == 0 { 0 } else { now - halfway - answer.wall_ms }));
-            }
+            let Ok(_) = raft.greet_one(*id, member).await else { break };
+            times.push(begun.elapsed());
         }
-        longest = longest.max(quickest.map_or(Duration::ZERO, |(taken, _)| taken));
-        ahead.extend(quickest.map(|(_, ahead)| ahead));
-    }
-    if let Some(seconds) = clock_skew_seconds(&mut ahead) {
-        tracing::warn!(
-            "the leader's clock is {seconds} s ahead of most other members, and transactions record its \
-             time permanently; correct the clock, or transfer leadership with 'annals cluster transfer'"
-        );
+        longest = longest.max(times.into_iter().min().unwrap_or_default());
     }
     let heartbeat = raft.config().heartbeat_ms;
     let Some(needed) = heartbeat_for(longest, heartbeat) else { return 0 };
@@ -306,15 +291,6 @@ async fn measure(raft: &RaftHandle, warned: u64) -> u64 {
     needed
 }
 
-/// Given how many milliseconds this clock is `ahead` of each other one, returns its skew in seconds (negative if it is
-/// behind), or `None` if it is close to most of them.
-fn clock_skew_seconds(ahead: &mut [i64]) -> Option<i64> {
-    ahead.sort_unstable();
-    let middle = [ahead.len().checked_sub(1)? / 2, ahead.len() / 2];
-    let median = middle.into_iter().map(|at| ahead[at]).min_by_key(|ahead| ahead.abs())?;
-    (median.abs() > MAX_CLOCK_SKEW_MS).then_some(median / 1000)
-}
-
 /// Returns a suitable heartbeat interval if the configured one is too short: a response must arrive before the next
 /// heartbeat.
 fn heartbeat_for(round_trip: Duration, heartbeat_ms: u64) -> Option<u64> {
@@ -325,19 +301,6 @@ fn heartbeat_for(round_trip: Duration, heartbeat_ms: u64) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_clock_is_wrong_that_most_others_contradict() {
-        assert_eq!(clock_skew_seconds(&mut []), None);
-        assert_eq!(
-            clock_skew_seconds(&mut [15, 90_000]),
-            None,
-            "one of two others is wrong, or this one is: nobody can tell"
-        );
-        assert_eq!(clock_skew_seconds(&mut [89_000, 90_000]), Some(89));
-        assert_eq!(clock_skew_seconds(&mut [-3_000, -2_900, 5]), Some(-2));
-        assert_eq!(clock_skew_seconds(&mut [90_000, 1_900, -40]), None);
-    }
 
     #[test]
     fn a_heartbeat_leaves_time_for_its_answer() {

@@ -6,6 +6,7 @@
 mod metrics;
 pub mod process;
 mod readiness;
+mod reserve;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_store::Probe;
+use annals_transport::internal::{Conditions, Startup};
 use annals_transport::server::LocalTransactions;
 use annals_transport::{
     Audit, ConnectOptions, Handle, JwtVerifiers, Limits, Readiness, SegmentSource, Server, Tasks,
@@ -24,6 +26,7 @@ use crate::config::Config;
 use crate::engine::{Engine, store_of};
 use crate::feed::contact;
 use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo, access};
+use crate::health::{HealthMonitor, probe_storage};
 use crate::indexing::{collector, indexer, repair};
 use crate::intake::Intake;
 use crate::membership;
@@ -60,14 +63,20 @@ impl<E: Engine> Node<E> {
     /// The address is in use; the certificates are invalid; the data directory is locked, belongs to another member, is
     /// a copy, or is corrupt.
     pub async fn start(config: &Config, engine: Arc<E>) -> Result<Self, Error> {
+        Self::start_with(config, async |_| Ok(engine)).await
+    }
+
+    /// Like [`Node::start`], but opens the engine once health checks are served.
+    async fn start_with(
+        config: &Config,
+        open_engine: impl AsyncFnOnce(&Startup) -> Result<Arc<E>, Error>,
+    ) -> Result<Self, Error> {
         config.check()?;
         let tls = TlsIdentity::load(config.tls_files())?;
         let verifiers = JwtVerifiers::new(&config.jwt)?;
-        let mut server = Server::bind(&config.listen, tls.clone(), Limits::nodes())?.with_bulk_runtime()?;
-        server = server.with_audit(Audit::new(&config.audit)?);
-        if let Some(listen) = &config.health_listen {
-            server = server.with_plain_health(listen)?.0;
-        }
+        let server = bind(config, &tls)?;
+        let startup = Startup::begin(&server)?;
+        let engine = open_engine(&startup).await?;
         let endpoint = endpoint(config, server.local_addr());
         let configured = admission::others(config).into_values().map(|member| member.addr).collect();
         let (others, nodes) = watch::channel(configured);
@@ -84,8 +93,11 @@ impl<E: Engine> Node<E> {
         }
         let (readiness, leaders) =
             (server.readiness(), metrics::add(&server.metrics(), &group, config, replay));
+        group.conditions().get_or_init(|| Conditions::of(readiness.clone()));
+        let monitor = HealthMonitor::new(group.clone());
         group.install_rules();
         verifiers.install(group.access());
+        drop(startup);
         let server =
             server.with_access(group.access().clone()).serve(routes(&group, readiness.draining()))?;
         if !config.of_several() {
@@ -93,6 +105,7 @@ impl<E: Engine> Node<E> {
             raft.initialize([(raft.node_id(), alone)].into()).await?;
         }
         let (tasks, ready, expelled) = begin(config, &group, &endpoint, readiness);
+        tasks.spawn("health monitor", monitor.run());
         tasks.spawn("member address updater", name_others(group.parts().raft.clone(), others));
         tasks.spawn("leader change counter", metrics::count_leaders(group.parts().raft.clone(), leaders));
         tasks.spawn("certificate watcher", async move { tls.watch(TLS_RELOAD_INTERVAL).await });
@@ -157,6 +170,15 @@ impl<E: Engine> Node<E> {
     }
 }
 
+fn bind(config: &Config, tls: &TlsIdentity) -> Result<Server, Error> {
+    let server = Server::bind(&config.listen, tls.clone(), Limits::nodes())?.with_bulk_runtime()?;
+    let server = server.with_audit(Audit::new(&config.audit)?);
+    match &config.health_listen {
+        Some(listen) => Ok(server.with_plain_health(listen)?.0),
+        None => Ok(server),
+    }
+}
+
 /// Keeps `others` up to date with the addresses from which missing segments can be fetched.
 async fn name_others(raft: RaftHandle, others: watch::Sender<Vec<String>>) {
     let mut status = raft.status();
@@ -215,12 +237,11 @@ fn begin<E: Engine>(
     let watcher = Watcher { group: group.clone(), waits: waits_rx, goal: None };
     tasks.spawn("access rules", access::enforce(group.clone()));
     tasks.spawn("quorum contact check", contact::keep(group.clone()));
-    let store = group.store().clone();
-    tasks.spawn(
-        "store check",
-        readiness.clone().monitor("store", Probe::INTERVAL, move || store.check_health()),
-    );
     tasks.spawn("repair", repair::run(group.clone(), config.index, readiness.clone()));
+    tasks.spawn("storage probes", probe_storage(group.clone(), Probe::INTERVAL));
+    if let Some(dir) = &config.data_dir {
+        tasks.spawn("disk reserve", reserve::maintain(dir.clone()));
+    }
     tasks.spawn("readiness", watcher.run(readiness, ready));
     tasks.spawn("indexer", indexer::run(group.clone(), config.index));
     tasks.spawn("garbage collector", collector::run(group.clone()));
@@ -277,7 +298,10 @@ async fn hand_over<E: Engine>(group: &GroupMember<E>) {
     let raft = &group.parts().raft;
     let Ok(Some(next)) = tokio::time::timeout(HAND_OVER_LIMIT, raft.await_successor()).await else { return };
     let mut leadership = raft.leadership();
-    match raft.transfer_leader(next).await {
+    let Ok(transferred) = tokio::time::timeout(HAND_OVER_LIMIT, raft.transfer_leader(next)).await else {
+        return;
+    };
+    match transferred {
         Ok(()) => {
             let let_go = leadership.wait_for(Option::is_none);
             if tokio::time::timeout(HAND_OVER_LIMIT, let_go).await.is_err() {

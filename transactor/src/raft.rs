@@ -5,7 +5,9 @@
 //! the log cannot be written or a command cannot be applied, the whole member stops.
 
 mod codec;
+mod elections;
 mod grpc;
+mod health_board;
 mod host;
 mod identity;
 mod log_store;
@@ -31,9 +33,12 @@ pub(crate) use {host::Threads, start::RaftResources, state_machine::SnapshotLoca
 
 pub(crate) use annals_transactions::errors::unknown_outcome;
 pub use grpc::{Channels, Connect, Purpose};
+pub(crate) use health_board::{HealthBoard, MemberReport};
 pub(crate) use host::not_leader;
 pub use host::{Outcome, RaftHandle};
+pub(crate) use identity::has_identity;
 pub use identity::{DATA_FORMAT, number_of, set_aside};
+pub(crate) use member_check::Unanswered;
 pub use member_check::was_removed;
 pub(crate) use membership::no_member;
 pub use membership::{Change, Follower};

@@ -7,6 +7,7 @@ mod database;
 mod feed;
 mod garbage;
 mod leader_forward;
+mod received_bytes;
 mod segments;
 mod stream;
 mod transact;
@@ -54,6 +55,7 @@ pub fn routes<E: Engine>(group: &GroupMember<E>, draining: CancellationToken) ->
     let raft = RaftServiceServer::new(RaftServer::new(group.parts().raft.clone()))
         .max_decoding_message_size(MAX_RAFT_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_RAFT_MESSAGE_BYTES);
+    let raft = received_bytes::Counting::new(raft, group.parts().raft.health().clone());
     let transact = TransactServiceServer::new(transact::Service::new(group.clone(), draining.clone()))
         .max_decoding_message_size(MAX_CALL_BYTES)
         .max_encoding_message_size(MAX_RAFT_MESSAGE_BYTES);

@@ -4,6 +4,7 @@
 //! [`world`] drives a run. A [`process`] can be killed or frozen, and contains a [`node`]. [`net`], [`links`] and
 //! [`calls`] carry messages, and [`disk`] models crashes. [`clients`] generates load, and [`faults`] injects failures.
 //! [`history`] records events, [`invariants`] checks them, and [`planted`] has bugs that the checks must detect.
+//! [`partial_faults`] checks that the group keeps committing while a fault persists.
 //!
 //! ```text
 //! tests/run simulation                                                # 5,000 seeds, optimized
@@ -20,6 +21,7 @@ mod invariants;
 mod links;
 mod net;
 mod node;
+mod partial_faults;
 mod planted;
 mod process;
 mod world;

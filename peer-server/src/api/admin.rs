@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
+use annals_peer::internal::Observations;
 use annals_transport::Caller;
 use annals_transport::auth::CLUSTER_VERSION;
+use annals_transport::internal::hide_conditions;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1;
 use bytes::Bytes;
@@ -35,7 +37,12 @@ impl Api {
                 Some(_) => 0,
             },
         });
-        self.status_with(progress.collect())
+        let mut status = self.status_with(progress.collect());
+        for own in &mut status.peers {
+            own.conditions = Observations::of(&self.peer).conditions();
+            hide_conditions(own, caller);
+        }
+        status
     }
 
     /// Describes this server with these databases.

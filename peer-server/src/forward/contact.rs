@@ -2,7 +2,8 @@
 //!
 //! The evidence is the age of the last contact with a working cluster: a feed heartbeat from a member that a majority
 //! has confirmed, or a successful response to a forwarded request. It needs no error from the network, so it also works
-//! when packets are silently dropped. An election is much shorter than the timeouts here.
+//! when packets are silently dropped. An election is much shorter than the timeouts here. A server that receives
+//! the feed is cut off too if its requests reach no transactor.
 //!
 //! A request is still attempted while the server is cut off, because the feed may only be slow to reconnect.
 
@@ -11,7 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
+use annals_peer::Peer;
 use annals_peer::feed::Group;
+use annals_peer::internal::request_outage;
 use annals_wire::error::RECONNECT;
 use tokio::sync::watch;
 
@@ -19,20 +22,33 @@ use tokio::sync::watch;
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for a server that still has a feed. Its source is in a minority.
 const SUBSCRIBED_CONTACT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for which the requests and probes of a server that has a feed may reach no transactor.
+const REQUEST_OUTAGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a waiting request checks, which is also how long an attempt may take while the server is cut off.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The last contact with the transactors.
 pub(super) struct Contact {
     group: watch::Receiver<Group>,
+    /// For how long no transactor has responded to a probe.
+    request_outage: Box<dyn Fn() -> Duration + Send + Sync>,
     started: Instant,
     /// The time of the last successful response, since `started`.
     responded_ms: AtomicU64,
 }
 
 impl Contact {
-    pub(super) fn new(group: watch::Receiver<Group>) -> Self {
-        Self { group, started: Instant::now(), responded_ms: AtomicU64::new(0) }
+    pub(super) fn of(peer: &Peer) -> Self {
+        let (group, peer) = (peer.group(), peer.clone());
+        Self::new(group, move || request_outage(&peer))
+    }
+
+    fn new(
+        group: watch::Receiver<Group>,
+        request_outage: impl Fn() -> Duration + Send + Sync + 'static,
+    ) -> Self {
+        let request_outage = Box::new(request_outage);
+        Self { group, request_outage, started: Instant::now(), responded_ms: AtomicU64::new(0) }
     }
 
     /// Records a successful response.
@@ -63,6 +79,7 @@ impl Contact {
         let group = self.group.borrow();
         let timeout = match (group.source.is_empty(), group.heard) {
             (true, _) => CONTACT_TIMEOUT,
+            (false, _) if (self.request_outage)() >= REQUEST_OUTAGE_TIMEOUT => return true,
             (false, Some(_)) => SUBSCRIBED_CONTACT_TIMEOUT,
             // The feed is catching up, or its source does not report when it was last confirmed.
             (false, None) => return false,
@@ -92,7 +109,7 @@ mod tests {
     #[test]
     fn a_server_is_cut_off_only_long_after_its_last_contact() {
         let (group, changes) = watch::channel(Group::default());
-        let contact = Contact::new(changes);
+        let contact = Contact::new(changes, Duration::default);
         let at = |seconds| contact.started + Duration::from_secs(seconds);
         let first_cut_off = || (0..100).find(|seconds| contact.is_cut_off_at(at(*seconds)));
         assert_eq!(first_cut_off(), Some(5));
@@ -104,5 +121,9 @@ mod tests {
         assert_eq!(first_cut_off(), Some(25));
         contact.responded_ms.store(40_000, Ordering::Relaxed);
         assert_eq!(first_cut_off(), Some(45));
+
+        group.send_modify(|group| group.source = "node-1:4410".to_owned());
+        assert!(!contact.is_cut_off());
+        assert!(Contact::new(group.subscribe(), || REQUEST_OUTAGE_TIMEOUT).is_cut_off());
     }
 }

@@ -168,6 +168,23 @@ impl Forward {
         }
     }
 
+    /// The peer servers that the likeliest transactor lists, or `None` if it does not respond.
+    pub(crate) async fn listed_peer_servers(&self) -> Option<Vec<v1::ProcessStatus>> {
+        let endpoint = self.peer.with_leader().into_iter().next()?;
+        let mut peers = status(self.transactors.to(&endpoint).ok()?, true).await.ok()?.peers;
+        // An embedded peer has no endpoint.
+        peers.retain(|peer| !peer.endpoint.is_empty());
+        Some(peers)
+    }
+
+    /// The status of the peer servers that respond at `endpoint`.
+    pub(crate) async fn peer_servers_at(&self, endpoint: &str) -> Vec<v1::ProcessStatus> {
+        let channels =
+            within(STATUS_TIMEOUT, self.transactors.to_each_address(endpoint)).await.unwrap_or_default();
+        let responses = join_all(channels.into_iter().map(|channel| status(channel, false))).await;
+        responses.into_iter().flatten().flat_map(|response| response.peers).collect()
+    }
+
     /// Identifies the server at each IP address of `endpoint`.
     async fn servers_at(&self, endpoint: &str) -> Vec<Result<Reached>> {
         let identify = |channel: Channel| async move {

@@ -42,12 +42,12 @@ fn identity() -> TlsIdentity {
 fn peer(group: Group, transactors: Vec<String>) -> Peer {
     Peer {
         shared_basis: Arc::default(),
-        reached: Arc::default(),
+        observations: Arc::default(),
         selection: Arc::new(crate::Selection::All),
         databases: Arc::new(databases()),
         group: watch::channel(group).1,
         access: AccessControl::default(),
-        transactors: transactors.into(),
+        paths: Arc::new(Paths::new(transactors)),
         connections: Arc::new(Connections::new(identity(), ConnectOptions::node())),
         stop: CancellationToken::new(),
         tasks: Tasks::default(),
@@ -81,12 +81,24 @@ async fn a_leader_that_is_not_configured_is_first_while_it_responds() {
         ("former", true, "b a joined"),
         ("joined", true, "joined b a"),
         ("b", true, "joined b a"),
-        ("b", false, "joined b a"),
-        ("joined", false, "b a joined"),
+        ("b", false, "joined a b"),
+        ("joined", false, "a joined b"),
     ] {
         peer.record_attempt(endpoint.into(), succeeded);
         assert_eq!(peer.with_leader().join(" "), expected, "after {endpoint}, succeeded: {succeeded}");
     }
+}
+
+#[test]
+fn peer_servers_with_the_same_process_id_follow_different_transactors() {
+    let first = |id: String| {
+        let subscriber =
+            v1::SubscriberInfo { id, endpoint: "0.0.0.0:7071".into(), pid: 1, ..Default::default() };
+        let transactors = ["a", "b", "c"].map(String::from).into();
+        Config { transactors, selection: Selection::All, subscriber }.first_transactor()
+    };
+    let chosen = std::collections::BTreeSet::from_iter((1..=3).map(|number| first(format!("peer-{number}"))));
+    assert_eq!(Vec::from_iter(chosen), [0, 1, 2]);
 }
 
 #[tokio::test]

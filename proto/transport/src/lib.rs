@@ -72,3 +72,12 @@ pub use tokio_util::sync::CancellationToken;
 #[cfg(feature = "listener")]
 pub use tonic::service::Routes;
 pub use tonic::transport::Channel;
+
+/// For the other crates of this workspace. Not part of the public API.
+#[cfg(feature = "listener")]
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::process::progress::{Operation, ProgressWatch, Stall};
+    pub use crate::server::health::conditions::{CERTIFICATE, Condition, Conditions, hide_conditions};
+    pub use crate::server::startup::Startup;
+}

@@ -1,8 +1,8 @@
 //! Process support: configuration, runtimes, supervised tasks, signals and exit codes.
 //!
 //! [`settings`] combines the configuration file, the environment and flags. [`runtime`] starts tokio runtimes,
-//! [`tasks`] supervises the tasks that a process depends on, `memory` measures its size, and `run` is the body of a
-//! server's `main`.
+//! [`tasks`] supervises the tasks that a process depends on, `memory` measures its size, `progress` detects stalled
+//! resources, and `run` is the body of a server's `main`.
 
 #[cfg(any(feature = "ca", feature = "listener"))]
 pub(crate) mod host;
@@ -10,6 +10,8 @@ pub(crate) mod host;
 mod lifecycle;
 #[cfg(feature = "listener")]
 pub mod memory;
+#[cfg(feature = "listener")]
+pub(crate) mod progress;
 pub mod runtime;
 pub mod settings;
 pub mod tasks;

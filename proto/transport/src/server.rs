@@ -21,6 +21,7 @@ mod outcomes;
 mod plain;
 mod port;
 mod registry;
+pub(crate) mod startup;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -43,6 +44,7 @@ use crate::telemetry::metrics::definitions::{CONNECTION_BUFFERS, CONNECTIONS, RE
 use crate::telemetry::metrics::{Metrics, process};
 use crate::tls::{TlsIdentity, WebTls};
 use connection::IdleTimeouts;
+use health::conditions::Conditions;
 use health::{Readiness, State};
 use middleware::Middleware;
 use middleware::authenticate::Authenticator;
@@ -81,11 +83,14 @@ pub struct Server {
     buffer_bytes: usize,
     access: AccessControl,
     audit: Audit,
+    /// Whether it serves only health checks, on the sockets of a server that is starting.
+    is_provisional: bool,
 }
 
 /// State shared by the accept loop and all connections.
 struct Shared {
     identity: TlsIdentity,
+    web_tls: Option<WebTls>,
     limits: Limits,
     web_idle: Option<IdleTimeouts>,
     registry: Arc<Registry>,
@@ -137,8 +142,17 @@ impl Server {
         identity.server_config()?;
         raise_open_file_limit();
         let (listener, local_addr) = bind(listen)?;
-        Ok(Self {
-            listeners: vec![(Port::Main, listener)],
+        Ok(Self::on(vec![(Port::Main, listener)], local_addr, identity, limits))
+    }
+
+    fn on(
+        listeners: Vec<(Port, TcpListener)>,
+        local_addr: SocketAddr,
+        identity: TlsIdentity,
+        limits: Limits,
+    ) -> Self {
+        Self {
+            listeners,
             local_addr,
             identity,
             web_tls: None,
@@ -152,7 +166,8 @@ impl Server {
             buffer_bytes: limits::BUFFER_BYTES,
             access: AccessControl::default(),
             audit: Audit::default(),
-        })
+            is_provisional: false,
+        }
     }
 
     /// Authenticates and authorizes requests with `access`. By default, only the roles in certificates apply.
@@ -243,7 +258,7 @@ impl Server {
     pub fn serve(mut self, services: Routes) -> Result<Handle, Error> {
         let (listeners, plain) = (std::mem::take(&mut self.listeners), self.plain.take());
         let (shared, handle) = self.share(services);
-        shared.serve_plain(plain)?;
+        shared.serve_health(plain)?;
         shared.tasks.spawn("listener", shared.accept(&listeners)?);
         Ok(handle)
     }
@@ -301,10 +316,12 @@ impl Server {
                 authenticator,
                 self.audit,
                 self.front_ends,
-            ),
+            )
+            .provisional(self.is_provisional),
             access: self.access,
             bulk: self.bulk,
             identity: self.identity,
+            web_tls: self.web_tls,
             limits: self.limits,
             web_idle: self.web_idle,
             readiness,
@@ -342,7 +359,9 @@ impl Server {
         let (identity, serving) = (self.identity.clone(), self.readiness.serving());
         let (authenticator, audit, web_tls) =
             (authenticator.clone(), self.audit.clone(), self.web_tls.clone());
+        let conditions = Conditions::of(self.readiness.clone());
         self.metrics.add(move |report| {
+            conditions.record(report);
             report.record(&READY, &[], u8::from(*serving.borrow()));
             report.record(&CONNECTIONS, &[], registry.connections());
             report.record(&CONNECTION_BUFFERS, &[], registry.buffered());
@@ -384,11 +403,12 @@ impl Shared {
         accept::run(listener, self.registry.clone(), self.stop.clone(), each)
     }
 
-    fn serve_plain(&self, plain: Option<Plain>) -> Result<(), Error> {
-        match plain {
-            Some(plain) => plain.serve(self),
-            None => Ok(()),
-        }
+    /// Starts the checks that every server has, and the plain port, on the current runtime.
+    fn serve_health(&self, plain: Option<Plain>) -> Result<(), Error> {
+        let conditions = Conditions::of(self.readiness.clone());
+        let checks = conditions.check_connectivity(self.identity.clone(), self.web_tls.clone());
+        self.tasks.spawn("connectivity check", checks);
+        plain.map_or(Ok(()), |plain| plain.serve(self))
     }
 
     fn start_thread(
@@ -400,7 +420,9 @@ impl Shared {
         let runtime = runtime::start(&mut Builder::new_current_thread()).map_err(internal)?;
         let accept = {
             let _inside = runtime.enter();
-            self.serve_plain(plain)?;
+            if number == 0 {
+                self.serve_health(plain)?;
+            }
             self.accept(listeners)?
         };
         let vital = self.tasks.vital("serving thread");

@@ -14,6 +14,7 @@ mod web;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use annals_edn::{Code, Error};
@@ -58,6 +59,8 @@ struct Inner {
     source: Source,
     current: ArcSwap<Material>,
     failed_reloads: Counter,
+    /// Whether a task reloads the files.
+    is_watched: AtomicBool,
 }
 
 enum Source {
@@ -118,7 +121,8 @@ impl TlsIdentity {
     fn from_source(source: Source) -> Result<Self, Error> {
         let material = source.read()?.as_ref().map_or_else(Material::none, Material::build)?;
         let current = ArcSwap::from_pointee(material);
-        Ok(Self(Arc::new(Inner { source, current, failed_reloads: Counter::default() })))
+        let (failed_reloads, is_watched) = (Counter::default(), AtomicBool::new(false));
+        Ok(Self(Arc::new(Inner { source, current, failed_reloads, is_watched })))
     }
 
     /// Reloads the files. Returns `false` if none has changed. Existing connections keep their settings.
@@ -140,6 +144,7 @@ impl TlsIdentity {
 
     /// Reloads every `interval` until dropped, and logs the result. Run it as a task.
     pub async fn watch(self, interval: Duration) {
+        self.0.is_watched.store(true, Ordering::Relaxed);
         keep_reloading("certificates", interval, move || self.reload()).await;
     }
 
@@ -169,10 +174,10 @@ impl TlsIdentity {
         report.record(&RELOADS_FAILED, &[], failed);
     }
 
-    /// The settings for a new connection. Reloads the files first, because an application has no task that watches
-    /// them.
+    /// The settings for a new connection. Reloads the files first unless a task watches them, which an application does
+    /// not have. A server must be able to connect while its disk hangs.
     pub(crate) fn client_config(&self) -> Arc<ClientConfig> {
-        match self.try_reload() {
+        match if self.0.is_watched.load(Ordering::Relaxed) { Ok(false) } else { self.try_reload() } {
             Ok(true) => tracing::info!("certificates reloaded"),
             Ok(false) => {}
             Err(error) => {
@@ -195,10 +200,15 @@ impl TlsIdentity {
 }
 
 /// Calls `reload` every `interval`, and logs the result for the files called `what`.
-async fn keep_reloading(what: &str, interval: Duration, reload: impl Fn() -> Result<bool, Error>) {
+async fn keep_reloading(
+    what: &str,
+    interval: Duration,
+    reload: impl Fn() -> Result<bool, Error> + Clone + Send + 'static,
+) {
     loop {
         tokio::time::sleep(interval).await;
-        match reload() {
+        let Ok(reloaded) = tokio::task::spawn_blocking(reload.clone()).await else { continue };
+        match reloaded {
             Ok(true) => tracing::info!("{what} reloaded"),
             Ok(false) => {}
             Err(error) => tracing::error!(%error, "cannot reload {what}; the previous ones remain in use"),

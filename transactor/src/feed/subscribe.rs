@@ -248,6 +248,7 @@ impl<E: Engine> Subscription<E> {
                 if !ack.keep_leases {
                     self.entry.leases(&ack.leases);
                 }
+                self.entry.set_conditions(ack.conditions);
             }
             Some(Ask::Resume(v1::SubscribeResume { position: Some(position) })) => {
                 self.cursors.resume(&position);

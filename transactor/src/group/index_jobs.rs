@@ -9,11 +9,14 @@ use annals_transport::telemetry::metrics::{Counter, Durations};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
+use crate::raft::NodeId;
 use crate::replica::ledger::Class;
 
 /// A snapshot holds up commits for a time that grows with the number of databases. The interval between snapshots grows
 /// likewise, by this much for every hundred, so that their share of the time is constant.
 const SNAPSHOT_INTERVAL_PER_HUNDRED: Duration = Duration::from_millis(100);
+/// How long a follower gets no jobs after the others could not fetch an index from it.
+const AVOID_PERIOD: Duration = Duration::from_secs(60);
 
 /// The index jobs of one member.
 pub(crate) struct IndexJobs {
@@ -29,6 +32,8 @@ pub(crate) struct IndexJobs {
     swept: Mutex<BTreeMap<Incarnation, u64>>,
     /// When the last snapshot was requested, and whether a root has been adopted since.
     snapshot: Mutex<(Option<Instant>, bool)>,
+    /// When the others last could not fetch an index from each follower.
+    avoided: Mutex<BTreeMap<NodeId, Instant>>,
     /// Signals that roots were adopted.
     pub(crate) adopted: Notify,
     /// The durations of the jobs that published a root.
@@ -50,6 +55,7 @@ impl Default for IndexJobs {
             requested: Mutex::default(),
             swept: Mutex::default(),
             snapshot: Mutex::default(),
+            avoided: Mutex::default(),
             adopted: Notify::new(),
             published: Durations::default(),
             failed: Counter::default(),
@@ -68,6 +74,14 @@ impl IndexJobs {
     pub(crate) fn claim(&self, incarnation: Incarnation) -> Option<Claim<'_>> {
         let is_free = lock(&self.running).insert(incarnation);
         is_free.then(|| Claim(self, incarnation))
+    }
+
+    pub(crate) fn avoid(&self, follower: NodeId) {
+        lock(&self.avoided).insert(follower, Instant::now());
+    }
+
+    pub(crate) fn is_avoided(&self, follower: NodeId) -> bool {
+        lock(&self.avoided).get(&follower).is_some_and(|since| since.elapsed() < AVOID_PERIOD)
     }
 
     pub(crate) fn requested(&self) -> MutexGuard<'_, BTreeSet<Incarnation>> {

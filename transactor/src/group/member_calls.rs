@@ -1,5 +1,5 @@
-//! The leader's index requests to other members: store an index, or build one. Production uses gRPC, and the simulation
-//! has its own implementation.
+//! Requests to other members: store an index, build one, or report their health. Production uses gRPC, and the
+//! simulation has its own implementation.
 
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use tonic::transport::Channel;
 
 use crate::engine::job_progress::JobProgress;
 use crate::machine::{RootHash, RootRef};
-use crate::raft::{Channels, NodeId, Purpose, RaftHandle};
+use crate::raft::{Channels, NodeId, Purpose, RaftHandle, Unanswered};
 
 /// The API's limit on the roots in one request.
 const MOST_ROOTS: usize = 1_024;
-/// A job that writes nothing for this long is abandoned, because its disk may be hung.
+/// A job that writes nothing for this long is abandoned, even if its member reports no problem.
 const STALLED_AFTER: Duration = Duration::from_secs(120);
 /// The time for a member to fetch missing segments. It keeps those already fetched, so a retry resumes.
 const HOLD_WITHIN: Duration = Duration::from_secs(600);
@@ -44,6 +44,9 @@ pub(crate) trait MemberCalls: Send + Sync + 'static {
         builds: &[(Incarnation, u64)],
         progress: &JobProgress,
     ) -> Result<Vec<RootRef>, Error>;
+
+    /// Requests the health and the time of a member. The caller sets the timeout.
+    async fn health(&self, id: NodeId) -> Result<v1::GreetResponse, Unanswered>;
 }
 
 /// The gRPC implementation.
@@ -86,6 +89,10 @@ impl GrpcCalls {
 
 #[tonic::async_trait]
 impl MemberCalls for GrpcCalls {
+    async fn health(&self, id: NodeId) -> Result<v1::GreetResponse, Unanswered> {
+        self.raft.request_health(id).await
+    }
+
     async fn hold(&self, id: NodeId, roots: &[RootHash], thorough: bool) -> Result<(), Error> {
         let mut client = self.client(id)?;
         for some in roots.chunks(MOST_ROOTS) {

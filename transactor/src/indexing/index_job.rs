@@ -2,8 +2,8 @@
 //! stored its segments. The jobs of a batch share their requests and their syncs.
 //!
 //! The leader evaluates, replicates and syncs transactions, and an index job occupies a core for seconds, or for half a
-//! minute when it rewrites a large database. The jobs therefore run on the leader's preferred successor. If there is
-//! none, or it fails, the leader runs them itself.
+//! minute when it rewrites a large database. The jobs therefore run on a healthy follower. If there is none, or it
+//! fails or stalls, the leader runs them itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::adoption::adopt;
 use super::repair::attribute_failures;
+use super::segment_quorum::stalled;
 use crate::engine::job_progress::{CancelOnDrop, JobProgress};
 use crate::engine::{Engine, IndexJob};
 use crate::group::{GroupMember, blocking};
@@ -53,7 +54,7 @@ pub(super) async fn build<E: Engine>(
             .then(|| (claim, Job { slot, base, build: None, outcome }))
     };
     let (_claims, mut jobs): (Vec<_>, Vec<_>) = slots.into_iter().filter_map(claim).take(MAX_JOBS).unzip();
-    if let Some(follower) = group.parts().raft.successor() {
+    if let Some(follower) = group.parts().raft.healthy_successor(|id| !shared.is_avoided(id)) {
         attempt(group, &mut jobs, Some(follower)).await;
     }
     attempt(group, &mut jobs, None).await;
@@ -119,12 +120,36 @@ async fn run<E: Engine>(
     builds.iter().for_each(|(slot, _)| group.parts().engine.follow_job(slot.incarnation, &progress));
     let Some(follower) = follower else { return write(group, builds, progress).await };
     let numbers: Vec<_> = builds.iter().map(|(slot, build)| (slot.incarnation, *build)).collect();
-    let roots = group.calls().build(follower, &numbers, &progress).await.unwrap_or_else(|error| {
+    let roots = delegate(group, follower, &numbers, &progress).await.unwrap_or_else(|error| {
         let database = &builds[0].0.name;
         tracing::info!(%error, database, "the follower did not build the index; building it on the leader");
         Vec::new()
     });
     roots.into_iter().map(Ok).collect()
+}
+
+/// Has `follower` write indexes. With local stores, they are of use only once it has also passed on their segments.
+async fn delegate<E: Engine>(
+    group: &GroupMember<E>,
+    follower: NodeId,
+    builds: &[(Incarnation, u64)],
+    progress: &JobProgress,
+) -> Result<Vec<RootRef>, Error> {
+    let raft = &group.parts().raft;
+    let build = async {
+        let roots = group.calls().build(follower, builds, progress).await?;
+        if group.store().is_local() {
+            let hashes = Vec::from_iter(roots.iter().map(|root| root.hash));
+            let stored = group.store_on_majority(&raft.voters(), &hashes, false).await;
+            stored.inspect_err(|_| group.index_jobs().avoid(follower))?;
+        }
+        Ok(roots)
+    };
+    tokio::select! {
+        biased;
+        built = build => built,
+        () = raft.health().stalled(follower, || progress.written()) => Err(stalled()),
+    }
 }
 
 /// Publishes the roots of the jobs that have one, once a majority stores them.

@@ -23,6 +23,7 @@ use crate::config::IndexConfig;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::group::member_calls::GrpcCalls;
+use crate::raft::run_blocking;
 use crate::replica::changes::Changed;
 use crate::replica::committed::DatabaseSlot;
 use crate::replica::ledger::Class;
@@ -281,7 +282,7 @@ async fn wait_for_maintenance<E: Engine>(group: &GroupMember<E>, complete: bool,
     loop {
         tokio::time::sleep(IDLE_POLL_INTERVAL).await;
         if !complete
-            || group.store().has_missing_segments()
+            || run_blocking(|| group.store().has_missing_segments())
             || group.parts().raft.is_sweeping()
             || is_due(dropped)
         {

@@ -17,7 +17,7 @@ use futures_util::stream::FuturesUnordered;
 use crate::engine::{Engine, SegmentStore};
 use crate::group::{GroupMember, blocking};
 use crate::machine::{RootHash, RootRef};
-use crate::raft::{NodeId, number_of};
+use crate::raft::{NodeId, number_of, run_blocking};
 use crate::replica::committed::DatabaseSlot;
 
 /// The delay between rounds in which too few members stored a root.
@@ -65,7 +65,12 @@ impl<E: Engine> GroupMember<E> {
         if id == parts.raft.node_id() {
             return hold(self, roots.to_vec(), thorough).await;
         }
-        self.calls().hold(id, roots, thorough).await
+        // A member that is only slow continues to fetch, and completes a later request.
+        tokio::select! {
+            biased;
+            held = self.calls().hold(id, roots, thorough) => held,
+            () = parts.raft.health().stalled(id, || 0) => Err(stalled()),
+        }
     }
 
     /// Retries until a majority stores new roots, while this member is the leader. Set `thorough` if the segments are
@@ -105,6 +110,11 @@ impl<E: Engine> GroupMember<E> {
     }
 }
 
+/// The error of a request to a member that has become unfit.
+pub(super) fn stalled() -> Error {
+    Error::new(Code::Unreachable, "the member makes no progress")
+}
+
 /// Fetches the missing segments of `roots` into this member's store. With `thorough`, checks every segment.
 ///
 /// # Errors
@@ -130,7 +140,7 @@ pub(crate) async fn hold<E: Engine>(
 /// was installed, after a disk lost data, or in a new shared store. Returns false if anything is still missing.
 pub(crate) async fn complete<E: Engine>(group: &GroupMember<E>) -> bool {
     let (store, replica) = (group.store(), &group.parts().replica);
-    let is_lacking = store.has_missing_segments();
+    let is_lacking = run_blocking(|| store.has_missing_segments());
     if is_lacking {
         replica.mark_unchecked(group.committed().all().iter().map(|slot| slot.incarnation));
     }

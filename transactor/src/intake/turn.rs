@@ -61,9 +61,12 @@ pub(super) fn take<E: Engine>(shared: &Shared<E>, actor: &Arc<Actor<E>>) -> Turn
     // The inbox first, then the phase: a request that came in after an epoch closed must not see the epoch as open.
     actor.collect(&mut state);
     let mut turn = Turn { job: None, more: false, evaluation_time: None };
-    if let Some(epoch) = prepare(shared, actor, &mut state).filter(|_| state.has_ready()) {
+    // A turn is short, so its transactions share a timestamp. Without one, they wait for another leader or a correction.
+    if let Some(epoch) = prepare(shared, actor, &mut state).filter(|_| state.has_ready())
+        && let Some(now_ms) = shared.health.clock.timestamp_ms()
+    {
         let started = Instant::now();
-        let job = evaluate(shared, actor, &mut state, epoch, started);
+        let job = evaluate(shared, actor, &mut state, epoch, (started, now_ms));
         let time = started.elapsed();
         actor.account.evaluated(time);
         if let Some(job) = &job {
@@ -137,7 +140,7 @@ fn evaluate<E: Engine>(
     actor: &Arc<Actor<E>>,
     state: &mut EvaluatorState<E>,
     epoch: Epoch,
-    started: Instant,
+    (started, now_ms): (Instant, i64),
 ) -> Option<Job<E>> {
     let speculation = state.speculation.as_ref()?;
     let mut section = Section {
@@ -154,7 +157,7 @@ fn evaluate<E: Engine>(
         }
         let Some(mut work) = state.queue.pop_front() else { break };
         shared.actors.uncount(actor, &mut work);
-        if let Some((tx, one)) = one(shared, actor, state, work) {
+        if let Some((tx, one)) = one(shared, actor, state, work, now_ms) {
             bytes += tx.body.len();
             section.txs.push(tx);
             accepted.push(one);
@@ -169,6 +172,7 @@ fn one<E: Engine>(
     actor: &Arc<Actor<E>>,
     state: &mut EvaluatorState<E>,
     mut work: Work,
+    now_ms: i64,
 ) -> Option<(Tx, Accepted)> {
     if state.is_cut(&work) {
         follow(shared, actor, state, work);
@@ -197,7 +201,7 @@ fn one<E: Engine>(
             return None;
         }
     }
-    let evaluate = || evaluated(engine, actor, value, &work.request, author);
+    let evaluate = || evaluated(engine, actor, value, &work.request, author, now_ms);
     match work.stages.evaluate(&actor.slot.name, evaluate) {
         Ok(Decision { after, t, tx, datoms }) => {
             debug_assert_eq!(t, speculation.t + 1, "the engine numbers transactions densely");
@@ -223,10 +227,11 @@ fn evaluated<E: Engine>(
     value: &E::Value,
     request: &Request,
     author: Option<&Author>,
+    now_ms: i64,
 ) -> Result<Decision<E::Value>, Error> {
     let evaluate = || match author {
-        Some(author) => engine.evaluate_as(value, request, author, crate::clock::now_ms()),
-        None => engine.evaluate(value, request, crate::clock::now_ms()),
+        Some(author) => engine.evaluate_as(value, request, author, now_ms),
+        None => engine.evaluate(value, request, now_ms),
     };
     let timeout = engine.function_timeout();
     actor.pending.evaluate(request.tx_id, |stop| interruptible(stop, timeout, || catching_panics(evaluate)))

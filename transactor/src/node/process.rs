@@ -3,16 +3,22 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use annals_edn::Error;
+use annals_store::internal::is_outage;
 use annals_transport::machine_name;
 use annals_transport::process::memory::choose_page_size;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::Node;
 use crate::config::Config;
 use crate::engine::db::DbEngine;
-use crate::raft::{set_aside, was_removed};
+use crate::raft::{has_identity, set_aside, was_removed};
+
+/// A request to stop interrupts a startup that takes longer than this, for example because it waits for its store.
+const USUAL_STARTUP: Duration = Duration::from_secs(2);
 
 /// Runs a transactor with the configuration file `config`; see [`run_as`].
 ///
@@ -60,7 +66,12 @@ pub async fn run_as(
 /// # Errors
 /// Errors of [`DbEngine::of`] and [`Node::start`].
 pub fn start(config: &Config) -> BoxFuture<'_, Result<Node<DbEngine>, Error>> {
-    Box::pin(async { Node::start(config, Arc::new(DbEngine::of(config)?)).await })
+    // A member that has run before waits for a store that does not respond. For a new one, it is probably misconfigured.
+    let has_run = config.data_dir.as_deref().is_some_and(has_identity);
+    let owned = config.clone();
+    let open = move || DbEngine::of(&owned).map(Arc::new);
+    let waits = move |error: &Error| has_run && is_outage(error);
+    Box::pin(Node::start_with(config, async move |startup| startup.open_store(open, waits).await))
 }
 
 async fn serve(
@@ -68,7 +79,13 @@ async fn serve(
     stop: impl Future<Output = ()>,
     ready: impl FnOnce(SocketAddr),
 ) -> Result<(), Error> {
-    let node = start(config).await?;
+    let mut stop = std::pin::pin!(stop);
+    let node = tokio::select! {
+        biased;
+        node = start(config) => node?,
+        // Interrupting the startup is as safe as a crash.
+        () = tokio::time::sleep(USUAL_STARTUP).then(|()| &mut stop) => return Ok(()),
+    };
     let outcome = tokio::select! {
         () = async {
             node.ready().await;

@@ -72,9 +72,6 @@ impl<E: Engine> Watcher<E> {
         if let Some(what) = self.waits.borrow().clone() {
             return Some(what);
         }
-        if self.group.store().is_absent() {
-            return Some("no store found at the configured location; check that it is mounted".to_owned());
-        }
         if self.group.store().is_migrating() {
             return Some("this member is copying its indexes to a new store".to_owned());
         }

@@ -18,6 +18,7 @@ use openraft::raft::{
 };
 use tonic::transport::Channel;
 
+use super::health_board::HealthBoard;
 use super::types::{Member, NodeId, Snapshot, Types, Vote};
 use super::{trace_contexts, wire};
 use crate::machine::LogPosition;
@@ -38,7 +39,7 @@ pub enum Purpose {
     Append,
     /// Heartbeats.
     Heartbeat,
-    /// Snapshots.
+    /// Snapshots, and reports of health.
     Snapshot,
     /// Requests forwarded to the leader, and other calls to members.
     Forward,
@@ -66,7 +67,12 @@ impl Channels {
     pub fn get(&self, id: NodeId, member: &Member, purpose: Purpose) -> Channel {
         let mut open = self.open.lock().expect("the channels lock is not poisoned");
         let key = (id, member.addr.clone(), purpose);
-        open.entry(key).or_insert_with(|| (self.connect)(id, member)).clone()
+        open.entry(key).or_insert_with(|| self.open(id, member)).clone()
+    }
+
+    /// A new channel to a member, which is not shared.
+    pub(crate) fn open(&self, id: NodeId, member: &Member) -> Channel {
+        (self.connect)(id, member)
     }
 }
 
@@ -75,6 +81,7 @@ pub(crate) struct GrpcNetwork {
     pub(crate) cluster_id: String,
     pub(crate) node_id: NodeId,
     pub(crate) channels: Channels,
+    pub(crate) health: Arc<HealthBoard>,
 }
 
 impl GrpcNetwork {
@@ -83,7 +90,14 @@ impl GrpcNetwork {
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
         let (cluster_id, traces_sent) = (self.cluster_id.clone(), Arc::default());
-        GrpcLink { client, cluster_id, from: self.node_id, to: target, traces_sent }
+        GrpcLink {
+            client,
+            cluster_id,
+            from: self.node_id,
+            to: target,
+            traces_sent,
+            health: Arc::clone(&self.health),
+        }
     }
 }
 
@@ -111,6 +125,7 @@ pub(crate) struct GrpcLink {
     to: NodeId,
     /// The position of this link in [`trace_contexts`].
     traces_sent: Arc<AtomicUsize>,
+    health: Arc<HealthBoard>,
 }
 
 type RpcResult<T> = Result<T, RPCError<Types>>;
@@ -163,7 +178,8 @@ impl RaftNetworkV2<Types> for GrpcLink {
                 })
             };
             let answers = within(ANSWER_TIMEOUT, self.client.append_entries(outgoing)).await?.into_inner();
-            Ok(watched(answers, sent).boxed())
+            let (health, to) = (Arc::clone(&self.health), self.to);
+            Ok(watched(answers, sent, move || health.is_receiving(to)).boxed())
         })
     }
 
@@ -212,16 +228,18 @@ impl RaftNetworkV2<Types> for GrpcLink {
     }
 }
 
-/// The responses of an append stream. It fails if outstanding requests get no response, but may be idle indefinitely.
+/// The responses of an append stream. It may be idle indefinitely, but fails if outstanding requests get no response
+/// and the member `is_receiving` nothing either, as it does while a large request crosses a slow link.
 fn watched(
     answers: tonic::Streaming<v1::AppendEntriesResponse>,
     sent: Arc<AtomicU64>,
+    is_receiving: impl Fn() -> bool + Clone,
 ) -> impl Stream<Item = RpcResult<AppendResult<Types>>> {
     stream::unfold(Some((answers, 0_u64)), move |state| {
-        let sent = Arc::clone(&sent);
+        let (sent, is_receiving) = (Arc::clone(&sent), is_receiving.clone());
         async move {
             let (mut answers, received) = state?;
-            let item = next_answer(&mut answers, received, &sent).await?;
+            let item = next_answer(&mut answers, received, &sent, is_receiving).await?;
             let goes_on = matches!(item, Ok(Ok(_)));
             Some((item, goes_on.then_some((answers, received + 1))))
         }
@@ -232,6 +250,7 @@ async fn next_answer(
     answers: &mut tonic::Streaming<v1::AppendEntriesResponse>,
     received: u64,
     sent: &AtomicU64,
+    is_receiving: impl Fn() -> bool,
 ) -> Option<RpcResult<AppendResult<Types>>> {
     // A request may be sent just before a tick, so only one that was outstanding for a whole tick times out.
     let mut outstanding = false;
@@ -240,7 +259,9 @@ async fn next_answer(
             Ok(Ok(Some(message))) => return Some(wire::get_append_result(message).map_err(network_error)),
             Ok(Ok(None)) => return None,
             Ok(Err(status)) => return Some(Err(rpc_error(&status))),
-            Err(_) if outstanding => return Some(Err(network_error("the peer stopped responding"))),
+            Err(_) if outstanding && !is_receiving() => {
+                return Some(Err(network_error("the peer stopped responding")));
+            }
             Err(_) => outstanding = sent.load(Ordering::Relaxed) > received,
         }
     }

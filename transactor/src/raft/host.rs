@@ -19,17 +19,21 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{RwLock, RwLockWriteGuard, watch};
 
 use super::grpc::{Channels, Purpose};
+use super::health_board::HealthBoard;
 use super::identity::{DataDir, number_of};
 use super::log_store::DiskLog;
 use super::participation::Participation;
 use super::start::RaftConfig;
-use super::status::{self, RaftStatus};
-use super::storage_retry::StorageRetry;
+use super::status::{self, RaftStatus, StatusPublisher};
+use super::storage_retry::{StorageRetry, run_blocking};
 use super::types::{CommandBytes, LogId, Member, NodeId, Raft};
 use crate::machine::{CommandResult, LogPosition};
 
 /// How long a snapshot of a few kilobytes may take.
 const SNAPSHOT_WAIT: Duration = Duration::from_secs(2);
+
+/// The time for Raft to finish what it is doing at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time for the tasks on Raft's runtime to end.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
@@ -66,8 +70,8 @@ struct Inner {
     id: NodeId,
     config: RaftConfig,
     channels: Option<Channels>,
-    leadership: watch::Receiver<Option<u64>>,
-    status: watch::Receiver<RaftStatus>,
+    published: Arc<StatusPublisher>,
+    health: Arc<HealthBoard>,
     threads: Threads,
     /// Held until the member has stopped.
     data_dir: Mutex<Option<DataDir>>,
@@ -80,7 +84,7 @@ struct Inner {
 }
 
 annals_db::thread_safe! {
-    Inner: should_run, raft, id, config, channels, leadership, status, threads, data_dir, participation, changing, pause
+    Inner: should_run, raft, id, config, channels, published, health, threads, data_dir, participation, changing, pause
 }
 
 /// The runtime of Raft and its related tasks.
@@ -134,7 +138,7 @@ impl RaftHandle {
     pub(super) fn of(
         raft: Raft,
         config: RaftConfig,
-        channels: Option<Channels>,
+        (channels, health): (Option<Channels>, Arc<HealthBoard>),
         threads: Threads,
         data_dir: Option<DataDir>,
         pause: Arc<RwLock<()>>,
@@ -142,7 +146,7 @@ impl RaftHandle {
     ) -> Self {
         let id = *raft.node_id();
         let should_run = Arc::new(AtomicBool::new(true));
-        let (leadership, status) = status::watch(threads.handle(), &raft, Arc::downgrade(&should_run), retry);
+        let published = status::watch(threads.handle(), &raft, Arc::downgrade(&should_run), retry);
         let participation = Participation::of(&config, data_dir.as_ref());
         let (data_dir, changing) = (Mutex::new(data_dir), tokio::sync::Mutex::default());
         let inner = Inner {
@@ -151,8 +155,8 @@ impl RaftHandle {
             id,
             config,
             channels,
-            leadership,
-            status,
+            published,
+            health,
             threads,
             data_dir,
             participation,
@@ -217,13 +221,29 @@ impl RaftHandle {
     /// Watches the term in which this member is the leader; `None` while it is not.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Option<u64>> {
-        self.inner.leadership.clone()
+        self.inner.published.leadership.subscribe()
     }
 
     /// Watches the term, leader, role and members.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<RaftStatus> {
-        self.inner.status.clone()
+        self.inner.published.status.subscribe()
+    }
+
+    /// Records that another member has seen `leader` elected in `term`.
+    pub(crate) fn learn_leader(&self, term: u64, leader: NodeId) {
+        self.inner.published.learn_leader(term, leader);
+    }
+
+    /// The health of this member and of the others.
+    pub(crate) fn health(&self) -> &Arc<HealthBoard> {
+        &self.inner.health
+    }
+
+    /// Syncs the log, to test the disk. Blocks.
+    pub(crate) fn check_disk(&self) -> Result<(), Error> {
+        let synced = self.disk_log().map_or(Ok(()), |log| log.sync());
+        synced.map_err(|error| Error::new(Code::Storage, error.to_string()))
     }
 
     /// The index of the last entry applied here.
@@ -393,7 +413,7 @@ impl RaftHandle {
             async { while !is_purged(metrics.borrow_watched().purged) && metrics.changed().await.is_ok() {} };
         // Entries that are still being replicated are purged later.
         let _ = tokio::time::timeout(SNAPSHOT_WAIT, gone).await;
-        log.end_sweep().unwrap_or(false)
+        run_blocking(|| log.end_sweep()).unwrap_or(false)
     }
 
     pub(super) fn disk_log(&self) -> Option<DiskLog> {
@@ -403,15 +423,18 @@ impl RaftHandle {
     /// Stops this member, leaving its durable state consistent.
     pub async fn shutdown(&self) {
         self.inner.should_run.store(false, Ordering::Release);
-        if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!(?error, "raft did not shut down cleanly");
+        match tokio::time::timeout(SHUTDOWN_TIMEOUT, self.inner.raft.shutdown()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!(?error, "raft did not shut down cleanly"),
+            // The directory stays locked until the process exits, because the log may still be written.
+            Err(_) => return tracing::warn!("raft did not shut down in time; its disk may be hung"),
         }
         self.inner.threads.end().await;
         drop(self.inner.data_dir.lock().ok().and_then(|mut data_dir| data_dir.take()));
     }
 
     pub(crate) fn leading_elsewhere(&self) -> Option<(NodeId, Member)> {
-        let status = self.inner.status.borrow();
+        let status = self.inner.published.status.borrow();
         let leader = status.leader.filter(|leader| *leader != self.node_id())?;
         Some((leader, status.members.get(&leader)?.0.clone()))
     }

@@ -188,6 +188,11 @@ pub fn set_aside(dir: &Path) -> Result<PathBuf, Error> {
     moved.map(|()| former).map_err(|error| storage(dir, &error))
 }
 
+/// Whether a member has run in `dir` before.
+pub(crate) fn has_identity(dir: &Path) -> bool {
+    dir.join("node.json").exists()
+}
+
 /// The recovery hint for a member that has lost its log. It keeps its number, certificate and configuration.
 pub(crate) fn replace_hint(number: u64) -> String {
     format!(

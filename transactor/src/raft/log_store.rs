@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
+use annals_transport::internal::ProgressWatch;
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use openraft::storage::RaftLogStorage;
@@ -55,6 +56,8 @@ pub(crate) struct DiskLog {
     settled: Arc<AtomicU64>,
     /// The size of the newest part of the log, which is cached, and retained even if a snapshot covers it.
     retained_bytes: u64,
+    /// The progress of the syncs that something waits for.
+    pub(super) syncs: ProgressWatch,
 }
 
 impl DiskLog {
@@ -87,7 +90,7 @@ impl DiskLog {
             log.wait_worker_idle()?;
         }
         let settled = Arc::new(AtomicU64::new(end));
-        Ok(Self { log: Arc::new(RwLock::new(log)), settled, retained_bytes })
+        Ok(Self { log: Arc::new(RwLock::new(log)), settled, retained_bytes, syncs: ProgressWatch::default() })
     }
 
     /// The index up to which the log should be purged, given a snapshot at index `covered`: the end of the newest file
@@ -112,13 +115,25 @@ impl DiskLog {
         self.change(|log| log.flush(true, None))
     }
 
-    /// Returns a callback that notifies `caller` when everything up to `upto` is durable.
-    fn once_on_disk(&self, upto: u64, caller: Caller) -> Option<Flushed> {
-        Some(Flushed { upto, settled: Arc::clone(&self.settled), caller, begun: Instant::now() })
+    /// Syncs what has been written. Blocks.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        let (sender, synced) = oneshot::channel();
+        self.change(|log| log.flush(true, self.once_on_disk(0, Caller::Waiter(sender))))?;
+        synced.blocking_recv().map_err(io::Error::other)?
     }
 
+    /// Returns a callback that notifies `caller` when everything up to `upto` is durable.
+    fn once_on_disk(&self, upto: u64, caller: Caller) -> Option<Flushed> {
+        let (settled, operation) = (Arc::clone(&self.settled), self.syncs.begin());
+        Some(Flushed { upto, settled, caller, begun: Instant::now(), operation })
+    }
+
+    /// The holder of the lock may wait for a hung disk, so other tasks must not depend on this thread meanwhile.
     fn read(&self) -> RwLockReadGuard<'_, RaftLog<LogTypes>> {
-        self.log.read().expect("the log lock is not poisoned")
+        self.log
+            .try_read()
+            .or_else(|_| run_blocking(|| self.log.read()))
+            .expect("the log lock is not poisoned")
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, RaftLog<LogTypes>> {
@@ -218,7 +233,7 @@ impl RaftLogStorage<Types> for DiskLog {
             let vote = VoteRecord(codec::vote_to_bytes(vote));
             let written = log.save_vote(vote.clone());
             let end = end_of(log, written, |log| log.log_state().vote() == Some(&vote))?;
-            log.flush(true, self.once_on_disk(end, Caller::Vote(tx)))
+            log.flush(true, self.once_on_disk(end, Caller::Waiter(tx)))
         })?;
         rx.await.unwrap_or_else(|dropped| self.change(|_| Err(io::Error::other(dropped))))
     }

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_wire::v1;
 use annals_wire::v1::MemberStanding;
 use annals_wire::v1::raft_service_client::RaftServiceClient;
+use annals_wire::{is_broken, may_have_acted, v1};
 use futures_util::future::join_all;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -30,7 +30,35 @@ const MARGIN: Duration = Duration::from_millis(20);
 /// The value of the error detail `standing` for a removed member.
 const REMOVED: &str = "removed";
 
+/// Why a member has not reported its health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unanswered {
+    /// Its host refuses connections, so its process is not running.
+    Exited,
+    /// Any other failure.
+    Unknown,
+}
+
 impl RaftHandle {
+    /// This member's report of its health.
+    pub(crate) fn health_report(&self) -> v1::MemberHealth {
+        self.health().own_report(&self.status().borrow())
+    }
+
+    /// Requests the health and the time of a member, without involving Raft's thread. The caller sets the timeout.
+    pub(crate) async fn request_health(&self, id: NodeId) -> Result<v1::GreetResponse, Unanswered> {
+        let member = self.others().remove(&id);
+        let (channels, member) = self.channels().zip(member).ok_or(Unanswered::Unknown)?;
+        // This connection is almost idle, so a report does not wait for large messages.
+        let mut client = RaftServiceClient::new(channels.get(id, &member, Purpose::Snapshot));
+        let envelope = Some(envelope(self.cluster_id(), self.node_id(), id));
+        match client.greet(v1::GreetRequest { envelope, ..Default::default() }).await {
+            Ok(response) if response.get_ref().node_id == id => Ok(response.into_inner()),
+            Err(status) if is_broken(&status) && !may_have_acted(&status) => Err(Unanswered::Exited),
+            _ => Err(Unanswered::Unknown),
+        }
+    }
+
     /// Greets `members`, and returns the responses that arrive in time under the same keys.
     pub async fn greet(&self, members: BTreeMap<NodeId, Member>) -> BTreeMap<NodeId, v1::GreetResponse> {
         self.try_greet(members).await.unwrap_or_default()

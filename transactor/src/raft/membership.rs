@@ -159,11 +159,20 @@ impl RaftHandle {
         self.change_members(ChangeMembers::AddVoterIds(BTreeSet::new())).await.map(|()| true)
     }
 
-    /// Returns the responsive voter with the least lag, which is the preferred next leader.
+    /// Returns the preferred next leader: the responsive voter with the least lag, and a healthy one if possible.
     #[must_use]
     pub fn successor(&self) -> Option<NodeId> {
+        self.healthy_successor(|_| true).or_else(|| self.least_lagging(|_| true))
+    }
+
+    /// Like [`RaftHandle::successor`], among the healthy voters that are `eligible`.
+    pub(crate) fn healthy_successor(&self, eligible: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        self.least_lagging(|id| eligible(id) && !self.health().is_unfit(id))
+    }
+
+    fn least_lagging(&self, eligible: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let voters = self.voters();
-        let followers = self.followers().into_iter().filter(|(id, _)| voters.contains(id));
+        let followers = self.followers().into_iter().filter(|(id, _)| voters.contains(id) && eligible(*id));
         followers
             .filter(|(_, follower)| follower.silence.is_some_and(|silence| silence < self.silence_timeout()))
             .min_by_key(|(_, follower)| follower.lag)

@@ -12,6 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendError;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::health_board::HealthBoard;
 use super::host::RaftHandle;
 use super::identity::number_of;
 use super::types::NodeId;
@@ -23,6 +24,25 @@ pub struct RaftServer {
     handle: RaftHandle,
     /// The reason for the last rejected stream. A leader retries ten times per second.
     refusal: Arc<Mutex<String>>,
+}
+
+/// Signals the end of a stream that has carried entries, which may mean that the leader has exited. A heartbeat has a
+/// short stream of its own.
+#[derive(Default)]
+struct ReplicationStream(Option<Arc<HealthBoard>>);
+
+impl ReplicationStream {
+    fn observe(&mut self, request: &v1::AppendEntriesRequest, handle: &RaftHandle) {
+        if self.0.is_none() && !request.entries.is_empty() {
+            self.0 = Some(Arc::clone(handle.health()));
+        }
+    }
+}
+
+impl Drop for ReplicationStream {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|health| health.leader_disconnected.notify_one());
+    }
 }
 
 impl RaftServer {
@@ -93,10 +113,12 @@ impl RaftService for RaftServer {
         request: Request<Streaming<v1::AppendEntriesRequest>>,
     ) -> Result<Response<Self::AppendEntriesStream>, Status> {
         let (this, caller) = (self.clone(), caller(&request));
+        let mut replication = ReplicationStream::default();
         // The first malformed or misaddressed message ends the stream in both directions.
         let requests = request.into_inner().map(move |message| {
             let message = message?;
             this.check(caller.as_deref(), message.envelope.as_ref())?;
+            replication.observe(&message, &this.handle);
             trace_contexts::receive(&message.traced);
             wire::get_append(message).map_err(invalid)
         });
@@ -154,7 +176,7 @@ impl RaftService for RaftServer {
         let request = request.into_inner();
         self.check(caller.as_deref(), request.envelope.as_ref())?;
         let request = wire::get_hand_over(request).map_err(invalid)?;
-        let answer = self.handle.raft().handle_transfer_leader(request).await.map_err(stopped)?;
+        let answer = self.handle.take_over(request).await.map_err(stopped)?;
         answer.map_err(|refused| Status::failed_precondition(refused.to_string()))?;
         Ok(Response::new(v1::HandOverResponse {}))
     }
@@ -184,6 +206,7 @@ impl RaftService for RaftServer {
             addr,
             wall_ms: crate::clock::now_ms(),
             supported_version: CLUSTER_VERSION,
+            health: Some(self.handle.health_report()),
         }))
     }
 

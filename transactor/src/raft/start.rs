@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
+use annals_transport::internal::ProgressWatch;
 use annals_transport::process::runtime;
 use bytes::Bytes;
 use openraft::errors::{Fatal, RaftError};
@@ -14,6 +15,7 @@ use openraft::{ConfigError, SnapshotPolicy};
 use tokio::task::JoinError;
 
 use super::grpc::{Channels, GrpcNetwork};
+use super::health_board::HealthBoard;
 use super::host::{RaftHandle, Threads, stopped};
 use super::identity::{DataDir, replace_hint, storage};
 use super::log_store::{DEFAULT_RETAINED_BYTES, DiskLog};
@@ -106,6 +108,8 @@ pub(crate) struct RaftResources<N, L> {
     pub(crate) network: N,
     /// The channels for other calls to members.
     pub(crate) channels: Option<Channels>,
+    /// Where the log and the network record their progress.
+    pub(crate) health: Arc<HealthBoard>,
     /// Votes and entries.
     pub(crate) log: L,
     /// Where the latest snapshot is stored.
@@ -139,7 +143,8 @@ impl RaftHandle {
     ) -> Result<Self, Error> {
         let opened = open_store(&config, log_bytes).await?;
         let (cluster_id, node_id) = (config.cluster_id.clone(), opened.id);
-        let network = GrpcNetwork { cluster_id, node_id, channels: channels.clone() };
+        let health = Arc::clone(&opened.health);
+        let network = GrpcNetwork { cluster_id, node_id, channels: channels.clone(), health };
         Self::start_opened(opened, config, machine, network, Some(channels)).await
     }
 
@@ -168,18 +173,20 @@ impl RaftHandle {
         N: RaftNetworkFactory<Types, Network: NetSnapshot<Types, SnapshotData = Bytes>>,
     {
         let options = config.to_openraft()?;
-        let OpenedStore { id, store, data_dir, snapshots } = opened;
+        let OpenedStore { id, store, data_dir, snapshots, health } = opened;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let threads = runtime::start(builder.worker_threads(RAFT_THREADS).thread_name("annals-raft"))
             .map(Threads::own)
             .map_err(|error| Error::new(Code::Internal, format!("raft runtime: {error}")))?;
         match store {
             Store::Disk(log) => {
-                let resources = RaftResources { id, network, channels, log, snapshots, data_dir, threads };
+                let resources =
+                    RaftResources { id, network, channels, health, log, snapshots, data_dir, threads };
                 Self::start_on(resources, config, options, machine).await
             }
             Store::Memory(log) => {
-                let resources = RaftResources { id, network, channels, log, snapshots, data_dir, threads };
+                let resources =
+                    RaftResources { id, network, channels, health, log, snapshots, data_dir, threads };
                 Self::start_on(resources, config, options, machine).await
             }
         }
@@ -196,7 +203,7 @@ impl RaftHandle {
         N: RaftNetworkFactory<Types, Network: NetSnapshot<Types, SnapshotData = Bytes>>,
         L: RaftLogStorage<Types>,
     {
-        let RaftResources { id, network, channels, log, snapshots, data_dir, threads } = resources;
+        let RaftResources { id, network, channels, health, log, snapshots, data_dir, threads } = resources;
         let retry = StorageRetry::default();
         let adapter = Adapter::new(machine, snapshots, retry.clone());
         let mut adapter = adapter.map_err(|error| unreadable(&config, "snapshot", &error))?;
@@ -213,7 +220,7 @@ impl RaftHandle {
             }
         };
         retry.mark_started();
-        let this = Self::of(raft, config, channels, threads, data_dir, pause, retry);
+        let this = Self::of(raft, config, (channels, health), threads, data_dir, pause, retry);
         this.stand_if_alone().await?;
         Ok(this)
     }
@@ -238,6 +245,7 @@ struct OpenedStore {
     store: Store,
     data_dir: Option<DataDir>,
     snapshots: SnapshotLocation,
+    health: Arc<HealthBoard>,
 }
 
 /// Opens the data directory, with retries because an exiting process may still hold its lock.
@@ -247,6 +255,7 @@ async fn open_store(config: &RaftConfig, log_bytes: u64) -> Result<OpenedStore, 
 }
 
 fn try_open(config: &RaftConfig, log_bytes: u64) -> Result<OpenedStore, Error> {
+    let board = |disk| Arc::new(HealthBoard::for_election_timeout(config.election_max_ms, disk));
     let Some(dir) = &config.data_dir else {
         let store = Store::Memory(MemoryLog::default());
         return Ok(OpenedStore {
@@ -254,6 +263,7 @@ fn try_open(config: &RaftConfig, log_bytes: u64) -> Result<OpenedStore, Error> {
             store,
             data_dir: None,
             snapshots: SnapshotLocation::Memory,
+            health: board(ProgressWatch::default()),
         });
     };
     let mut data_dir = DataDir::open(dir, &config.cluster_id, config.node_id)?;
@@ -263,7 +273,8 @@ fn try_open(config: &RaftConfig, log_bytes: u64) -> Result<OpenedStore, Error> {
     let log = log.map_err(|error| unreadable(config, "raft log", &error))?;
     data_dir.log = Some(log.clone());
     let snapshots = SnapshotLocation::File(data_dir.snapshot_path());
-    Ok(OpenedStore { id: data_dir.raft_id(), store: Store::Disk(log), data_dir: Some(data_dir), snapshots })
+    let (id, health) = (data_dir.raft_id(), board(log.syncs.clone()));
+    Ok(OpenedStore { id, store: Store::Disk(log), data_dir: Some(data_dir), snapshots, health })
 }
 
 /// Classifies an error reading `what` in the data directory. Only invalid data counts as corruption.

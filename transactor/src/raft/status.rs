@@ -1,8 +1,8 @@
 //! A member's view of its group: term, leader, members and its own role.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -45,6 +45,46 @@ pub struct RaftStatus {
     pub fault: Option<String>,
 }
 
+/// Publishes the status of a member.
+pub(super) struct StatusPublisher {
+    id: NodeId,
+    pub(super) status: watch::Sender<RaftStatus>,
+    /// The term in which this member is the leader.
+    pub(super) leadership: watch::Sender<Option<u64>>,
+}
+
+impl StatusPublisher {
+    /// Records that another member has seen `leader` elected in `term`. Raft does not learn this while its thread is
+    /// blocked, but a leader of an earlier term can never commit again.
+    pub(super) fn learn_leader(&self, term: u64, leader: NodeId) {
+        self.update(|status| {
+            if term > status.term && leader != self.id && status.role != Role::Stopped {
+                status.follow(term, Some(leader));
+            }
+        });
+    }
+
+    /// Changes both values under the lock of the status, so that they agree.
+    fn update(&self, change: impl FnOnce(&mut RaftStatus)) {
+        self.status.send_if_modified(|status| {
+            let before = status.clone();
+            change(status);
+            let term = (status.role == Role::Leader && status.leader == Some(self.id)).then_some(status.term);
+            self.leadership.send_if_modified(|known| std::mem::replace(known, term) != term);
+            *status != before
+        });
+    }
+}
+
+impl RaftStatus {
+    fn follow(&mut self, term: u64, leader: Option<NodeId>) {
+        (self.term, self.leader) = (term, leader);
+        if self.role == Role::Leader {
+            self.role = Role::Follower;
+        }
+    }
+}
+
 /// Follows openraft's metrics. The saved vote is not sufficient: after a restart, it still identifies this member as
 /// the leader of a term that has ended.
 pub(super) fn watch(
@@ -52,23 +92,20 @@ pub(super) fn watch(
     raft: &Raft,
     should_run: Weak<AtomicBool>,
     retry: StorageRetry,
-) -> (watch::Receiver<Option<u64>>, watch::Receiver<RaftStatus>) {
-    let id = *raft.node_id();
+) -> Arc<StatusPublisher> {
     let (mut metrics, whole) = (raft.server_metrics(), raft.metrics());
-    let initial = status_of(&metrics.borrow_watched());
-    let (leadership, leadership_rx) = watch::channel(None);
-    let (status, status_rx) = watch::channel(initial);
+    let status = watch::Sender::new(status_of(&metrics.borrow_watched()));
+    let shared =
+        Arc::new(StatusPublisher { id: *raft.node_id(), status, leadership: watch::Sender::new(None) });
+    let publisher = Arc::clone(&shared);
     threads.spawn(async move {
         loop {
-            let current = status_of(&metrics.borrow_watched());
-            let leads = current.role == Role::Leader && current.leader == Some(id);
-            let term = leads.then_some(current.term);
-            leadership.send_if_modified(|known| std::mem::replace(known, term) != term);
-            status.send_if_modified(|known| {
-                *known != current && {
-                    *known = current;
-                    true
+            let mut current = status_of(&metrics.borrow_watched());
+            publisher.update(|known| {
+                if known.term > current.term {
+                    current.follow(known.term, known.leader);
                 }
+                *known = current;
             });
             if metrics.changed().await.is_err() {
                 break;
@@ -88,16 +125,9 @@ pub(super) fn watch(
         if let Some(fault) = &fault {
             tracing::error!(fault, "raft has stopped; this member is out of service until it is restarted");
         }
-        leadership.send_replace(None);
-        status.send_modify(|known| {
-            known.role = Role::Stopped;
-            known.leader = None;
-            known.fault = fault;
-        });
-        // The senders are kept, so that watchers see a stopped member instead of a closed channel.
-        std::future::pending::<()>().await;
+        publisher.update(|known| (known.role, known.leader, known.fault) = (Role::Stopped, None, fault));
     });
-    (leadership_rx, status_rx)
+    shared
 }
 
 fn status_of(metrics: &openraft::metrics::RaftServerMetrics<Types>) -> RaftStatus {

@@ -106,6 +106,13 @@ impl Entry {
         }
     }
 
+    /// Replaces the subscriber's conditions.
+    pub(crate) fn set_conditions(&self, conditions: Vec<v1::HealthCondition>) {
+        if let Some(subscriber) = self.subscribers.lock().subscribers.get_mut(&self.key) {
+            subscriber.status.conditions = conditions;
+        }
+    }
+
     /// Records that the subscriber no longer has a database.
     pub(crate) fn unloaded(&self, database: Incarnation) {
         if let Some(subscriber) = self.subscribers.lock().subscribers.get_mut(&self.key) {

@@ -6,6 +6,7 @@ use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_transport::auth::CLUSTER_VERSION;
 use annals_transport::context::note_database;
+use annals_transport::internal::{Conditions, hide_conditions};
 use annals_transport::server::log_level;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
@@ -68,6 +69,7 @@ impl<E: Engine> Service<E> {
                 committed.saturating_sub(applied)
             }),
             supported_version: CLUSTER_VERSION,
+            conditions: self.group.conditions().get().map(Conditions::list).unwrap_or_default(),
         };
         v1::StatusResponse {
             cluster_id: raft.cluster_id().to_owned(),
@@ -169,6 +171,7 @@ impl<E: Engine> AdminService for Service<E> {
             if call.whole_group { self.whole(with_databases).await } else { self.own(with_databases) };
         for process in status.members.iter_mut().chain(&mut status.peers) {
             process.databases.retain(|database| with_databases && caller.scope().includes(&database.name));
+            hide_conditions(process, &caller);
         }
         Ok(Response::new(status))
     }

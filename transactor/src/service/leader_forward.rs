@@ -17,10 +17,12 @@ use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::intake::Phase;
 use crate::membership::NEW_MEMBER;
-use crate::raft::Purpose;
+use crate::raft::{NodeId, Purpose};
 
 /// The delay between attempts while there is no leader.
 const PAUSE: Duration = Duration::from_millis(20);
+/// The time for a former leader to respond to the requests that it has accepted.
+const HANDOVER_GRACE: Duration = Duration::from_secs(1);
 /// Marks a request that a member has forwarded, so that it is not forwarded again.
 const FORWARDED: &str = "annals-forwarded";
 
@@ -75,12 +77,18 @@ impl Origin {
 
 /// The request that forwards `message`, with the remaining time as its timeout and the current trace context.
 pub(super) fn forwarded<T>(message: T, deadline: Instant) -> Request<T> {
+    let mut request = forwarded_without_deadline(message);
+    request.set_timeout(deadline.saturating_duration_since(Instant::now()));
+    request
+}
+
+/// Like [`forwarded`], for a stream.
+pub(super) fn forwarded_without_deadline<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(FORWARDED, tonic::metadata::MetadataValue::from_static("1"));
     if let Some(parent) = RequestContext::current().trace_parent() {
         parent.attach(request.metadata_mut());
     }
-    request.set_timeout(deadline.saturating_duration_since(Instant::now()));
     request
 }
 
@@ -117,6 +125,13 @@ where
                 let channel = group.parts().channels.get(id, &member, Purpose::Forward);
                 let span = child_span!("forward", otel.kind = "client", rpc.system.name = "grpc");
                 let call = span.in_scope(|| Box::pin(remote(channel))).instrument(span);
+                let call = async {
+                    tokio::select! {
+                        biased;
+                        answer = call => answer,
+                        error = replaced(group, id) => Err(to_status(&error)),
+                    }
+                };
                 let answer = tokio::time::timeout_at(deadline, call).await;
                 maybe_applied |= matches!(&answer, Ok(Err(status)) if may_have_acted(status));
                 answer.map_or_else(
@@ -140,6 +155,17 @@ where
             decided => return decided,
         }
     }
+}
+
+/// Waits until another member has taken over from `leader`, and the requests in flight have had time to complete.
+/// Returns the error for the remaining ones. A leader that is paused or has a hung disk would never respond to them.
+pub(super) async fn replaced<E: Engine>(group: &GroupMember<E>, leader: NodeId) -> Error {
+    let mut status = group.parts().raft.status();
+    // The channel stays open for as long as the group exists.
+    let _ = status.wait_for(|status| status.leader.is_some_and(|current| current != leader)).await;
+    tokio::time::sleep(HANDOVER_GRACE).await;
+    Error::new(Code::UnknownOutcome, "the leader changed before it responded")
+        .hint("retry with the same transaction id; the transaction is committed at most once")
 }
 
 /// Whether to retry: there was no leader, or the outcome is unknown.

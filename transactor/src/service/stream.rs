@@ -1,9 +1,11 @@
-//! Connects a stream of transactions to the writer of this member.
+//! Connects a stream of transactions to the writer: that of this member, or else the leader's, for a caller that cannot
+//! reach it. The stream ends when another member takes over, and the client then resends what is unacknowledged.
 //!
 //! Messages that the client sends ahead are buffered. When the process drains, no more are read, and the stream ends
 //! once those in flight are acknowledged.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
@@ -12,14 +14,17 @@ use annals_transport::Backlog;
 use annals_transport::context::note_t;
 use annals_transport::telemetry::traces::SharedCall;
 use annals_wire::sizes::limit;
-use annals_wire::{to_status, v1};
-use futures_util::StreamExt;
-use futures_util::stream::BoxStream;
+use annals_wire::v1::transact_service_client::TransactServiceClient;
+use annals_wire::{from_status, is_broken, to_status, v1};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt, TryStreamExt, future};
 use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
+use super::leader_forward::{Origin, forwarded_without_deadline, replaced};
 use super::transact::response;
-use super::{caller, incarnation_of};
+use super::{MAX_RAFT_MESSAGE_BYTES, incarnation_of};
 use crate::engine::{Author, Engine, Receipt, Request};
 use crate::group::GroupMember;
 use crate::intake::{Phase, RequestChain, Submitted};
@@ -41,28 +46,76 @@ struct IntakeWriter<E: Engine> {
     terms: (bool, usize),
 }
 
-/// Accepts a stream if this member is the writer and the caller can access its database.
+/// Accepts a stream if the caller can access its database, and this member is the writer or can reach it.
 pub(super) async fn start<E: Engine>(
     group: GroupMember<E>,
     draining: CancellationToken,
     backlog: &Backlog,
     request: tonic::Request<Streaming<v1::TransactStreamRequest>>,
 ) -> Result<Responses, Status> {
-    let (caller, call) = (caller(&request)?, SharedCall::stream(&request));
+    let (Origin { caller, may_forward, .. }, call) = (Origin::of(&request)?, SharedCall::stream(&request));
     let (first, rest) = split_first(request.into_inner(), backlog, FIRST_MESSAGE_TIMEOUT).await?;
-    let opened = async move {
-        let start = start_of(&caller, first)?;
-        group.sound()?;
-        if let Phase::Following { leader } = *group.parts().intake.phase().borrow() {
-            return Err(not_leader(leader));
+    let rest = rest.take_until(draining.cancelled_owned());
+    let start = start_of(&caller, first.clone()).map_err(|error| to_status(&error))?;
+    group.sound().map_err(|error| to_status(&error))?;
+    let phase = *group.parts().intake.phase().borrow();
+    let (writer, responses) = match (phase, group.leader_elsewhere()) {
+        (Phase::Following { .. }, Some((id, member))) if may_forward => {
+            let head = caller.attach(forwarded_without_deadline(first), &start.database);
+            (id, forward(group.parts().channels.open(id, &member), head, rest).await?)
         }
-        let slot = group.find(&start.database, incarnation_of(&start.incarnation)?).await?;
-        check_seen(&slot, &start)?;
-        let (name, terms) = (slot.name.clone(), (!start.omit_datoms, limit(start.answer_bytes)));
-        let rest = rest.take_until(draining.cancelled_owned());
-        Ok(Session::new(IntakeWriter { group, slot, terms }, name, caller, rest).traced(call))
+        (Phase::Following { leader }, _) => return Err(to_status(&not_leader(leader))),
+        (Phase::Opening | Phase::Serving(_), _) => {
+            let writer = IntakeWriter::open(&group, &start).await.map_err(|error| to_status(&error))?;
+            let name = writer.slot.name.clone();
+            (group.parts().raft.node_id(), Session::new(writer, name, caller, rest).traced(call))
+        }
     };
-    opened.await.map_err(|error| to_status(&error))
+    Ok(until(responses, async move { replaced(&group, writer).await }))
+}
+
+/// Passes a stream on to the leader, and returns its responses. `channel` is for this stream alone, because a stream
+/// that is throttled uses up the flow control window of its connection.
+async fn forward(
+    channel: Channel,
+    head: tonic::Request<v1::TransactStreamRequest>,
+    rest: impl Stream<Item = Result<v1::TransactStreamRequest, Error>> + Send + 'static,
+) -> Result<Responses, Status> {
+    let read_error = Arc::new(OnceLock::new());
+    let rest = rest.scan(Arc::clone(&read_error), |read_error, message| {
+        future::ready(message.map_err(|error| read_error.set(error)).ok())
+    });
+    let mut client = TransactServiceClient::new(channel).max_decoding_message_size(MAX_RAFT_MESSAGE_BYTES);
+    // The failure of this member's connection must not look like that of the caller's.
+    let passed_on =
+        |status: Status| if is_broken(&status) { to_status(&from_status(&status)) } else { status };
+    let accepted = client.transact_stream(head.map(|first| stream::iter([first]).chain(rest))).await;
+    let responses = accepted.map_err(passed_on)?.into_inner().map_err(passed_on);
+    // An unreadable message was never forwarded, so its error follows all responses.
+    let unread = future::lazy(move |_| read_error.get().map(|error| Err(to_status(error))));
+    Ok(responses.chain(stream::once(unread).filter_map(future::ready)).boxed())
+}
+
+/// Ends `responses` with the error of `interrupted`, once it has no response ready.
+fn until(mut responses: Responses, interrupted: impl Future<Output = Error> + Send + 'static) -> Responses {
+    let mut interrupted = Some(Box::pin(interrupted));
+    Box::pin(stream::poll_fn(move |context| {
+        let Some(waiting) = &mut interrupted else { return Poll::Ready(None) };
+        if let Poll::Ready(next) = responses.poll_next_unpin(context) {
+            return Poll::Ready(next);
+        }
+        let error = ready!(waiting.as_mut().poll(context));
+        interrupted = None;
+        Poll::Ready(Some(Err(to_status(&error))))
+    }))
+}
+
+impl<E: Engine> IntakeWriter<E> {
+    async fn open(group: &GroupMember<E>, start: &v1::TransactStreamStart) -> Result<Self, Error> {
+        let slot = group.find(&start.database, incarnation_of(&start.incarnation)?).await?;
+        check_seen(&slot, start)?;
+        Ok(Self { group: group.clone(), slot, terms: (!start.omit_datoms, limit(start.answer_bytes)) })
+    }
 }
 
 /// Rejects a caller that still has a history which this member has lost, as after a rollback of the group's disks.

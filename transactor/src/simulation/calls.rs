@@ -1,10 +1,11 @@
-//! Index requests between members, over the simulated network.
+//! Index and health requests between members, over the simulated network.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_wire::v1;
 
 use super::history::History;
 use super::net::{Id, Net};
@@ -14,6 +15,7 @@ use crate::group::member_calls::MemberCalls;
 use crate::indexing::index_job::build_for_leader;
 use crate::indexing::segment_quorum::hold;
 use crate::machine::{RootHash, RootRef};
+use crate::raft::Unanswered;
 
 /// What takes longer is given up, and done by the leader.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -42,6 +44,14 @@ impl Calls {
 
 #[tonic::async_trait]
 impl MemberCalls for Calls {
+    async fn health(&self, id: Id) -> Result<v1::GreetResponse, Unanswered> {
+        let serve = |node: Arc<Node>| async move {
+            let (wall_ms, health) = (crate::clock::now_ms(), Some(node.raft.health_report()));
+            v1::GreetResponse { node_id: node.id, wall_ms, health, ..Default::default() }
+        };
+        self.net.call(self.from, id, serve).await.ok_or(Unanswered::Exited)
+    }
+
     async fn hold(&self, id: Id, roots: &[RootHash], thorough: bool) -> Result<(), Error> {
         let roots = roots.to_vec();
         let serve = move |node: Arc<Node>| async move { hold(&node.group, roots, thorough).await };

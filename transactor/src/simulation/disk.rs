@@ -8,6 +8,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use annals_transport::internal::{Operation, ProgressWatch};
 use openraft::storage::RaftLogStorage;
 use openraft::{LogState, RaftLogReader};
 use tokio::sync::{mpsc, oneshot};
@@ -37,6 +38,8 @@ struct Platter {
     slowest_ms: u64,
     /// Every sync fails from now on.
     failing: bool,
+    /// No sync completes.
+    hung: bool,
     rng: fastrand::Rng,
 }
 
@@ -83,6 +86,7 @@ impl Disk {
             written: 0,
             slowest_ms: 0,
             failing: false,
+            hung: false,
             rng: fastrand::Rng::with_seed(seed),
         };
         Self { inner: Arc::new(Mutex::new(platter)), planted }
@@ -98,6 +102,11 @@ impl Disk {
         self.lock().failing = failing;
     }
 
+    /// Syncs hang, or continue.
+    pub(super) fn set_hung(&self, hung: bool) {
+        self.lock().hung = hung;
+    }
+
     /// The power goes: of what no sync covered, some first part may have reached the disk.
     pub(super) fn crash(&self) {
         let mut platter = self.lock();
@@ -110,14 +119,14 @@ impl Disk {
     }
 
     /// The log as a starting process finds it, synced before any of it counts. Called on that process's runtime.
-    pub(super) fn open(&self) -> Log {
+    pub(super) fn open(&self, progress: ProgressWatch) -> Log {
         let (syncs, requests) = mpsc::unbounded_channel();
         let mut platter = self.lock();
         platter.pending.clear();
         platter.durable = platter.view.clone();
         drop(platter);
         tokio::spawn(sync_all(self.clone(), requests));
-        Log { disk: self.clone(), syncs }
+        Log { disk: self.clone(), syncs, progress }
     }
 
     fn write(&self, record: Record) -> u64 {
@@ -170,7 +179,7 @@ impl Waiting {
 }
 
 /// One sync after another, each for all that came before it began. The first failure is the last attempt.
-async fn sync_all(disk: Disk, mut requests: mpsc::UnboundedReceiver<Waiting>) {
+async fn sync_all(disk: Disk, mut requests: mpsc::UnboundedReceiver<(Waiting, Operation)>) {
     let mut failed = false;
     while let Some(first) = requests.recv().await {
         let mut waiting = vec![first];
@@ -178,16 +187,22 @@ async fn sync_all(disk: Disk, mut requests: mpsc::UnboundedReceiver<Waiting>) {
             waiting.push(more);
         }
         if disk.planted == Some(Planted::EarlySync) {
-            waiting.drain(..).for_each(|one| one.tell(Ok(())));
+            waiting.drain(..).for_each(|(one, _)| one.tell(Ok(())));
         }
         let upto = disk.lock().written;
         let time = disk.sync_time();
         if !time.is_zero() {
             tokio::time::sleep(time).await;
         }
+        while disk.lock().hung {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
         failed = failed || disk.sync(upto).is_err();
         let result = || if failed { Err(io::Error::other("the disk failed")) } else { Ok(()) };
-        waiting.into_iter().for_each(|one| one.tell(result()));
+        for (one, operation) in waiting {
+            operation.finish(result().map_err(|error| error.to_string()));
+            one.tell(result());
+        }
     }
 }
 
@@ -195,12 +210,25 @@ async fn sync_all(disk: Disk, mut requests: mpsc::UnboundedReceiver<Waiting>) {
 #[derive(Clone)]
 pub(super) struct Log {
     disk: Disk,
-    syncs: mpsc::UnboundedSender<Waiting>,
+    syncs: mpsc::UnboundedSender<(Waiting, Operation)>,
+    progress: ProgressWatch,
 }
 
 impl Log {
     fn sync(&self, waiting: Waiting) -> io::Result<()> {
-        self.syncs.send(waiting).map_err(|_| io::Error::other("the log is closed"))
+        self.syncs.send((waiting, self.progress.begin())).map_err(|_| io::Error::other("the log is closed"))
+    }
+
+    /// Tests the disk with a sync after each `interval` without one.
+    pub(super) async fn probe(self, interval: Duration) {
+        loop {
+            if self.progress.evidence().is_none_or(|it| Duration::from_millis(it.confirmed_ms) >= interval) {
+                let (caller, synced) = oneshot::channel();
+                drop(self.sync(Waiting::Vote(caller)));
+                drop(synced.await);
+            }
+            tokio::time::sleep(interval).await;
+        }
     }
 }
 

@@ -1,9 +1,10 @@
 //! The faults of a run, generated from its seed: members crash, freeze and restart, links fail in one or both
-//! directions, disks and networks slow down, syncs fail, and clocks jump.
+//! directions, disks and networks slow down, syncs fail or hang, large messages are lost, and clocks jump.
 
 use std::collections::BTreeMap;
 
 use super::net::Id;
+use super::partial_faults::PartialFault;
 use super::world::World;
 
 /// The longest time between two events, milliseconds.
@@ -85,7 +86,7 @@ impl Faults {
     fn begin(&mut self, world: &mut World) {
         let ids: Vec<Id> = world.places.keys().copied().collect();
         let id = ids[self.rng.usize(..ids.len())];
-        match self.rng.u32(..15) {
+        match self.rng.u32(..17) {
             0..3 => {
                 let power = self.rng.bool();
                 self.crash(world, id, power);
@@ -114,6 +115,14 @@ impl Faults {
                 world.note(format_args!("member {id} is told to stop"));
                 world.at(id, |node| drop(tokio::spawn(node.stop())));
                 self.later(world, End::Restart(id));
+            }
+            14 => {
+                world.inject(PartialFault::HungDisk, id);
+                self.later(world, End::Disk(id));
+            }
+            15 => {
+                world.inject(PartialFault::LostEntries, id);
+                self.later(world, End::Links);
             }
             _ => {
                 let skew_ms = self.rng.i64(-10_000..10_000);
@@ -197,6 +206,7 @@ fn finish(world: &mut World, end: &End) {
         End::Disk(id) => {
             let disk = &world.places[id].seat.disk;
             disk.set_failing(false);
+            disk.set_hung(false);
             disk.set_slowest(2);
         }
         End::Thaw(id, clock) => {

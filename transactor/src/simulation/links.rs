@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use super::net::{Id, Net};
 use super::node::Node;
 use crate::raft::types::{Raft, Snapshot, Types, Vote};
-use crate::raft::{Member, NodeId};
+use crate::raft::{Member, NodeId, RaftHandle};
 
 /// How long an outstanding append may stay unanswered.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -53,14 +53,14 @@ impl Link {
     async fn ask<T, E, F>(
         &self,
         limit: Duration,
-        serve: impl FnOnce(Raft) -> F + Clone + Send + Sync + 'static,
+        serve: impl FnOnce(RaftHandle) -> F + Clone + Send + Sync + 'static,
     ) -> RpcResult<T>
     where
         T: Send + 'static,
         E: std::fmt::Display + Send + 'static,
         F: Future<Output = Result<T, E>> + Send + 'static,
     {
-        let call = self.net.call(self.from, self.to, move |node| serve(node.raft.raft().clone()));
+        let call = self.net.call(self.from, self.to, move |node| serve(node.raft.clone()));
         match tokio::time::timeout(limit, call).await {
             Ok(Some(answer)) => answer.map_err(network_error),
             Ok(None) => Err(RPCError::Unreachable(Unreachable::from_string("refused"))),
@@ -104,9 +104,13 @@ impl RaftNetworkV2<Types> for Link {
             let count = Arc::clone(&sent);
             let task = tokio::spawn(async move {
                 let mut input = stream::iter([first]).chain(input);
+                let mut is_stuck = false;
                 while let Some(request) = input.next().await {
                     count.fetch_add(1, Ordering::Relaxed);
-                    requests.put(request);
+                    is_stuck |= !request.entries.is_empty() && requests.net.is_narrow(requests.from);
+                    if !is_stuck {
+                        requests.put(request);
+                    }
                 }
             });
             Ok(watched(answered, Sending { task, sent }).boxed())
@@ -114,7 +118,7 @@ impl RaftNetworkV2<Types> for Link {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> RpcResult<VoteResponse<Types>> {
-        self.ask(option.hard_ttl(), move |raft| async move { raft.vote(rpc).await }).await
+        self.ask(option.hard_ttl(), move |raft| async move { raft.raft().vote(rpc).await }).await
     }
 
     async fn pre_vote(
@@ -122,7 +126,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<Types>> {
-        self.ask(option.hard_ttl(), move |raft| async move { raft.pre_vote(rpc).await }).await
+        self.ask(option.hard_ttl(), move |raft| async move { raft.raft().pre_vote(rpc).await }).await
     }
 
     async fn full_snapshot(
@@ -133,7 +137,7 @@ impl RaftNetworkV2<Types> for Link {
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let call = self.ask(SNAPSHOT_TIMEOUT, move |raft| async move {
-            raft.install_full_snapshot(vote, snapshot).await
+            raft.raft().install_full_snapshot(vote, snapshot).await
         });
         tokio::select! {
             biased;
@@ -147,7 +151,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<Types>> {
-        self.ask(option.hard_ttl(), move |raft| async move { raft.handle_transfer_leader(rpc).await }).await
+        self.ask(option.hard_ttl(), move |raft| async move { raft.take_over(rpc).await }).await
     }
 }
 

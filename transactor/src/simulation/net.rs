@@ -59,6 +59,8 @@ struct State {
     held: BTreeMap<(Id, Id), Vec<Packet>>,
     cut: BTreeSet<(Id, Id)>,
     slow: BTreeSet<(Id, Id)>,
+    /// The members whose log entries are lost, although their other messages arrive.
+    narrow: BTreeSet<Id>,
     /// When the last held message of a healed link arrives: nothing overtakes it.
     behind: BTreeMap<(Id, Id), u64>,
     /// Counts the starts of each process; none while it is down.
@@ -103,6 +105,7 @@ impl Net {
             held: BTreeMap::new(),
             cut: BTreeSet::new(),
             slow: BTreeSet::new(),
+            narrow: BTreeSet::new(),
             behind: BTreeMap::new(),
             runs: BTreeMap::new(),
             lost: Vec::new(),
@@ -208,12 +211,22 @@ impl Net {
         self.lock().slow.insert((from, to));
     }
 
+    /// From now on, a stream of `from` delivers nothing more once it has sent log entries, as in an MTU black hole.
+    pub(super) fn narrow(&self, from: Id) {
+        self.lock().narrow.insert(from);
+    }
+
+    pub(super) fn is_narrow(&self, from: Id) -> bool {
+        self.lock().narrow.contains(&from)
+    }
+
     /// All links are well; what waited for them goes on its way.
     pub(super) fn heal(&self) {
         let mut state = self.lock();
         let state = &mut *state;
         state.cut.clear();
         state.slow.clear();
+        state.narrow.clear();
         for ((from, to), packets) in std::mem::take(&mut state.held) {
             let at = state.now_ms + 1 + state.rng.u64(0..20);
             state.behind.insert((from, to), at);

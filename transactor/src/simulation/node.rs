@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
+use annals_transport::internal::ProgressWatch;
 use annals_wire::v1;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -21,13 +22,15 @@ use super::planted::{Planted, Tested, made_to_fit};
 use crate::config::{IndexConfig, MemoryBudget};
 use crate::engine::Request;
 use crate::group::{CollectorState, GroupMember, Parts, ProcessInfo};
+use crate::health::HealthMonitor;
 use crate::indexing::indexer;
 use crate::intake::{Evaluators, Intake};
 use crate::machine::{CommandResult, LogPosition};
 use crate::membership::maintain;
 use crate::raft::types::Snapshot;
 use crate::raft::{
-    Channels, Member, RaftConfig, RaftHandle, RaftResources, Replicated, SnapshotLocation, Threads, number_of,
+    Channels, HealthBoard, Member, RaftConfig, RaftHandle, RaftResources, Replicated, SnapshotLocation,
+    Threads, number_of,
 };
 use crate::replica::Replica;
 use crate::replica::committed::Committed;
@@ -35,7 +38,9 @@ use crate::replica::subscribers::Subscribers;
 
 /// Raft's times, milliseconds: a fast network's, so that much happens in little simulated time.
 const HEARTBEAT_MS: u64 = 25;
-const ELECTION_MS: (u64, u64) = (75, 150);
+pub(super) const ELECTION_MS: (u64, u64) = (75, 150);
+/// A stall is tolerated for three times as long.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(50);
 /// Few, so that members that were away are sent snapshots.
 const KEPT_ENTRIES: u64 = 25;
 /// Small, so that roots are published all the time.
@@ -91,11 +96,17 @@ impl Node {
         let given = Arc::make_mut(&mut options);
         (given.max_in_snapshot_log_to_keep, given.replication_lag_threshold) =
             (KEPT_ENTRIES, KEPT_ENTRIES * 2);
+        let syncs = ProgressWatch::new(RESPONSE_TIMEOUT);
+        let health =
+            Arc::new(HealthBoard::new(RESPONSE_TIMEOUT, syncs.clone(), ProgressWatch::new(RESPONSE_TIMEOUT)));
+        let log = disk.open(syncs);
+        tokio::spawn(log.clone().probe(RESPONSE_TIMEOUT));
         let ground = RaftResources {
             id,
             network: Links { net: net.clone(), from: id },
             channels: None,
-            log: disk.open(),
+            health,
+            log,
             snapshots: SnapshotLocation::Kept(snapshot),
             data_dir: None,
             threads: Threads::shared(Handle::current()),
@@ -110,6 +121,7 @@ impl Node {
         let parts =
             Parts { engine, replica, raft: raft.clone(), intake, channels, subscribers, collector, process };
         let group = GroupMember::with_calls(parts, Arc::new(Calls { net: net.clone(), from: id, history }));
+        tokio::spawn(HealthMonitor::new(group.clone()).run());
         tokio::spawn(indexer::run(group.clone(), INDEX));
         tokio::spawn(maintain(group.clone()));
         Ok(Self { id, raft, group, net, planted })

@@ -84,15 +84,28 @@ pub(super) struct World {
 pub(super) fn run(seed: u64, planted: Option<Planted>) -> Outcome {
     fastrand::seed(seed);
     let mut rng = fastrand::Rng::with_seed(seed);
-    let mut world = World::new(&mut rng, databases(seed), planted);
+    let mut world = World::with_spares(&mut rng, databases(seed), planted, SPARES);
     world.run_until(CALM_MS);
     let mut faults = Faults::new(rng.fork());
     while world.now_ms < CALM_MS + TROUBLE_MS {
         faults.act(&mut world);
         world.step();
     }
+    conclude(world, faults)
+}
+
+/// Starts a world without spare members, and runs it until its group is established.
+pub(super) fn established(seed: u64) -> World {
+    fastrand::seed(seed);
+    let mut world = World::with_spares(&mut fastrand::Rng::with_seed(seed), databases(seed), None, 0);
+    world.run_until(2 * CALM_MS);
+    world
+}
+
+/// Ends all faults, lets the group come to rest, and checks the invariants.
+pub(super) fn conclude(mut world: World, mut faults: Faults) -> Outcome {
     faults.end(&mut world);
-    world.run_until(CALM_MS + TROUBLE_MS + RECOVERY_MS);
+    world.run_until(world.now_ms + RECOVERY_MS);
     world.closing.store(true, Ordering::Relaxed);
     let limit = world.now_ms + REST_MS;
     while !world.is_at_rest() && world.now_ms < limit {
@@ -121,7 +134,12 @@ pub(super) fn run(seed: u64, planted: Option<Planted>) -> Outcome {
 }
 
 impl World {
-    fn new(rng: &mut fastrand::Rng, databases: Vec<Incarnation>, planted: Option<Planted>) -> Self {
+    fn with_spares(
+        rng: &mut fastrand::Rng,
+        databases: Vec<Incarnation>,
+        planted: Option<Planted>,
+        max_spares: u64,
+    ) -> Self {
         let (net, history) = (Net::new(rng.u64(..)), History::default());
         let sums = Sums { store: Some(Default::default()) };
         let disks = rng.u64(..);
@@ -136,7 +154,7 @@ impl World {
         };
         // Each has the number of a founder.
         let spares: Vec<Id> =
-            (1..=rng.u64(..=SPARES)).map(|spare| spare << 32 | rng.u64(1..=MEMBERS)).collect();
+            (1..=rng.u64(..=max_spares)).map(|spare| spare << 32 | rng.u64(1..=MEMBERS)).collect();
         let members: Vec<Id> = (1..=MEMBERS).chain(spares.iter().copied()).collect();
         let places = members.iter().copied().map(place).collect();
         let clients = Process::start();
@@ -251,7 +269,7 @@ impl World {
         }
     }
 
-    fn run_until(&mut self, ms: u64) {
+    pub(super) fn run_until(&mut self, ms: u64) {
         while self.now_ms < ms {
             self.step();
         }
@@ -298,6 +316,12 @@ impl World {
         self.members().into_iter().filter_map(of).collect()
     }
 
+    /// The latest term that has a leader, and that leader.
+    pub(super) fn leader(&self) -> Option<(u64, Id)> {
+        let term = |id: &Id| Some(((*self.node(*id)?.raft.leadership().borrow())?, *id));
+        self.places.keys().filter_map(term).max()
+    }
+
     /// Who belongs to the group, as its leader says.
     fn members(&self) -> BTreeSet<Id> {
         let status = |id: &Id| Some(self.node(*id)?.raft.status().borrow().clone());
@@ -307,7 +331,7 @@ impl World {
     }
 
     /// Where everybody stands, for people.
-    fn state(&self) -> String {
+    pub(super) fn state(&self) -> String {
         let of = |id: &Id| {
             let Some(node) = self.node(*id) else { return format!("\n  member {id}: {:?}", self.fault(*id)) };
             let reached =
@@ -322,7 +346,7 @@ impl World {
 }
 
 /// What a right clock shows.
-fn wall_ms(now_ms: u64) -> i64 {
+pub(super) fn wall_ms(now_ms: u64) -> i64 {
     BEGIN_MS + i64::try_from(now_ms).unwrap()
 }
 

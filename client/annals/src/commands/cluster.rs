@@ -105,7 +105,8 @@ fn as_text(status: &v1::StatusResponse) -> String {
     let changing = if status.changing { "  a member joins or leaves at this moment" } else { "" };
     let version = status.cluster_version.max(1);
     let (cluster, term, upgrade) = (&status.cluster_id, status.term, upgrade(status));
-    format!("cluster {cluster}  term {term}{changing}  version {version}\n{table}{upgrade}")
+    let conditions = super::status::conditions(status);
+    format!("cluster {cluster}  term {term}{changing}  version {version}\n{table}{conditions}{upgrade}")
 }
 
 /// What remains to be done until the cluster has the latest version that any of its processes supports.

@@ -42,7 +42,8 @@ pub async fn run(client: &Client, format: StatusFormat, all: bool) -> Outcome {
         StatusFormat::Json => line(as_json(&status))?,
         StatusFormat::Text => {
             let text = as_text(&status, Table::new().width().map(usize::from));
-            line(text + &if all { every_database(&status) } else { summary(&status) })?;
+            let databases = if all { every_database(&status) } else { summary(&status) };
+            line(text + &conditions(&status) + &databases)?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -62,6 +63,19 @@ fn processes(status: &v1::StatusResponse) -> impl Iterator<Item = &v1::ProcessSt
     status.members.iter().chain(&status.peers)
 }
 
+/// One line for each problem that a process reports.
+pub fn conditions(status: &v1::StatusResponse) -> String {
+    let mut text = String::new();
+    for process in processes(status) {
+        let kind = if process.role() == v1::ProcessRole::Peer { "peer server" } else { "node" };
+        for v1::HealthCondition { name, message, blocks_readiness } in &process.conditions {
+            let severity = if *blocks_readiness { "not ready" } else { "warning" };
+            text += &format!("\n{severity}: {kind} {} ({name}): {message}", process.id);
+        }
+    }
+    text
+}
+
 pub fn as_json(status: &v1::StatusResponse) -> Value {
     let process = |process: &v1::ProcessStatus| {
         let databases: Vec<Value> = process
@@ -69,6 +83,7 @@ pub fn as_json(status: &v1::StatusResponse) -> Value {
             .iter()
             .map(|db| json!({"name": db.name, "t": db.t, "lag": db.lag, "root_t": db.root_t}))
             .collect();
+        let condition = |it: &v1::HealthCondition| json!({"name": it.name, "message": it.message, "blocks_readiness": it.blocks_readiness});
         json!({
             "id": process.id,
             "role": role(process),
@@ -81,6 +96,7 @@ pub fn as_json(status: &v1::StatusResponse) -> Value {
             "log_lag": process.log_lag,
             "databases": databases,
             "supported_version": process.reachable.then_some(process.supported_version.max(1)),
+            "conditions": Vec::from_iter(process.conditions.iter().map(condition)),
         })
     };
     let members: Vec<Value> = status.members.iter().map(process).collect();

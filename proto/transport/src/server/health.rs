@@ -1,8 +1,10 @@
 //! Liveness and readiness of a process, reported at `/health`, `/livez` and `/readyz` ([`probes`]) and by
 //! grpc.health.v1 ([`grpc`]).
 //!
-//! A process is ready when it has set [`State::Ready`] and none of its components reports a problem.
+//! A process is ready when it has set [`State::Ready`] and none of its components reports a problem. [`conditions`]
+//! also shows problems and notes in the log, the status and the metrics.
 
+pub(crate) mod conditions;
 pub(crate) mod grpc;
 pub(crate) mod probes;
 

@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use annals_edn::{Code, Error};
 use axum::body::Body;
 use axum::{BoxError, Router};
 use bytes::Bytes;
@@ -40,12 +41,14 @@ use http::{Request, Response};
 use tower::Service;
 
 use crate::audit::Audit;
+use crate::auth::routes::Access;
 use crate::front_end::FrontEnds;
 use crate::server::health::Readiness;
 use authenticate::Authenticator;
 use authorize::Authorize;
 use count::CallMetrics;
 use deadline::Deadlines;
+use routing::Target;
 use trace::{Trace, TracedBody, Tracing};
 
 /// All layers. Clones share them.
@@ -53,6 +56,8 @@ use trace::{Trace, TracedBody, Tracing};
 pub(crate) struct Middleware(Arc<Layers>);
 
 struct Layers {
+    /// The server is starting, and can neither authenticate nor serve anything but health checks.
+    is_provisional: bool,
     front_ends: FrontEnds,
     authenticator: Arc<Authenticator>,
     outermost: Trace,
@@ -70,7 +75,15 @@ pub(crate) fn build(
 ) -> Middleware {
     let deadlines = Deadlines::new(router, readiness, call_timeout_max);
     let outermost = Trace::new(Authorize::new(deadlines, authenticator.clone()), call_metrics, audit);
-    Middleware(Arc::new(Layers { front_ends, authenticator, outermost }))
+    Middleware(Arc::new(Layers { is_provisional: false, front_ends, authenticator, outermost }))
+}
+
+impl Middleware {
+    /// Sets whether every request that needs a credential is rejected with `NOT_READY`.
+    pub(crate) fn provisional(mut self, is_provisional: bool) -> Self {
+        Arc::get_mut(&mut self.0).expect("it has not been cloned yet").is_provisional = is_provisional;
+        self
+    }
 }
 
 impl<B> Service<Request<B>> for Middleware
@@ -87,6 +100,13 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Tracing {
-        self.0.outermost.call(routing::resolve(&self.0.front_ends, request.map(Body::new)))
+        let mut routed = routing::resolve(&self.0.front_ends, request.map(Body::new));
+        if self.0.is_provisional
+            && !routed.target.route().is_some_and(|route| matches!(route.access, Access::Open))
+        {
+            let error = Error::new(Code::NotReady, "this server is starting");
+            routed.target = Target::Rejected(error.hint("use another server, or retry later"));
+        }
+        self.0.outermost.call(routed)
     }
 }

@@ -32,6 +32,10 @@ impl Plain {
         Ok(Self { listener, local_addr })
     }
 
+    pub(super) fn try_clone(&self) -> std::io::Result<Self> {
+        Ok(Self { listener: self.listener.try_clone()?, local_addr: self.local_addr })
+    }
+
     /// Serves on the current runtime until the server stops.
     pub(super) fn serve(self, shared: &Shared) -> Result<(), Error> {
         let listener = tokio::net::TcpListener::from_std(self.listener).map_err(super::internal)?;

@@ -1,8 +1,16 @@
 //! Health checks over HTTPS, plain HTTP and gRPC.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use annals_transport::{Limits, Routes, Server, State};
+use annals_edn::Code;
+use annals_transport::internal::{Condition, Conditions, Startup};
+use annals_transport::{
+    Authority, ConnectOptions, Identity, Limits, Routes, Server, State, TlsIdentity, connect,
+};
+use annals_wire::v1::admin_service_client::AdminServiceClient;
+use annals_wire::{from_status, v1};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -14,8 +22,12 @@ use crate::stand::{Stand, TIMEOUT};
 
 /// Status line and body of a GET without a client certificate.
 pub(crate) async fn get(stand: &Stand, path: &str) -> (String, String) {
+    get_at(stand, stand.handle.local_addr(), path).await
+}
+
+async fn get_at(stand: &Stand, address: SocketAddr, path: &str) -> (String, String) {
     let config = stand.client_config(None);
-    let stream = TcpStream::connect(stand.handle.local_addr()).await.unwrap();
+    let stream = TcpStream::connect(address).await.unwrap();
     let name = ServerName::try_from("localhost").unwrap();
     let mut tls = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
@@ -125,4 +137,63 @@ async fn a_process_that_only_a_restart_helps_is_not_alive() {
         let expected = ("HTTP/1.1 503 Service Unavailable".into(), "the log cannot be written".into());
         assert_eq!(get(&stand, path).await, expected, "{path}");
     }
+}
+
+#[tokio::test]
+async fn a_server_that_is_starting_is_alive_and_rejects_calls_as_not_ready() {
+    let stand = Stand::start().await;
+    let server = Server::bind("127.0.0.1:0", stand.identity.clone(), Limits::clients()).unwrap();
+    let (address, startup) = (server.local_addr(), Startup::begin(&server).unwrap());
+    assert_eq!(get_at(&stand, address, "/livez").await.0, "HTTP/1.1 200 OK");
+    assert_eq!(
+        get_at(&stand, address, "/readyz").await,
+        ("HTTP/1.1 503 Service Unavailable".into(), "starting".into())
+    );
+    // It cannot know the access keys yet, so it must not reject a caller as unauthenticated.
+    let anonymous = TlsIdentity::anonymous(stand.ca()).unwrap();
+    let channel = connect(&address.to_string(), &anonymous, &ConnectOptions::node()).unwrap();
+    let rejected = AdminServiceClient::new(channel).status(v1::StatusRequest::default()).await.unwrap_err();
+    assert_eq!(from_status(&rejected).code(), Code::NotReady);
+
+    drop(startup);
+    let handle = server.serve(Routes::default()).unwrap();
+    handle.readiness().set(State::Ready).await;
+    assert_eq!(get_at(&stand, address, "/readyz").await.0, "HTTP/1.1 200 OK");
+}
+
+#[tokio::test]
+async fn a_condition_appears_in_the_probe_and_the_metrics_until_it_ends() {
+    let stand = Stand::start().await;
+    let conditions = Conditions::of(stand.handle.readiness());
+    for (condition, expected) in [
+        (Some(Condition::Unready("it hangs".into())), "[-]disk failed: it hangs\nreadyz check failed\n"),
+        (Some(Condition::Warning("all hang".into())), "[+]disk ok: all hang\nreadyz check passed\n"),
+        (None, "[+]disk ok\nreadyz check passed\n"),
+    ] {
+        conditions.set("disk", condition.clone());
+        let listed = get(&stand, "/readyz?verbose").await.1;
+        assert_eq!(listed, format!("[+]process ok\n[+]service ok\n{expected}"));
+        assert_eq!(
+            stand.metrics.text().contains("annals_condition{condition=\"disk\"} 1"),
+            condition.is_some()
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_server_is_unready_from_the_expiry_of_its_certificate_until_its_renewal() {
+    let stand = Stand::start().await;
+    let issue = |seconds| {
+        let authority =
+            Authority::open(&stand.folder.path().join("ca")).unwrap().lasting(Duration::from_secs(seconds));
+        authority
+            .issue(&Identity::node(authority.cluster(), "1").unwrap(), &[], stand.folder.path(), "node")
+            .unwrap();
+        assert!(stand.identity.reload().unwrap());
+    };
+    issue(3);
+    stand.metric_when("annals_ready", |ready| ready == 0).await;
+    assert_eq!(stand.metric("annals_condition{condition=\"certificate\"}"), 1);
+    issue(3_600);
+    stand.metric_when("annals_ready", |ready| ready == 1).await;
 }

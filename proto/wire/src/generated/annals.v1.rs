@@ -1612,6 +1612,22 @@ pub struct ProcessStatus {
     /// The latest cluster version that the process supports. 0 means 1, or unknown for an unreachable process.
     #[prost(uint32, tag = "11")]
     pub supported_version: u32,
+    /// The current problems of the process. Omitted for a caller that is restricted to some databases.
+    #[prost(message, repeated, tag = "12")]
+    pub conditions: ::prost::alloc::vec::Vec<HealthCondition>,
+}
+/// A problem that a process has detected.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthCondition {
+    /// What is affected, such as `disk`, `store`, `clock` or `certificate`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// A description for people.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// True if the process fails its readiness check for this reason.
+    #[prost(bool, tag = "3")]
+    pub blocks_readiness: bool,
 }
 /// The replication progress of one database on one process.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5123,6 +5139,9 @@ pub struct SubscribeAck {
     /// If true, `leases` is omitted and the previous ones remain. Only valid if the catalog has `on_demand`.
     #[prost(bool, tag = "5")]
     pub keep_leases: bool,
+    /// The current problems of the subscriber, for the cluster status.
+    #[prost(message, repeated, tag = "6")]
+    pub conditions: ::prost::alloc::vec::Vec<HealthCondition>,
 }
 /// A root that a subscriber still reads.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8765,6 +8784,41 @@ pub struct GreetResponse {
     /// The latest cluster version that the responding member supports. 0 means 1.
     #[prost(uint32, tag = "8")]
     pub supported_version: u32,
+    /// Unset by releases up to 0.1.0.
+    #[prost(message, optional, tag = "9")]
+    pub health: ::core::option::Option<MemberHealth>,
+}
+/// The progress of a member, as it observes it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberHealth {
+    /// The syncs of its log. Unset while they are slow.
+    #[prost(message, optional, tag = "1")]
+    pub disk: ::core::option::Option<ResourceHealth>,
+    /// The checks of its segment store. Unset while they are slow or fail.
+    #[prost(message, optional, tag = "2")]
+    pub store: ::core::option::Option<ResourceHealth>,
+    /// True if the member has found that others would lead better.
+    #[prost(bool, tag = "3")]
+    pub impaired: bool,
+    /// The latest term that it knows.
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    /// The Raft node id of the leader in that term, or 0 if unknown.
+    #[prost(uint64, tag = "5")]
+    pub leader_id: u64,
+    /// The bytes of large append requests that it has received since it started, including incomplete requests.
+    #[prost(uint64, tag = "6")]
+    pub received_bytes: u64,
+}
+/// Evidence that a resource works.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResourceHealth {
+    /// The time since the start of the latest operation that succeeded quickly, in milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub confirmed_ms: u64,
+    /// The time since an operation last was slow or failed, in milliseconds. Unset if none has.
+    #[prost(uint64, optional, tag = "2")]
+    pub recovered_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdmitRequest {
@@ -9032,7 +9086,7 @@ pub mod raft_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Returns the identity of a member and the caller's membership status. A member calls this before it participates in
-        /// the group.
+        /// the group, and then regularly to compare its health with that of the others.
         pub async fn greet(
             &mut self,
             request: impl tonic::IntoRequest<super::GreetRequest>,
@@ -9136,7 +9190,7 @@ pub mod raft_service_server {
             tonic::Status,
         >;
         /// Returns the identity of a member and the caller's membership status. A member calls this before it participates in
-        /// the group.
+        /// the group, and then regularly to compare its health with that of the others.
         async fn greet(
             &self,
             request: tonic::Request<super::GreetRequest>,

@@ -3,6 +3,7 @@
 mod access_table;
 mod commands;
 mod follow;
+mod health;
 mod live_streams;
 mod loading;
 mod metrics;

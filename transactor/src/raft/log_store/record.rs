@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use annals_transport::internal::Operation;
 use bytes::Bytes;
 use raft_log::Callback;
 use raft_log::codeq::{Decode, Encode};
@@ -154,24 +155,27 @@ pub(super) struct Flushed {
     pub(super) settled: Arc<AtomicU64>,
     pub(super) caller: Caller,
     pub(super) begun: Instant,
+    pub(super) operation: Operation,
 }
 
 /// The operation that waits for a sync.
 pub(super) enum Caller {
     Append(IoFlushed),
-    Vote(oneshot::Sender<io::Result<()>>),
+    Waiter(oneshot::Sender<io::Result<()>>),
 }
 
 impl Callback for Flushed {
     fn send(self, result: io::Result<()>) {
-        if result.is_ok() {
+        self.operation.finish(result.as_ref().copied().map_err(io::Error::to_string));
+        // A sync that only tests the disk has no offset, and would distort the latency of real ones.
+        if result.is_ok() && self.upto > 0 {
             self.settled.fetch_max(self.upto, Ordering::AcqRel);
             DISK_TIMES.log_syncs.add(self.begun.elapsed());
         }
         match self.caller {
             Caller::Append(callback) => callback.io_completed(result),
             // The caller has gone only when the node is stopping.
-            Caller::Vote(caller) => drop(caller.send(result)),
+            Caller::Waiter(caller) => drop(caller.send(result)),
         }
     }
 }

@@ -94,7 +94,7 @@ async fn append(log: &mut DiskLog, entries: Vec<Entry>) {
         });
         let end = writer.append(records).unwrap();
         let end = end.offset + end.size;
-        writer.flush(true, log.once_on_disk(end, Caller::Vote(tx))).unwrap();
+        writer.flush(true, log.once_on_disk(end, Caller::Waiter(tx))).unwrap();
     }
     rx.await.unwrap().unwrap();
 }

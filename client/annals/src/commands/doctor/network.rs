@@ -1,17 +1,23 @@
-//! Checks the other processes: name resolution, reachability, round-trip time and clock skew.
+//! Checks the other processes: name resolution, reachability, round-trip time, clock skew, and the
+//! problems that they report.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_edn::{Code, Error, Kind};
 use annals_transport::{Channel, ConnectOptions, TlsIdentity, connect};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{from_status, v1};
+use futures_util::future::join_all;
 
 use super::examined::ExaminedProcess;
 use super::{Finding, human_duration};
 
-/// The timeout of one DNS lookup or request.
+/// The timeout of one request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout of one DNS lookup. A resolver turns to its second server after five seconds.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
+const SLOW_LOOKUP: Duration = Duration::from_secs(1);
 /// The maximum clock skew, including the one-second resolution of the `date` header.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
 
@@ -20,10 +26,45 @@ pub async fn check(examined: &ExaminedProcess, identity: &TlsIdentity, findings:
         let hint = "check the address and the DNS configuration of this host";
         let unresolved =
             |why: &str| Finding::failure("address", format!("{address} does not resolve: {why}"), hint);
-        match tokio::time::timeout(RESPONSE_TIMEOUT, tokio::net::lookup_host(address)).await {
-            Ok(Ok(_)) => check_connection(examined, identity, address, findings).await,
+        let begun = Instant::now();
+        match tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(address)).await {
+            Ok(Ok(_)) => {
+                if begun.elapsed() > SLOW_LOOKUP {
+                    let message = format!("{address} takes {} to resolve", human_duration(begun.elapsed()));
+                    findings.push(Finding::warning(
+                        "address",
+                        message,
+                        "check the name servers of this host",
+                    ));
+                }
+                check_connection(examined, identity, address, findings).await;
+            }
             Ok(Err(error)) => findings.push(unresolved(&error.to_string())),
             Err(_) => findings.push(unresolved("timed out")),
+        }
+    }
+    check_conditions(examined, identity, findings).await;
+}
+
+/// Reports the conditions of all servers that respond, or that a responding transactor knows.
+async fn check_conditions(examined: &ExaminedProcess, identity: &TlsIdentity, findings: &mut Vec<Finding>) {
+    let request = async |address: &String| {
+        let channel = connect(address, identity, &ConnectOptions::client()).ok()?;
+        request_status(examined, channel, true).await.ok().map(|(status, _)| status)
+    };
+    let responses = join_all(examined.others.iter().chain(&examined.address).map(request)).await;
+    let mut seen = BTreeSet::new();
+    for process in
+        responses.into_iter().flatten().flat_map(|status| status.members.into_iter().chain(status.peers))
+    {
+        let kind = if process.role() == v1::ProcessRole::Peer { "peer server" } else { "node" };
+        for condition in process.conditions {
+            if seen.insert((kind, process.id.clone(), condition.name.clone())) {
+                let state = if condition.blocks_readiness { " is not ready" } else { "" };
+                let message =
+                    format!("{kind} {}{state} ({}): {}", process.id, condition.name, condition.message);
+                findings.push(Finding::warning("health", message, "see AnnalsDegraded in docs/runbooks.md"));
+            }
         }
     }
 }
@@ -77,12 +118,23 @@ async fn check_connection(
     findings.extend(date.map(|theirs| clock(address, theirs)));
 }
 
-/// Requests the status of a server. Returns the round-trip time, and the time on its clock.
+/// Returns the round-trip time to a server, and the time on its clock.
 async fn probe(
     examined: &ExaminedProcess,
     channel: Channel,
 ) -> Result<(Duration, Option<SystemTime>), Error> {
-    let message = v1::StatusRequest { whole_group: false, detail: v1::StatusDetail::NoDatabases.into() };
+    let begun = Instant::now();
+    let (_, date) = request_status(examined, channel, false).await?;
+    Ok((begun.elapsed(), date))
+}
+
+/// Returns the status that a server reports, and the time on its clock.
+async fn request_status(
+    examined: &ExaminedProcess,
+    channel: Channel,
+    whole_group: bool,
+) -> Result<(v1::StatusResponse, Option<SystemTime>), Error> {
+    let message = v1::StatusRequest { whole_group, detail: v1::StatusDetail::NoDatabases.into() };
     let mut client = AdminServiceClient::new(channel);
     let request = examined.bearer.as_ref().map(|bearer| bearer.request(message)).transpose()?;
     let call = async {
@@ -91,12 +143,12 @@ async fn probe(
             None => client.status(message).await,
         }
     };
-    let begun = Instant::now();
     let response = tokio::time::timeout(RESPONSE_TIMEOUT, call).await;
     let response = response.map_err(|_| Error::new(Code::DeadlineExceeded, "timed out"))?;
     let response = response.map_err(|status| from_status(&status))?;
     let date = response.metadata().get("date").and_then(|date| date.to_str().ok());
-    Ok((begun.elapsed(), date.and_then(|date| httpdate::parse_http_date(date).ok())))
+    let date = date.and_then(|date| httpdate::parse_http_date(date).ok());
+    Ok((response.into_inner(), date))
 }
 
 fn clock(address: &str, theirs: SystemTime) -> Finding {

@@ -46,6 +46,7 @@ fn list(probe: &str, checks: &[Check], notes: &Notes, passed: bool) -> String {
     let mut text = String::new();
     for (component, reason) in checks {
         let _ = match reason {
+            None if notes.contains_key(component) => Ok(()),
             None => writeln!(text, "[+]{component} ok"),
             Some(reason) => writeln!(text, "[-]{component} failed: {reason}"),
         };

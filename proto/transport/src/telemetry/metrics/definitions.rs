@@ -60,6 +60,8 @@ metrics! {
         BUILD_INFO = Gauge "annals_build_info" ["version", "role"]
             "Always 1. The labels give the version and the role (transactor or peer server) of the process";
         READY = Gauge "annals_ready" [] "1 if the process is ready to serve requests, as reported by /readyz";
+        CONDITION = Gauge "annals_condition" ["condition"]
+            "1 for each problem that the process has now, such as disk, store or clock; /readyz?verbose describes it";
         START_TIME = Gauge "annals_start_time_seconds" [] "Start time of the process, in seconds since the Unix epoch";
         CPU_SECONDS = Counter "annals_cpu_seconds_total" [] "CPU time used by the process";
         MEMORY = Gauge "annals_resident_memory_bytes" [] "Resident memory of the process";

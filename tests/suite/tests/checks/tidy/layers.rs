@@ -25,8 +25,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "transactor",
-        "encoding < clock < machine < raft < config < engine < replica < intake < group < feed < indexing < \
-         membership < service < node < simulation",
+        "encoding < clock < machine < raft < config < engine < replica < intake < group < health < feed < \
+         indexing < membership < service < node < simulation",
     ),
     (
         "peer-server",

@@ -36,7 +36,7 @@ pub(crate) struct Cluster {
 }
 
 /// Ports that nobody has now, each given out once, and below those that the system gives to connections meanwhile.
-fn free_ports(count: usize) -> Vec<String> {
+pub(crate) fn free_ports(count: usize) -> Vec<String> {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
     let first = std::process::id() % 100 * 100;
     let next = || (20_000 + first + GIVEN.fetch_add(1, Ordering::Relaxed)) as u16;

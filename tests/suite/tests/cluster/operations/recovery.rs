@@ -1,16 +1,9 @@
-//! Disaster recovery: a backup is restored into a new cluster of any shape, and an unusable store shows in readiness.
+//! Disaster recovery: a backup is restored into a new cluster of any shape.
 //! tests/buckets covers clusters whose store is a bucket.
 
-use annals_suite::harness::{accept, eventually, http_get};
 use annals_wire::v1;
 
 use crate::operations::plant::{Cluster, StoreKind};
-
-/// The body of the first response of `/readyz` that has this status.
-async fn readyz(address: &str, status: u16) -> String {
-    let has_status = |response: &String| response.starts_with(&format!("HTTP/1.1 {status}"));
-    eventually("/readyz has the status", async || accept(http_get(address, "/readyz"), has_status)).await
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_is_restored_into_a_cluster_that_has_never_written_an_index() {
@@ -34,26 +27,4 @@ async fn a_backup_is_restored_into_a_cluster_that_has_never_written_an_index() {
         }
         cluster.stop().await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn processes_are_not_ready_while_their_store_is_unusable() {
-    let cluster = Cluster::start_on(1, StoreKind::Shared).await;
-    let store = cluster.folder.path().join("shared");
-    for port in &cluster.probes {
-        readyz(port, 200).await;
-    }
-    std::fs::write(&store, "a file where the directory belongs").expect("nothing has created the store yet");
-    for port in &cluster.probes {
-        let response = readyz(port, 503).await;
-        assert!(
-            response.contains("the store is unusable") && response.contains("Not a directory"),
-            "{response}"
-        );
-    }
-    std::fs::remove_file(&store).expect("it is there");
-    for port in &cluster.probes {
-        readyz(port, 200).await;
-    }
-    cluster.stop().await;
 }

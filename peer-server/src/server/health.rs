@@ -1,0 +1,142 @@
+//! Decides whether this peer server is ready. See docs/design/health.md.
+//!
+//! A server whose store, databases or transactors fail can still serve some requests. It therefore becomes unready only
+//! while another peer server has none of these problems, so that a shared failure never empties a load balancer.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use annals_peer::internal::Observations;
+use annals_transport::internal::{Condition, Conditions, ProgressWatch};
+use annals_transport::{Backoff, Readiness, State};
+use annals_wire::v1;
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::api::Api;
+
+/// The conditions that make a server worse than one without them.
+const IMPAIRMENTS: [&str; 3] = ["databases", "store", "transactors"];
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the store may stall before that is reported.
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a comparison must hold. Other servers can notice a shared failure this much later.
+const GRACE_PERIOD: Duration = Duration::from_secs(4);
+/// The pause between comparisons while this server is impaired.
+const COMPARE_INTERVAL: Duration = Duration::from_millis(500);
+/// The pauses between the updates of the other servers' addresses, which are needed when no transactor responds.
+const REFRESH_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
+/// The maximum number of addresses that are remembered.
+const MAX_ADDRESSES: usize = 4;
+/// A clock that differs from that of the transactor by more than this, for [`SKEW_PERIOD`], is reported.
+const MAX_SKEW_MS: i64 = 5_000;
+const SKEW_PERIOD: Duration = Duration::from_secs(10);
+
+/// Keeps the conditions of a peer server up to date.
+pub(super) struct HealthMonitor {
+    api: Arc<Api>,
+    readiness: Readiness,
+    store: ProgressWatch,
+    is_impaired: watch::Sender<bool>,
+    /// While this server is impaired: whether another one is not, and since when that has been the result.
+    comparison: watch::Sender<Option<(bool, Instant)>>,
+}
+
+impl HealthMonitor {
+    pub(super) fn new(api: Arc<Api>, readiness: Readiness, store: ProgressWatch) -> Self {
+        Self {
+            api,
+            readiness,
+            store,
+            is_impaired: watch::Sender::new(false),
+            comparison: watch::Sender::new(None),
+        }
+    }
+
+    /// Runs until dropped.
+    pub(super) async fn run(self) {
+        tokio::join!(self.report(), self.compare());
+    }
+
+    async fn report(&self) {
+        let (conditions, mut changes) = (Conditions::of(self.readiness.clone()), self.api.peer.group());
+        let (observations, mut in_sync) = (Observations::of(&self.api.peer), Instant::now());
+        loop {
+            let group = changes.borrow_and_update().clone();
+            let stall = self.store.stall().filter(|stall| stall.duration >= STALL_TIMEOUT);
+            let cut_off = "no transactor is reachable: reads may be stale, and writes fail";
+            let problems = [
+                group.trouble,
+                stall.map(|stall| format!("the store is unusable: {}", stall.cause)),
+                self.api.forward.is_cut_off().then(|| cut_off.to_owned()),
+            ];
+            let is_impaired = problems.iter().any(Option::is_some);
+            self.is_impaired.send_if_modified(|known| std::mem::replace(known, is_impaired) != is_impaired);
+            let settled = self.comparison.borrow().filter(|(_, since)| since.elapsed() >= GRACE_PERIOD);
+            let has_better = settled.map(|(has_better, _)| has_better);
+            let condition = if has_better == Some(true) { Condition::Unready } else { Condition::Warning };
+            IMPAIRMENTS
+                .into_iter()
+                .zip(problems)
+                .for_each(|(name, problem)| conditions.set(name, problem.map(condition)));
+            let unheard = || "the list of databases has not been received from a transactor yet".to_owned();
+            self.readiness.report_problem("catalog", (!group.catalog_seen).then(unheard)).await;
+            if group.catalog_seen && has_better == Some(false) {
+                // It cannot catch up, but no other server can either.
+                self.readiness.set(State::Ready).await;
+            }
+            let ahead_ms = observations.clock_ahead_ms();
+            if ahead_ms.abs() <= MAX_SKEW_MS || group.source.is_empty() {
+                in_sync = Instant::now();
+            }
+            let skew =
+                || format!("the clock differs by {} s from that of {}", ahead_ms.abs() / 1_000, group.source);
+            conditions.set("clock", (in_sync.elapsed() > SKEW_PERIOD).then(skew).map(Condition::Warning));
+            observations.set_conditions(conditions.list());
+            // A peer of a store has no feed, and the supervisor reports one that has ended.
+            if let Ok(Err(_)) = timeout(CHECK_INTERVAL, changes.changed()).await {
+                sleep(CHECK_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Compares this server with the others while it is impaired, and otherwise only learns their addresses.
+    async fn compare(&self) {
+        let (mut impaired, mut addresses, mut refresh) =
+            (self.is_impaired.subscribe(), BTreeSet::new(), REFRESH_BACKOFF);
+        loop {
+            if !*impaired.borrow_and_update() {
+                self.comparison.send_replace(None);
+                if timeout(refresh.pause(), impaired.changed()).await.is_err()
+                    && let Some(listed) = self.api.forward.listed_peer_servers().await
+                {
+                    let others = listed.into_iter().filter(|server| !self.is_self(server));
+                    addresses = others.take(MAX_ADDRESSES).map(|server| server.endpoint).collect();
+                }
+                continue;
+            }
+            let forward = &self.api.forward;
+            let others = match forward.is_cut_off() {
+                true => {
+                    join_all(addresses.iter().map(|address| forward.peer_servers_at(address))).await.concat()
+                }
+                false => forward.listed_peer_servers().await.unwrap_or_default(),
+            };
+            let has_better = others.iter().any(|server| !self.is_self(server) && is_healthy(server));
+            self.comparison.send_modify(|last| {
+                *last = last.filter(|(known, _)| *known == has_better).or(Some((has_better, Instant::now())));
+            });
+            sleep(COMPARE_INTERVAL).await;
+        }
+    }
+
+    fn is_self(&self, server: &v1::ProcessStatus) -> bool {
+        server.id == self.api.id && server.endpoint == self.api.endpoint
+    }
+}
+
+fn is_healthy(server: &v1::ProcessStatus) -> bool {
+    !server.conditions.iter().any(|it| it.blocks_readiness || IMPAIRMENTS.contains(&it.name.as_str()))
+}
