@@ -48,6 +48,12 @@ tests:
       - {alertname: AnnalsNotReady, eval_time: 10m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: a, severity: warning}}]}
   - interval: 1m
     input_series:
+      - {series: 'annals_condition{namespace="db", annals="annals", pod="a", condition="disk"}', values: 1x20}
+      - {series: 'annals_condition{namespace="db", annals="annals", pod="b", condition="service"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: AnnalsDegraded, eval_time: 2m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: a, condition: disk, severity: warning}}]}
+  - interval: 1m
+    input_series:
       - {series: 'annals_raft_leader_changes_total{namespace="db", annals="annals", pod="a"}', values: 0+1x20}
     alert_rule_test:
       - {alertname: AnnalsLeaderChanges, eval_time: 15m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: warning}}]}
@@ -193,6 +199,7 @@ tests:
       - {alertname: AnnalsNoLeader, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsMemberMissing, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsNotReady, eval_time: 6h, exp_alerts: []}
+      - {alertname: AnnalsDegraded, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsLeaderChanges, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsFollowerBehind, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsPeerBehind, eval_time: 6h, exp_alerts: []}

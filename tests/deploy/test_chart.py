@@ -278,6 +278,15 @@ def test_probes_ask_the_plain_port_and_life_depends_on_nobody() -> None:
         assert startup["periodSeconds"] * startup["failureThreshold"] >= 300, "a long log is read at the start"
 
 
+def test_probes_can_be_changed_field_by_field() -> None:
+    for part in WORKLOADS:
+        custom = {"readinessProbe": {"failureThreshold": 9}, "livenessProbe": {"tcpSocket": {"port": "health"}}}
+        default, changed = (template(render(values), part)["spec"]["containers"][0] for values in ({}, {part: custom}))
+        assert changed["readinessProbe"] == default["readinessProbe"] | {"failureThreshold": 9}
+        assert "tcpSocket" in changed["livenessProbe"] and "httpGet" not in changed["livenessProbe"]
+        assert changed["startupProbe"] == default["startupProbe"]
+
+
 def seconds(path: str, name: str) -> int:
     """A limit of the program, from its source."""
     found = re.search(rf"const {name}: Duration = Duration::from_secs\((\d+)\)", (ROOT / path).read_text())

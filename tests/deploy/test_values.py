@@ -69,7 +69,7 @@ def test_spill_files_fit_in_the_ephemeral_storage(peer: Object, spill: int | str
     objects = render({"peer": peer})
     assert settings(objects)["queries"]["spill"] == spill
     requests = containers(template(objects, "peer"))[0]["resources"]["requests"]
-    assert requests.get("ephemeral-storage") == requested and requests["memory"] == "1Gi"
+    assert requests.get("ephemeral-storage") == requested and requests["memory"] == "2Gi"
 
 
 def test_a_job_binds_the_backup_claim_and_is_replaced_when_it_changes() -> None:

@@ -45,11 +45,17 @@ transactor:
     storageClass: ""
     # -- Annotations for the volume claims
     annotations: {}
-  # -- Resource requests and limits
+  # -- Resource requests and limits. A server sizes its caches from the memory limit, so request as much
   # @schema {"free": true}
   resources:
-    requests: {cpu: 500m, memory: 1Gi}
+    requests: {cpu: 500m, memory: 2Gi}
     limits: {memory: 2Gi}
+  # -- Fields that override those of the startup probe, which requests `/livez` every 5 s, up to 60 times
+  startupProbe: {}
+  # -- Fields that override those of the liveness probe, which requests `/livez` every 10 s and fails after 3 attempts
+  livenessProbe: {}
+  # -- Fields that override those of the readiness probe, which requests `/readyz` every 2 s and fails after 2 attempts
+  readinessProbe: {}
   # -- Update only pods with this ordinal or higher. Use it to try a new version on one member
   # @schema {"minimum": 0}
   updatePartition: 0
@@ -96,8 +102,14 @@ peer:
   # files (8 GiB by default), an `emptyDir` cache and logs
   # @schema {"free": true}
   resources:
-    requests: {cpu: 500m, memory: 1Gi}
+    requests: {cpu: 500m, memory: 2Gi}
     limits: {memory: 2Gi}
+  # -- Fields that override those of the startup probe, which requests `/livez` every 5 s, up to 60 times
+  startupProbe: {}
+  # -- Fields that override those of the liveness probe, which requests `/livez` every 10 s and fails after 3 attempts
+  livenessProbe: {}
+  # -- Fields that override those of the readiness probe, which requests `/readyz` every 2 s and fails after 2 attempts
+  readinessProbe: {}
   cache:
     # -- Size of each peer server's on-disk segment cache, such as `20Gi`. If empty, segments are cached only in memory
     # @schema {"pattern": "^([1-9][0-9]*(Mi|Gi|Ti))?$"}

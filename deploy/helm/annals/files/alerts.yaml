@@ -28,6 +28,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ or $labels.pod $labels.instance }} is not ready; see /readyz for the reason'
+      - alert: AnnalsDegraded
+        # The omitted conditions have alerts of their own.
+        expr: annals_condition{condition!~"catalog|data_loss|group|process|service"} == 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ or $labels.pod $labels.instance }} reports the condition {{ $labels.condition }}; run `annals status`'
       - alert: AnnalsLeaderChanges
         expr: max by (namespace, annals) (increase(annals_raft_leader_changes_total[1h])) > 6
         labels: {severity: warning}

@@ -123,23 +123,18 @@ containers:
   {{- toYaml (list (last .)) | nindent 2 }}
 {{- end }}
 
-{{/* Server probes. Liveness does not depend on any other process. */}}
+{{/* Server probes, with the fields that a component's values override. Liveness does not depend on any other process. */}}
 {{- define "annals.probes" -}}
-startupProbe:
-  httpGet: {path: /livez, port: health}
-  periodSeconds: 5
-  timeoutSeconds: 3
-  failureThreshold: 60
-livenessProbe:
-  httpGet: {path: /livez, port: health}
-  periodSeconds: 10
-  timeoutSeconds: 5
-  failureThreshold: 3
-readinessProbe:
-  httpGet: {path: /readyz, port: health}
-  periodSeconds: 2
-  timeoutSeconds: 2
-  failureThreshold: 2
+{{- $probes := dict
+  "startupProbe" (dict "httpGet" (dict "path" "/livez" "port" "health") "periodSeconds" 5 "timeoutSeconds" 3 "failureThreshold" 60)
+  "livenessProbe" (dict "httpGet" (dict "path" "/livez" "port" "health") "periodSeconds" 10 "timeoutSeconds" 5 "failureThreshold" 3)
+  "readinessProbe" (dict "httpGet" (dict "path" "/readyz" "port" "health") "periodSeconds" 2 "timeoutSeconds" 2 "failureThreshold" 2) }}
+{{- range $name, $probe := $probes }}
+{{- $custom := deepCopy (get $ $name | default dict) }}
+{{- if or $custom.exec $custom.grpc $custom.tcpSocket }}{{ $_ := unset $probe "httpGet" }}{{ end }}
+{{- $_ := mergeOverwrite $probe $custom }}
+{{- end }}
+{{- toYaml $probes }}
 {{- end }}
 
 {{/* Volumes; one holds the certificate, profile and configuration. Parameters: root, identity, file (a component). */}}

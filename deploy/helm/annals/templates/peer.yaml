@@ -80,7 +80,7 @@ spec:
             {{- end }}
           resources:
             {{- toYaml (include "annals.peer.storage" . | fromJson).resources | nindent 12 }}
-          {{- include "annals.probes" . | nindent 10 }}
+          {{- include "annals.probes" $part | nindent 10 }}
           {{- if and $modern $part.drainDelaySeconds }}
           lifecycle:
             preStop:

@@ -65,7 +65,7 @@ spec:
             - {name: health, containerPort: 7080}
           resources:
             {{- toYaml $part.resources | nindent 12 }}
-          {{- include "annals.probes" . | nindent 10 }}
+          {{- include "annals.probes" $part | nindent 10 }}
       volumes:
         {{- include "annals.volumes" (dict "root" . "identity" "transactor" "file" "transactor") | nindent 8 }}
   volumeClaimTemplates:
