@@ -429,7 +429,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until all transactors have the same log after the last write, and on a shared store also an index.
+    /// Waits until all transactors have the same log after the last write, and with frequent indexing on a shared
+    /// store also an index.
     ///
     /// # Errors
     /// If they do not come to the same end.
@@ -438,6 +439,7 @@ impl Cluster {
         let (mut ends, until) = (Vec::new(), Instant::now() + PATIENCE);
         for machine in self.transactors() {
             while self.setup.shares_store
+                && self.setup.servers == Servers::FrequentIndexing
                 && self.database(machine, DATABASE).await.is_none_or(|database| database.root_t == 0)
             {
                 ensure!(Instant::now() < until, "machine {machine} has no index");

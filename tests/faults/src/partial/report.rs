@@ -90,7 +90,7 @@ impl Figures {
             _ => None,
         };
         let slowdown =
-            self.slowdown.is_none_or(|ratio| ratio > SLOWDOWN_GOAL).then(|| format!("{SLOWDOWN_GOAL}×"));
+            self.slowdown.is_some_and(|ratio| ratio > SLOWDOWN_GOAL).then(|| format!("{SLOWDOWN_GOAL}×"));
         [exceeds(PAUSE_GOAL, |_| true), specific, slowdown]
             .into_iter()
             .flatten()

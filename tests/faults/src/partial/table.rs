@@ -285,7 +285,7 @@ impl Case {
             .collect()
     }
 
-    /// That of the last part: the faults of peer servers are observed for the usual time.
+    /// A pair follows its second part, so that it has one round of the usual length even with a killed leader.
     pub(super) fn expected(&self) -> Expected {
         self.parts[self.parts.len() - 1].0.expected
     }

@@ -139,9 +139,11 @@ async fn send(client: Client, request: Request) -> Result<()> {
     Ok(())
 }
 
-/// The leader must read the row's leaf to evaluate this.
+/// One update in four retracts a text that the row does not have, which the leader must read a large leaf to find out.
 fn update(key: usize) -> String {
-    format!("[[:db/add [:row/key {key}] :row/version {}]]", fastrand::u32(..))
+    let retraction = format!("[:db/retract [:row/key {key}] :row/text \"absent\"]");
+    let retraction = if key.is_multiple_of(4) { &retraction } else { "" };
+    format!("[[:db/add [:row/key {key}] :row/version {}] {retraction}]", fastrand::u32(..))
 }
 
 async fn transact(client: &Client, database: &str, tx_data: &str) -> Result<(), Error> {
