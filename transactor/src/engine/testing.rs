@@ -22,7 +22,7 @@ pub(crate) struct Sums {
     pub(crate) store: Option<Store>,
 }
 
-/// Roots by hash.
+/// Roots by hash. An empty value stands for a corrupt root.
 type Store = Arc<Mutex<HashMap<RootHash, Sum>>>;
 
 /// A value.
@@ -111,7 +111,10 @@ impl Engine for Sums {
 
     fn open(&self, _: Incarnation, _: Options, root: &RootRef) -> Result<Sum, Error> {
         let found = self.store.as_ref().and_then(|store| store.lock().unwrap().get(&root.hash).cloned());
-        found.ok_or_else(|| Error::new(Code::SegmentUnavailable, "no such root"))
+        match found.ok_or_else(|| Error::new(Code::SegmentUnavailable, "no such root"))? {
+            Sum { t: 0, .. } => Err(Error::new(Code::DataLoss, "the root is corrupt")),
+            value => Ok(value),
+        }
     }
 
     fn indexes(&self) -> bool {

@@ -12,12 +12,13 @@ use annals_edn::{Code, Error};
 use annals_store::internal::{data_loss_note, is_damage};
 use annals_store::parallel::for_each;
 use annals_transport::Readiness;
+use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::adoption::adopt_roots;
 use crate::config::IndexConfig;
-use crate::engine::Engine;
+use crate::engine::{Engine, Request};
 use crate::group::member_calls::GrpcCalls;
 use crate::group::{GroupMember, blocking};
 use crate::machine::{RootRef, TENANTS_VERSION};
@@ -53,6 +54,10 @@ pub(super) async fn check<E: Engine>(group: &GroupMember<E>, slots: Vec<Slot<E>>
         let Err(error) = store.repair(&root.hash) else { return Some((slot.clone(), root)) };
         if !replica.note_failure(slot, &root, &error) {
             tracing::warn!(database = slot.name, %error, "could not check the index");
+        }
+        let earlier = replica.adopted(slot.incarnation).filter(|adopted| *adopted != root);
+        if earlier.is_some_and(|earlier| store.repair(&earlier.hash).is_err_and(|error| is_damage(&error))) {
+            slot.lock_damage().iter_mut().for_each(|damage| damage.is_replaceable = false);
         }
         None
     };
@@ -130,8 +135,28 @@ async fn recover<E: Engine>(group: &GroupMember<E>) {
         if group.parts().raft.leadership().borrow().is_some() {
             // With a new root, no snapshot depends on copies any more. After a failure, the usual rules index it.
             join_all(was_lost.iter().map(|slot| group.checkpoint(&slot.name))).await;
+            join_all(replica.damaged().iter().map(|slot| replace_root(group, slot))).await;
         }
         drop(timeout(pause, changes.changed()).await);
+    }
+}
+
+/// As the leader, replaces a lost root if this member still reads the database from an earlier one.
+async fn replace_root<E: Engine>(group: &GroupMember<E>, slot: &DatabaseSlot<E>) {
+    let is_due = || slot.damage().is_some_and(|damage| damage.is_loss() && damage.is_replaceable);
+    let replace = async {
+        group.parts().raft.read_index(CATCH_UP_TIMEOUT).await?;
+        if is_due() && slot.root().is_some_and(|root| root.covers_t == slot.t()) {
+            // The state machine accepts a root only if it covers a new transaction.
+            let empty = Request::new(uuid::Uuid::now_v7().as_u128(), Bytes::from_static(b"[]"));
+            group.transact(slot.incarnation, empty, Instant::now() + CATCH_UP_TIMEOUT).await?;
+        }
+        group.checkpoint(&slot.name).await
+    };
+    if is_due()
+        && let Err(error) = replace.await
+    {
+        tracing::warn!(database = slot.name, %error, "could not replace the lost root; will retry");
     }
 }
 

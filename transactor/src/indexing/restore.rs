@@ -35,7 +35,8 @@ impl<E: Engine> GroupMember<E> {
             let message = format!("database '{name}' has no transactions");
             return Err(Error::new(Code::InvalidArgument, message).with("database", name));
         }
-        if let Some(damage) = slot.damage() {
+        let has_novelty = slot.root().is_some_and(|root| root.covers_t < t);
+        if let Some(damage) = slot.damage().filter(|damage| !(damage.is_replaceable && has_novelty)) {
             // The caller may be a member that must purge its log.
             copy_novelty(self, &slot).await;
             return Err(match damage.is_loss() || damage.since.elapsed() < UNAVAILABLE_SEGMENT_TIMEOUT {

@@ -80,7 +80,8 @@ impl<E: Engine> DatabaseSlot<E> {
     /// `SEGMENT_UNAVAILABLE` while only the t, lineage and root of the tip are valid; `DATA_LOSS` while its index has
     /// lost a segment.
     pub fn readable(&self) -> Result<(), Error> {
-        if let Some(damage) = self.damage().filter(|damage| damage.is_loss() || self.is_stranded()) {
+        let is_fatal = |damage: &Damage| self.is_stranded() || (damage.is_loss() && !damage.is_replaceable);
+        if let Some(damage) = self.damage().filter(is_fatal) {
             return Err(damage.error);
         }
         if !self.is_stranded() {

@@ -1,12 +1,13 @@
 //! The databases whose latest root has a corrupt or missing segment, as far as this member knows.
 //!
-//! The mark is local, and has no effect on the state machine. It stops the index jobs of a database, and its writes if
-//! the segment is lost, and takes its novelty out of the load.
+//! The mark is local, and has no effect on the state machine. It takes the novelty of a database out of the load and
+//! the schedule of index jobs, and stops its writes if the segment is lost and the root cannot be replaced.
 //! `indexing::repair` removes it, and so does a new root.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
@@ -19,12 +20,17 @@ use super::{Inner, Replica};
 use crate::engine::Engine;
 use crate::machine::RootRef;
 
+/// How long a member keeps the log from which a damaged root can be replaced. The leader may be unable to do that.
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// The mark of a damaged database.
 #[derive(Clone)]
 pub(crate) struct Damage {
     /// `DATA_LOSS`, unless a member that has not responded may have a copy.
     pub(crate) error: Error,
     pub(crate) since: Instant,
+    /// This member reads the database from an earlier root and the log, so it can build a root to replace this one.
+    pub(crate) is_replaceable: bool,
     /// When this member last copied the database's novelty to the end of the log.
     pub(crate) copied: Option<Instant>,
 }
@@ -73,7 +79,8 @@ impl<E: Engine> Replica<E> {
             return;
         }
         let error = damage_error(&slot.name, cause);
-        let new = Damage { error, since: Instant::now(), copied: None };
+        let is_replaceable = !slot.is_stranded() && inner.adopted.get(&slot.incarnation) != Some(root);
+        let new = Damage { error, since: Instant::now(), is_replaceable, copied: None };
         let mut damage = slot.lock_damage();
         match &mut *damage {
             // A loss remains one when a member stops responding.
@@ -107,8 +114,12 @@ impl<E: Engine> Replica<E> {
         damaged: &BTreeSet<Incarnation>,
     ) -> Cow<'a, BTreeMap<Incarnation, RootRef>> {
         let mut roots = Cow::Borrowed(adopted);
-        for (id, root) in damaged.iter().filter_map(|id| Some((*id, self.committed.get(*id)?.root()?))) {
-            roots.to_mut().insert(id, root);
+        let is_final =
+            |damage: Damage| !damage.is_replaceable || damage.since.elapsed() > REPLACEMENT_TIMEOUT;
+        for slot in damaged.iter().filter_map(|id| self.committed.get(*id)) {
+            if let Some(root) = slot.root().filter(|_| slot.damage().is_some_and(is_final)) {
+                roots.to_mut().insert(slot.incarnation, root);
+            }
         }
         roots
     }

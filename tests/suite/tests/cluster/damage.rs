@@ -239,6 +239,18 @@ async fn an_index_that_refers_to_a_lost_leaf_holds_up_no_other_index_job() {
     await_recovery(&folder, "south", 3);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_root_is_replaced_while_the_log_has_its_transactions() {
+    let folder = Folder::empty();
+    let dev = folder.dev(&[]);
+    folder.create("pins-the-log", SCHEMA);
+    create_indexed(&folder, "south").await;
+    dev.kill();
+    inject(&segments(&folder, "store", "south", Kind::Root), Fault::Missing);
+    let _dev = folder.dev(&[]);
+    wait_until("it is readable", || printed(&folder.output(&["query", "south", COUNT])).trim() == "1");
+}
+
 /// A string that does not compress.
 fn random_text(seed: u64) -> String {
     let mut random = fastrand::Rng::with_seed(seed);

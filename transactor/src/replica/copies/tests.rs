@@ -7,7 +7,7 @@ use annals_db::segment::port::missing;
 use annals_db::{Incarnation, Options};
 
 use super::*;
-use crate::engine::testing::Sums;
+use crate::engine::testing::{Sum, Sums};
 use crate::engine::{IndexJob, Request};
 use crate::machine::{
     BuildStart, CreateDb, Finalize, LogPosition, OpenEpoch, PublishRoot, RootRef, TENANTS_VERSION,
@@ -49,6 +49,7 @@ impl Member {
             root,
             holders: vec![],
         }));
+        member.replica.adopt(DB, root).unwrap();
         (0..unindexed).for_each(|_| member.add_one());
         assert!(member.replica.note_failure(&member.slot(), &root, &missing(&Hash(root.hash))));
         (member, root)
@@ -106,6 +107,12 @@ impl Member {
 #[test]
 fn a_damaged_database_without_novelty_does_not_pin_the_log() {
     let (mut member, root) = Member::with_damage(0);
+    let store = member.engine.store.clone().unwrap();
+    let intact = store.lock().unwrap().insert(root.hash, Sum::default()).unwrap();
+    let (mut member, _) = member.successor();
+    assert_eq!(member.slot().readable().unwrap_err().code(), Code::DataLoss);
+    member.apply(&Command::BuildAbort(0));
+    store.lock().unwrap().insert(root.hash, intact);
     let (successor, index) = member.successor();
     assert_eq!((index, successor.total_at(root)), (member.log.len() as u64, 1));
 }
