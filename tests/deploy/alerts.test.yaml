@@ -128,6 +128,12 @@ tests:
       - {series: 'annals_errors_total{namespace="db", annals="annals", pod="a", code="DATA_LOSS"}', values: 1x20}
     alert_rule_test:
       - {alertname: AnnalsDataLoss, eval_time: 10m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: a, code: DATA_LOSS, severity: critical}}]}
+      - {alertname: AnnalsDataLoss, eval_time: 20m, exp_alerts: []}
+  - interval: 1m
+    input_series:
+      - {series: 'annals_condition{namespace="db", annals="annals", pod="a", condition="data_loss"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: AnnalsDataLoss, eval_time: 20m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: a, condition: data_loss, severity: critical}}]}
   - interval: 1m
     input_series:
       - {series: 'annals_start_time_seconds{namespace="db", annals="annals", pod="a"}', values: 0+60x20}

@@ -126,7 +126,11 @@ groups:
         annotations:
           summary: '{{ or $labels.pod $labels.instance }} could not write audit records'
       - alert: AnnalsDataLoss
-        expr: annals_errors_total{code="DATA_LOSS"} > 0
+        # A counter appears with its first error, which `increase` does not count.
+        expr: >-
+          annals_condition{condition="data_loss"} > 0
+          or increase(annals_errors_total{code="DATA_LOSS"}[15m]) > 0
+          or (annals_errors_total{code="DATA_LOSS"} > 0 unless annals_errors_total{code="DATA_LOSS"} offset 15m)
         labels: {severity: critical}
         annotations:
           summary: '{{ or $labels.pod $labels.instance }} detected corrupt or missing segments'
