@@ -118,18 +118,18 @@ async fn damaged<E: Engine>(group: &GroupMember<E>) -> Vec<Slot<E>> {
     replica.damaged()
 }
 
+/// Checks the damaged databases periodically, and returns those that are complete to service.
 async fn recover<E: Engine>(group: &GroupMember<E>) {
     let replica = &group.parts().replica;
     let is_lost = |slot: &Slot<E>| slot.damage().is_some_and(|damage| damage.is_loss());
     loop {
         let slots = damaged(group).await;
-        let begun = Instant::now();
+        let (begun, mut changes) = (Instant::now(), replica.watch_damage());
         let complete = check(group, slots).await;
         let pause = (begun.elapsed() * PAUSE_FACTOR).clamp(CHECK_INTERVAL, MAX_CHECK_INTERVAL);
         adopt_roots(group, &Vec::from_iter(complete.iter().map(|(slot, _)| slot.clone()))).await;
         let was_lost = Vec::from_iter(complete.iter().map(|(slot, _)| slot).filter(|slot| is_lost(slot)));
         complete.iter().for_each(|(slot, root)| replica.note_complete(slot, root));
-        let mut changes = replica.watch_damage();
         // A member that has not responded may return at any moment.
         let pause = if replica.damaged().iter().all(is_lost) { pause } else { CHECK_INTERVAL };
         if group.parts().raft.leadership().borrow().is_some() {

@@ -18,8 +18,8 @@
 //! 11 ChangeAccess max_rules u32 | max_bytes u32 | changes u32 { annals.v1.AccessChange bytes }
 //! ```
 //!
-//! The transactions of a section are numbered `first_t, first_t + 1, …`. A batch of the epoch 2^64 - 1 repeats committed
-//! transactions.
+//! The transactions of a section are numbered `first_t, first_t + 1, …`. A batch of the epoch 2^64 - 1 is a
+//! copy of committed transactions.
 
 use annals_db::{Incarnation, Options};
 use annals_wire::{Message, v1};

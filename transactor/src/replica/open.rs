@@ -1,7 +1,7 @@
 //! Opens databases at the roots that a snapshot or a restore refers to.
 //!
-//! A root that is gone or damaged strands its database, and fails nothing else. A member that replays its log or was down
-//! for long also encounters superseded roots, and continues from the latest root in the log.
+//! A root that is gone or damaged strands its database, and fails nothing else. A member that replays its log or was
+//! down for long also encounters superseded roots, and continues from the latest root in the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

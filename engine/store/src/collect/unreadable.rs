@@ -39,7 +39,7 @@ pub fn collect_around_damage(
 }
 
 impl Store {
-    /// Marks the readable segments of `roots`, and the databases that have others. `databases` are those of this cluster.
+    /// Marks the readable segments of `roots`, and the databases that have others. `databases` are this cluster's.
     pub(super) fn mark_readable(
         &self,
         roots: &[Hash],
