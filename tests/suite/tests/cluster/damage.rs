@@ -53,13 +53,13 @@ async fn create_indexed(folder: &Folder, name: &str) {
 fn segments(folder: &Folder, store: &str, name: &str, kind: Kind) -> Originals {
     let store = folder.path().join(store);
     let incarnation = || {
-        let names = files(&store.join("databases"));
+        let names = files(store.join("databases"));
         let file = names.iter().find(|file| file.extension().is_some_and(|it| it == name))?;
         u128::from_str_radix(file.file_stem()?.to_str()?, 16).ok()
     };
     wait_until("the root is registered", || store.join("databases").exists() && incarnation().is_some());
     let writer = incarnation().expect("it was found").to_le_bytes();
-    let read = files(&store.join("seg"))
+    let read = files(store.join("seg"))
         .into_iter()
         .filter_map(|file| Some((file.clone(), std::fs::read(file).ok()?)));
     let found =
