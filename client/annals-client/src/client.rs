@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Edn, Error};
+use annals_transport::TlsIdentity;
 use annals_transport::client::{Bearer, Pipe};
-use annals_transport::{Connections, TlsIdentity};
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::live_service_client::LiveServiceClient;
 use annals_wire::v1::query_service_client::QueryServiceClient;
@@ -16,7 +16,9 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::Result;
-use crate::pool::{Pool, TRANSACTOR};
+use crate::connections::{Lease, Link, track};
+use crate::idle_results::IdleResults;
+use crate::pool::{GRACE, Pool, TRANSACTOR};
 use crate::profile::Profile;
 use crate::read_level::ReadLevel;
 use crate::results::{Results, Source};
@@ -26,8 +28,6 @@ use crate::with::With;
 
 /// The timeout of a call for which the caller specifies none.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long the client waits beyond the server's deadline, so that the server's more specific error can arrive.
-pub(crate) const GRACE: Duration = Duration::from_millis(200);
 /// The maximum message size that the client accepts. Servers limit chunks to 1 MiB.
 pub(crate) const MESSAGE_BYTES: usize = 64 << 20;
 
@@ -55,6 +55,7 @@ pub(crate) struct Shared {
     pub(crate) peers: Pool,
     pub(crate) transactors: Pool,
     pub(crate) basis: SessionBasis,
+    pub(crate) idle_results: IdleResults,
 }
 
 impl Shared {
@@ -125,7 +126,8 @@ impl Client {
     }
 
     fn of_pools(peers: Pool, transactors: Pool) -> Client {
-        let shared = Arc::new(Shared { peers, transactors, basis: SessionBasis::default() });
+        let (basis, idle_results) = Default::default();
+        let shared = Arc::new(Shared { peers, transactors, basis, idle_results });
         Client { shared, level: ReadLevel::default(), required: None, transaction: None }
     }
 
@@ -267,7 +269,7 @@ impl Client {
         };
         let maybe_applied = MaybeApplied::default();
         let create = |channel, request: Request<v1::CreateDatabaseRequest>| {
-            maybe_applied.over(async move { databases(channel).create_database(request).await })
+            track(&maybe_applied, async move { databases(channel).create_database(request).await })
         };
         let transactors = self.shared.catalog();
         let response = match retry(transactors, DEFAULT_TIMEOUT, &request, create).await {
@@ -298,7 +300,7 @@ impl Client {
             v1::DeleteDatabaseRequest { name: name.to_string(), timeout_ms: millis(DEFAULT_TIMEOUT) };
         let maybe_applied = MaybeApplied::default();
         let delete = |channel, request: Request<v1::DeleteDatabaseRequest>| {
-            maybe_applied.over(async move { databases(channel).delete_database(request).await })
+            track(&maybe_applied, async move { databases(channel).delete_database(request).await })
         };
         match retry(self.shared.catalog(), DEFAULT_TIMEOUT, &request, delete).await {
             // An earlier attempt deleted it, but its response was lost.
@@ -420,7 +422,7 @@ where
     F: Future<Output = Result<Response<A>, Status>>,
     C: Fn(Channel, Request<Q>) -> F,
 {
-    retry_over(pool, timeout, max_attempt_time, request, Connections::to, call).await
+    retry_over(pool, timeout, max_attempt_time, request, Link::channel, call).await
 }
 
 /// Like [`retry_each`], over the kind of connection that `way` returns.
@@ -429,7 +431,7 @@ pub(crate) async fn retry_over<Q, A, W, F, C>(
     timeout: Duration,
     max_attempt_time: Duration,
     request: &Q,
-    way: fn(&Connections, &str) -> Result<W>,
+    way: fn(&Link) -> W,
     call: C,
 ) -> Result<A>
 where
@@ -437,13 +439,14 @@ where
     F: Future<Output = Result<Response<A>, Status>>,
     C: Fn(W, Request<Q>) -> F,
 {
-    let mut attempts = pool.attempts(Instant::now() + timeout);
+    let (mut attempts, mut lease) = (pool.attempts(Instant::now() + timeout), Lease::default());
     loop {
+        let link = attempts.connect(&mut lease, max_attempt_time).await?;
         let attempt_timeout = attempts.left().min(max_attempt_time) + GRACE;
         let mut message = pool.authorized(traced(request.clone()))?;
         message.set_timeout(attempt_timeout);
         // The request's own timeout starts only once the connection is established.
-        match tokio::time::timeout(attempt_timeout + GRACE, call(attempts.over(way)?, message)).await {
+        match tokio::time::timeout(attempt_timeout + GRACE, link.watch(call(way(&link), message))).await {
             Ok(Ok(answer)) => {
                 attempts.succeeded();
                 return Ok(answer.into_inner());

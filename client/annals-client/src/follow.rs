@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 
 use annals_edn::{Code, Edn, Error};
 use annals_wire::v1;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use crate::Result;
 use crate::client::{Client, ROW_FORMAT, Read, live_service};
-use crate::reconnect::{Reconnector, first_response, next_response};
+use crate::reconnect::{Reconnector, Responses, first_response, next_response};
 use crate::results::rows_of;
 
 /// A committed transaction.
@@ -36,7 +36,7 @@ pub struct Follow {
     /// The request that resumes after the last complete transaction.
     request: v1::FollowRequest,
     /// The open call, or the status that ended the last one.
-    call: Result<Streaming<v1::FollowResponse>, Option<Status>>,
+    call: Result<Responses<v1::FollowResponse>, Option<Status>>,
     /// The last one is incomplete if its t is greater than `request.after_t`.
     received: VecDeque<Transaction>,
 }
@@ -90,9 +90,10 @@ impl Follow {
             Err(broken) => {
                 self.received.clear();
                 let request = &self.request;
-                let opened = self.reconnector.open(broken.take(), |channel, head| {
-                    let request = head.map(|()| request.clone());
-                    first_response(async move { live_service(channel).follow(request).await })
+                let opened = self.reconnector.open(broken.take(), |link, head| {
+                    let (request, mut service) =
+                        (head.map(|()| request.clone()), live_service(link.channel()));
+                    first_response(link, async move { service.follow(request).await })
                 });
                 let (response, responses) = opened.await?;
                 self.call = Ok(responses);

@@ -1,8 +1,8 @@
 //! Connections to the endpoints of one kind of process, with failover.
 //!
 //! A [`Pool`] prefers the endpoint that responded last, which has warm caches and the open cursors, and fails over to
-//! the next one. A balanced pool uses its endpoints in round-robin order. Calls share one connection per endpoint,
-//! unless many streams are open. A server's retry delay is observed once every endpoint has failed.
+//! the next one. A balanced pool uses its endpoints in round-robin order. Both skip an endpoint that is silent. A
+//! server's retry delay is observed once every endpoint has failed.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -10,20 +10,24 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error, Kind};
 use annals_transport::auth::{is_denial, unknown_outcome};
-use annals_transport::client::{Bearer, Pipe, StreamSlot};
-use annals_transport::{Backoff, ConnectOptions, Connections, TlsIdentity};
+use annals_transport::client::{Bearer, Pipe};
+use annals_transport::{Backoff, TlsIdentity};
 use annals_wire::error::{asks_to_reconnect, retry_delay};
 use annals_wire::{from_status, is_broken};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::Result;
+use crate::connections::{Connections, Lease, Link, Target};
 use crate::round_robin::RoundRobin;
 
 /// The backoff between rounds over all endpoints.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1)).with_jitter();
 /// How long a call waits before it reports the reason. A leader election takes less time.
 const NOTIFY_DELAY: Duration = Duration::from_secs(3);
+
+/// How long the client waits beyond the server's deadline, so that the server's more specific error can arrive.
+pub(crate) const GRACE: Duration = Duration::from_millis(200);
 
 /// How often a call without a cluster looks for a missing segment. By then it has seen any index that replaced its own.
 const SEGMENT_ATTEMPTS: usize = 8;
@@ -68,7 +72,7 @@ impl Pool {
     #[must_use]
     pub fn new(kind: &'static str, endpoints: Vec<String>, identity: TlsIdentity) -> Pool {
         let has_certificate = identity.facts().is_some();
-        let connections = Connections::new(identity, ConnectOptions::client());
+        let connections = Connections::new(Target::Network(identity), endpoints.clone());
         Pool {
             kind,
             endpoints,
@@ -85,7 +89,8 @@ impl Pool {
     /// Creates a pool of one server in this process. Its calls need no credential, like those with a certificate.
     pub(crate) fn in_process(pipe: Pipe, is_standalone: bool) -> Pool {
         let pool = Pool::new("peer", vec!["this process".to_owned()], TlsIdentity::none());
-        Pool { connections: Connections::in_process(pipe), has_certificate: true, is_standalone, ..pool }
+        let connections = Connections::new(Target::InProcess(pipe), pool.endpoints.clone());
+        Pool { connections, has_certificate: true, is_standalone, ..pool }
     }
 
     /// Sets the credential that [`Pool::authorized`] adds to requests.
@@ -135,7 +140,8 @@ impl Pool {
     #[must_use]
     pub fn attempts(&self, deadline: Instant) -> Attempts<'_> {
         let turn = self.round_robin().and_then(|mut round_robin| round_robin.next(Instant::now()));
-        self.attempts_from(turn.unwrap_or_else(|| self.preferred.load(Ordering::Relaxed)), deadline)
+        let at = turn.unwrap_or_else(|| self.preferred.load(Ordering::Relaxed));
+        self.attempts_from(self.connections.skip_silent(at), deadline)
     }
 
     /// Like [`Pool::attempts`], starting at an endpoint that [`Attempts::at`] returned.
@@ -238,20 +244,19 @@ impl Pool {
             .hint("check that the server is running and that the profile's endpoints and certificates are correct")
     }
 
-    /// The channel of an endpoint.
+    /// The channel of an endpoint, for a call that is neither counted nor moved if the connection is silent.
     fn channel(&self, at: usize) -> Result<Channel> {
-        self.connections.to(self.endpoint(at)?)
+        Ok(self.connections.acquire(self.position(at)?, &mut Lease::default())?.channel())
     }
 
-    /// The endpoint at an index, which wraps around.
-    fn endpoint(&self, at: usize) -> Result<&str> {
-        let endpoint = self.endpoints.get(at % self.endpoints.len().max(1));
+    /// The position in the list of endpoints of an index, which wraps around.
+    fn position(&self, at: usize) -> Result<usize> {
         let none = || {
             let key = if self.kind == TRANSACTOR { "transactors" } else { "endpoints" };
             Error::new(Code::Config, format!("the profile does not list a {}", self.kind))
                 .hint(format!("this request needs one; add {key} = [\"HOST:PORT\"] to the profile"))
         };
-        endpoint.map(String::as_str).ok_or_else(none)
+        at.checked_rem(self.endpoints.len()).ok_or_else(none)
     }
 }
 
@@ -264,14 +269,24 @@ impl Attempts<'_> {
         self.pool.channel(self.at)
     }
 
-    /// The channel for a stream that stays open for as long as its reader wants, and holds `slot` meanwhile.
-    pub(crate) fn stream(&self, slot: &mut StreamSlot) -> Result<Channel> {
-        self.pool.connections.for_stream(self.pool.endpoint(self.at)?, slot)
+    /// The connection for the current attempt, which `lease` then holds.
+    pub(crate) fn link(&self, lease: &mut Lease) -> Result<Link> {
+        self.pool.connections.acquire(self.pool.position(self.at)?, lease)
     }
 
-    /// The connection that `way` returns for the current endpoint.
-    pub(crate) fn over<W>(&self, way: fn(&Connections, &str) -> Result<W>) -> Result<W> {
-        way(&self.pool.connections, self.pool.endpoint(self.at)?)
+    /// Like [`Attempts::link`], but fails over until a server has responded on the connection. Each has `limit` for that.
+    ///
+    /// # Errors
+    /// As [`Attempts::failed`].
+    pub(crate) async fn connect(&mut self, lease: &mut Lease, limit: Duration) -> Result<Link> {
+        loop {
+            let link = self.link(lease)?;
+            match tokio::time::timeout(self.left().min(limit) + GRACE, link.confirm()).await {
+                Ok(Ok(())) => return Ok(link),
+                Ok(Err(status)) => self.failed(status).await?,
+                Err(_) => self.elsewhere(&Status::unavailable("timed out while connecting")).await?,
+            }
+        }
     }
 
     /// The time remaining until the deadline.
@@ -313,11 +328,11 @@ impl Attempts<'_> {
     pub(crate) async fn elsewhere(&mut self, status: &Status) -> Result<()> {
         let error = from_status(status);
         if asks_to_reconnect(&error) {
-            self.pool.connections.reconnect(self.pool.endpoint(self.at)?);
+            self.pool.connections.reconnect(self.pool.position(self.at)?);
         }
         // Even if this call gives up, the next one must not start at an unresponsive endpoint.
         self.pool.move_on(self.at);
-        self.at += 1;
+        self.at = self.pool.connections.skip_silent(self.at + 1);
         self.failed += 1;
         let all_failed = self.failed.is_multiple_of(self.pool.endpoints.len().max(1));
         self.retry_delay = self.retry_delay.into_iter().chain(retry_delay(&error)).min();

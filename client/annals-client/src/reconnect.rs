@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Kind};
 use annals_transport::Backoff;
 use annals_transport::auth::is_denial;
-use annals_transport::client::StreamSlot;
 use annals_wire::from_status;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::Result;
 use crate::client::Client;
+use crate::connections::{Lease, Link};
 use crate::pool::{Attempts, is_transient};
 use crate::trace_context::traced;
 
@@ -29,12 +28,18 @@ pub(crate) struct Reconnector {
     /// The index of the peer server of the last call that worked, and the time of its first response.
     last: Option<(usize, Instant)>,
     backoff: Backoff,
-    slot: StreamSlot,
+    lease: Lease,
+}
+
+/// The responses of an open call.
+pub(crate) struct Responses<T> {
+    link: Link,
+    stream: Streaming<T>,
 }
 
 impl Reconnector {
     pub(crate) fn new(client: Client) -> Reconnector {
-        Reconnector { client, last: None, backoff: BACKOFF, slot: StreamSlot::default() }
+        Reconnector { client, last: None, backoff: BACKOFF, lease: Lease::default() }
     }
 
     /// Repeats `call` until it succeeds. It receives the headers to send, with the current credential. `broken` is the
@@ -45,7 +50,7 @@ impl Reconnector {
     pub(crate) async fn open<T, F>(
         &mut self,
         broken: Option<Status>,
-        mut call: impl FnMut(Channel, Request<()>) -> F,
+        mut call: impl FnMut(Link, Request<()>) -> F,
     ) -> Result<T>
     where
         F: Future<Output = Result<T, Status>>,
@@ -71,7 +76,7 @@ impl Reconnector {
             }
         }
         loop {
-            match call(attempts.stream(&mut self.slot)?, peers.authorized(traced(()))?).await {
+            match call(attempts.link(&mut self.lease)?, peers.authorized(traced(()))?).await {
                 Ok(opened) => {
                     attempts.succeeded();
                     self.last = Some((attempts.at(), Instant::now()));
@@ -100,17 +105,20 @@ impl Reconnector {
     }
 }
 
-/// Waits for the first response of `call`, and returns it with the stream of the others.
+/// Waits for the first response of `call`, which uses `link`, and returns it with the stream of the others.
 pub(crate) async fn first_response<T>(
+    link: Link,
     call: impl Future<Output = Result<Response<Streaming<T>>, Status>>,
-) -> Result<(T, Streaming<T>), Status> {
-    let mut responses = unless_silent(call).await?.into_inner();
+) -> Result<(T, Responses<T>), Status> {
+    let stream = unless_silent(link.watch(call)).await?.into_inner();
+    let mut responses = Responses { link, stream };
     Ok((next_response(&mut responses).await?, responses))
 }
 
 /// Waits for the next response. Silence and the end of the stream are retryable errors.
-pub(crate) async fn next_response<T>(responses: &mut Streaming<T>) -> Result<T, Status> {
-    unless_silent(responses.message()).await?.ok_or_else(|| Status::unknown("the stream ended unexpectedly"))
+pub(crate) async fn next_response<T>(responses: &mut Responses<T>) -> Result<T, Status> {
+    let response = unless_silent(responses.link.watch(responses.stream.message())).await?;
+    response.ok_or_else(|| Status::unknown("the stream ended unexpectedly"))
 }
 
 async fn unless_silent<T>(wait: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {

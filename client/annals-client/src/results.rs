@@ -4,19 +4,23 @@
 //! trailer, it sends the request with that token to the next peer server, and no row is lost or repeated.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Edn, Error};
-use annals_transport::client::StreamSlot;
 use annals_wire::{Rows, from_status, v1};
-use tokio_stream::{Stream, StreamExt};
+use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::Result;
-use crate::client::{Client, GRACE, queries, timeout_of};
+use crate::client::{Client, queries, timeout_of};
+use crate::connections::{Lease, Link};
+use crate::idle_results::{Event, Events, ResultStream};
+use crate::pool::GRACE;
 use crate::trace_context::traced;
+
+/// How long an event is awaited after the deadline. It may already be on its way.
+const LATE_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One row, with one value per column.
 pub type Row = Vec<Edn>;
@@ -45,29 +49,21 @@ impl Source {
     }
 }
 
-enum Event {
-    Header(v1::ResultHeader),
-    Chunk(v1::Chunk),
-    Trailer(v1::ResultTrailer),
-    Nothing,
-}
-
-type Events = Pin<Box<dyn Stream<Item = Result<Event, Status>> + Send>>;
-
 /// The ordered rows of a query, an index scan, the log or an index pull. Dropping it cancels the work on the server.
 pub struct Results {
     client: Client,
     database: String,
     source: Source,
     deadline: Instant,
-    events: Events,
+    /// The open call. There is none after the trailer, or after a failure to reopen it.
+    call: Option<(Link, ResultStream)>,
     header: v1::ResultHeader,
     rows: VecDeque<Row>,
     trailer: Option<v1::ResultTrailer>,
     resumed: usize,
     /// The index of the peer server that is sending the events.
     endpoint: usize,
-    slot: StreamSlot,
+    lease: Lease,
 }
 
 impl Results {
@@ -78,15 +74,16 @@ impl Results {
             database: database.to_string(),
             source,
             deadline,
-            events: Box::pin(tokio_stream::empty()),
+            call: None,
             header: v1::ResultHeader::default(),
             rows: VecDeque::new(),
             trailer: None,
             resumed: 0,
             endpoint: 0,
-            slot: StreamSlot::default(),
+            lease: Lease::default(),
         };
         results.reopen(None).await?;
+        results.mark_idle();
         Ok(results)
     }
 
@@ -133,17 +130,34 @@ impl Results {
     /// As [`Results::next`].
     pub async fn next_chunk(&mut self) -> Result<Option<v1::Chunk>> {
         while self.trailer.is_none() {
-            match self.events.next().await {
-                Some(Ok(Event::Chunk(chunk))) => {
+            match self.next_event().await {
+                Ok(Event::Chunk(chunk)) => {
                     self.source.options_mut().resume_token = chunk.resume_token.clone();
+                    self.mark_idle();
                     return Ok(Some(chunk));
                 }
-                Some(Ok(event)) => self.note(event),
-                Some(Err(status)) => self.reopen(Some(status)).await?,
-                None => self.reopen(Some(Status::unavailable("the stream ended early"))).await?,
+                Ok(Event::Suspended) => self.reopen(None).await?,
+                Ok(event) => self.note(event),
+                Err(status) => self.reopen(Some(status)).await?,
             }
         }
         Ok(None)
+    }
+
+    async fn next_event(&mut self) -> Result<Event, Status> {
+        let ended = || Status::unavailable("the stream ended early");
+        let (link, stream) = self.call.as_ref().ok_or_else(ended)?;
+        let event = async { self.client.shared.idle_results.next_event(stream).await.ok_or_else(ended)? };
+        let limit = self.deadline.max(Instant::now()) + LATE_EVENT_TIMEOUT;
+        let event = tokio::time::timeout_at(limit.into(), link.watch(event)).await;
+        event.map_err(|_| Status::unavailable("timed out waiting for a response"))?
+    }
+
+    /// Allows the call to be suspended until the next event is awaited. The read of a transaction cannot be resumed.
+    fn mark_idle(&self) {
+        if let (Some((_, stream)), None) = (&self.call, &self.client.transaction) {
+            self.client.shared.idle_results.add(stream);
+        }
     }
 
     fn note(&mut self, event: Event) {
@@ -151,15 +165,17 @@ impl Results {
             Event::Header(header) => self.header = header,
             Event::Trailer(trailer) => {
                 self.client.note_token(&trailer.transaction_token);
-                self.trailer = Some(trailer);
+                (self.trailer, self.call) = (Some(trailer), None);
+                self.lease.release();
             }
-            Event::Chunk(_) | Event::Nothing => {}
+            Event::Chunk(_) | Event::Nothing | Event::Suspended => {}
         }
     }
 
     /// Sends the request with the latest resume token to one peer server after another, until one returns a header.
     async fn reopen(&mut self, broken: Option<Status>) -> Result<()> {
         let client = self.client.clone();
+        self.call = None;
         let mut attempts = match broken {
             Some(_) => client.shared.peers.attempts_from(self.endpoint, self.deadline),
             None => client.shared.peers.attempts(self.deadline),
@@ -180,20 +196,18 @@ impl Results {
         }
         self.resumed += usize::from(is_resumed);
         loop {
+            let link = attempts.connect(&mut self.lease, Duration::MAX).await?;
             let mut head = client.shared.peers.authorized(traced(()))?;
             head.set_timeout(attempts.left() + GRACE);
-            let opened = match self.source.send(attempts.stream(&mut self.slot)?, head).await {
-                Ok(mut events) => match events.next().await {
-                    Some(Ok(event)) => Ok((events, event)),
-                    Some(Err(status)) => Err(status),
-                    None => Err(Status::unavailable("the stream ended before its header")),
-                },
-                Err(status) => Err(status),
+            let opened = async {
+                let mut events = self.source.send(link.channel(), head).await?;
+                let first = events.next().await;
+                Ok((events, first.ok_or_else(|| Status::unavailable("the stream ended before its header"))??))
             };
-            match opened {
+            match link.watch(opened).await {
                 Ok((events, first)) => {
                     attempts.succeeded();
-                    (self.events, self.endpoint) = (events, attempts.at());
+                    (self.call, self.endpoint) = (Some((link, ResultStream::new(events))), attempts.at());
                     self.note(first);
                     if !self.source.speculates() {
                         let v1::ResultHeader { incarnation, basis_t, .. } = &self.header;

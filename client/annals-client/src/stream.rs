@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
 use annals_transport::auth::{is_denial, unknown_outcome};
-use annals_transport::client::StreamSlot;
 use annals_transport::{Backoff, TraceParent};
 use annals_wire::error::CANCELLED_BY;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_stream_request::Request as Message;
-use annals_wire::{from_status, may_have_acted, v1};
+use annals_wire::{from_status, v1};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -23,6 +22,7 @@ use tonic::{Request, Status, Streaming};
 
 use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES};
+use crate::connections::{Lease, Link, may_have_acted};
 use crate::pool::is_transient;
 use crate::trace_context;
 use crate::transact::{Report, TxId};
@@ -74,7 +74,7 @@ pub struct TransactStream {
     call: Option<Call>,
     /// The index of the peer server that handled the last call.
     endpoint: usize,
-    slot: StreamSlot,
+    lease: Lease,
     /// Set if a call has broken since the last response.
     broken: Option<Backoff>,
     /// Whether the transactions in flight follow a rejected one.
@@ -91,6 +91,7 @@ struct Sent {
 }
 
 struct Call {
+    link: Link,
     requests: mpsc::Sender<v1::TransactStreamRequest>,
     responses: Streaming<v1::TransactStreamResponse>,
 }
@@ -107,7 +108,7 @@ impl Client {
             bytes: 0,
             call: None,
             endpoint: 0,
-            slot: StreamSlot::default(),
+            lease: Lease::for_pipeline(),
             broken: None,
             cut: false,
             maybe_applied: false,
@@ -169,7 +170,8 @@ impl TransactStream {
                 self.open().await?;
                 continue;
             };
-            let answer = tokio::time::timeout_at(self.deadline, call.responses.message()).await;
+            let answer =
+                tokio::time::timeout_at(self.deadline, call.link.watch(call.responses.message())).await;
             match answer.map_err(|_| unheard(self.options.timeout))? {
                 Ok(Some(response)) => return self.committed(response),
                 Ok(None) => self.give_up_call().await,
@@ -189,11 +191,12 @@ impl TransactStream {
     /// Ends the call normally, so that servers do not count it as cancelled. Read all outcomes first: the transactions
     /// still in flight may or may not be committed. A later [`TransactStream::send`] opens a new call.
     pub async fn close(&mut self) {
-        if let Some(Call { requests, mut responses }) = self.call.take() {
+        if let Some(Call { requests, mut responses, .. }) = self.call.take() {
             drop(requests);
             // Every outcome is known, so a failure here is of no consequence.
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, responses.message()).await;
         }
+        self.lease.release();
     }
 
     fn committed(&mut self, response: v1::TransactStreamResponse) -> Result<Option<(TxId, Outcome)>> {
@@ -242,22 +245,23 @@ impl TransactStream {
         let client = self.client.clone();
         let mut attempts = client.shared.peers.attempts(self.deadline.into_std());
         loop {
+            let link = attempts.connect(&mut self.lease, Duration::MAX).await?;
             // One extra slot for the start message.
             let (requests, outbound) = mpsc::channel(MAX_IN_FLIGHT + 1);
             let first = std::iter::once(self.start()).chain(self.unanswered.iter().map(Sent::message));
             // Cannot fail: the channel has room for all of them, and the receiver is alive.
             first.for_each(|message| drop(requests.try_send(message)));
-            let mut service = TransactServiceClient::new(attempts.stream(&mut self.slot)?)
-                .max_decoding_message_size(MESSAGE_BYTES);
+            let mut service =
+                TransactServiceClient::new(link.channel()).max_decoding_message_size(MESSAGE_BYTES);
             let request = client.shared.peers.authorized(Request::new(ReceiverStream::new(outbound)))?;
-            let opened = service.transact_stream(request);
+            let opened = link.watch(service.transact_stream(request));
             let opened = tokio::time::timeout_at(self.deadline, opened).await;
             self.maybe_applied |= !matches!(&opened, Ok(Err(status)) if !may_have_acted(status));
             match opened {
                 Ok(Ok(responses)) => {
                     attempts.succeeded();
                     self.endpoint = attempts.at();
-                    self.call = Some(Call { requests, responses: responses.into_inner() });
+                    self.call = Some(Call { link, requests, responses: responses.into_inner() });
                     return Ok(());
                 }
                 Ok(Err(status)) if breaks_only_the_call(&status) => attempts.elsewhere(&status).await?,

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Edn, Error, Kind};
-use annals_transport::{Connections, Transactions};
+use annals_transport::Transactions;
 use annals_wire::error::REQUEST_ID;
 use annals_wire::error_location::FIELD;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES, millis, retry, retry_over};
+use crate::connections::{Link, track};
 use crate::results::rows_of;
 
 /// The id of a transaction: 16 bytes chosen by the client. Requests with the same id and data are applied only once.
@@ -153,11 +154,11 @@ impl Client {
             timeout,
             timeout,
             &request,
-            Connections::transactions,
+            Link::transactions,
             |transactions: Transactions, mut request: Request<v1::TransactRequest>| {
                 let left = deadline.saturating_duration_since(Instant::now());
                 request.get_mut().timeout_ms = millis(left).max(1);
-                async move { maybe_applied.over(transactions.transact(request)).await }
+                async move { track(maybe_applied, transactions.transact(request)).await }
             },
         )
         .await;

@@ -3,15 +3,15 @@
 use std::time::Instant;
 
 use annals_edn::Error;
-use annals_transport::client::StreamSlot;
 use annals_wire::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use crate::Result;
 use crate::client::{Client, live_service};
-use crate::reconnect::{first_response, next_response};
+use crate::connections::Lease;
+use crate::reconnect::{Responses, first_response, next_response};
 use crate::trace_context::traced;
 
 /// The responses of a live stream on one peer server. Dropping it ends the call.
@@ -19,9 +19,9 @@ pub struct LiveCall {
     client: Client,
     /// The index of the peer server.
     endpoint: usize,
-    _slot: StreamSlot,
+    _lease: Lease,
     first: Option<v1::LiveResponse>,
-    responses: Streaming<v1::LiveResponse>,
+    responses: Responses<v1::LiveResponse>,
 }
 
 impl Client {
@@ -31,13 +31,14 @@ impl Client {
     /// # Errors
     /// As [`LiveCall::next`].
     pub async fn live_call(&self, requests: mpsc::Receiver<v1::LiveRequest>) -> Result<LiveCall> {
-        let (attempts, mut slot) = (self.shared.peers.attempts(Instant::now()), StreamSlot::default());
-        let (endpoint, mut service) = (attempts.at(), live_service(attempts.stream(&mut slot)?));
+        let (attempts, mut lease) = (self.shared.peers.attempts(Instant::now()), Lease::default());
+        let (endpoint, link) = (attempts.at(), attempts.link(&mut lease)?);
+        let mut service = live_service(link.channel());
         let request = self.shared.peers.authorized(traced(ReceiverStream::new(requests)))?;
-        match first_response(async move { service.live(request).await }).await {
+        match first_response(link, async move { service.live(request).await }).await {
             Ok((first, responses)) => {
                 attempts.succeeded();
-                Ok(LiveCall { client: self.clone(), endpoint, _slot: slot, first: Some(first), responses })
+                Ok(LiveCall { client: self.clone(), endpoint, _lease: lease, first: Some(first), responses })
             }
             Err(status) => Err(fail_over(self, endpoint, &status).await),
         }

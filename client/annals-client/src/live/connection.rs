@@ -3,25 +3,25 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use annals_wire::{from_status, is_broken, may_have_acted, v1};
+use annals_wire::{from_status, is_broken, v1};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 use super::ConnectionState;
 use super::state::Shared;
 use super::update::Update;
 use crate::client::{ROW_FORMAT, Read, live_service, millis};
-use crate::reconnect::{Reconnector, first_response, next_response};
+use crate::connections::{Link, may_have_acted};
+use crate::reconnect::{Reconnector, Responses, first_response, next_response};
 use crate::{Kind, Result};
 
 /// A call that has responded.
 struct Call {
     requests: mpsc::Sender<v1::LiveRequest>,
     first: v1::LiveResponse,
-    responses: Streaming<v1::LiveResponse>,
+    responses: Responses<v1::LiveResponse>,
 }
 
 /// Keeps the session connected until an error ends it.
@@ -33,7 +33,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 async fn reconnect_forever(shared: &Shared) -> Result<Infallible> {
     let (mut reconnector, mut broken) = (Reconnector::new(shared.client.clone()), None);
     loop {
-        let opened = reconnector.open(broken, |channel, head| open(shared, channel, head));
+        let opened = reconnector.open(broken, |link, head| open(shared, link, head));
         let Call { requests, first, responses } = opened.await?;
         let status = tokio::select! {
             status = receive(shared, first, responses) => status?,
@@ -46,11 +46,12 @@ async fn reconnect_forever(shared: &Shared) -> Result<Infallible> {
 }
 
 /// Opens a call with all subscriptions and all transactions that have no outcome.
-async fn open(shared: &Shared, channel: Channel, head: Request<()>) -> Result<Call, Status> {
+async fn open(shared: &Shared, link: Link, head: Request<()>) -> Result<Call, Status> {
     let (requests, later) = mpsc::channel(1);
     let first = first_request(shared);
     let request = head.map(|()| tokio_stream::once(first).chain(ReceiverStream::new(later)));
-    let opened = first_response(async move { live_service(channel).live(request).await }).await;
+    let mut service = live_service(link.channel());
+    let opened = first_response(link, async move { service.live(request).await }).await;
     let (first, responses) = opened.inspect_err(|status| {
         let error = from_status(status);
         // A server may start on the transactions, and then fail for a reason of its own before it responds.
@@ -118,7 +119,7 @@ async fn send(shared: &Shared, requests: mpsc::Sender<v1::LiveRequest>) -> Infal
 async fn receive(
     shared: &Shared,
     mut response: v1::LiveResponse,
-    mut responses: Streaming<v1::LiveResponse>,
+    mut responses: Responses<v1::LiveResponse>,
 ) -> Result<Status> {
     let mut update = Update::default();
     loop {

@@ -1,0 +1,349 @@
+//! The connections of a pool, and the probes that find silent ones.
+//!
+//! [`Connections`] opens as many connections as the calls need. While there are calls, a task probes their connections,
+//! and abandons one that is silent while another one responds. It stops when the pool is idle or dropped. A call holds
+//! a [`Lease`], and sends its requests over a [`Link`]. All client libraries share the rules, which
+//! `docs/design/client-failover.md` describes.
+
+mod link;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use annals_transport::client::Pipe;
+use annals_transport::{ConnectOptions, TlsIdentity, connect};
+use tokio::task::JoinHandle;
+
+use crate::Result;
+pub(crate) use link::{Link, may_have_acted, track};
+
+/// gRPC queues the calls beyond a connection's limit, which is 128 on a server and 100 on many proxies. Probes need room.
+const MAX_CALLS: usize = 96;
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_PROBE_TIMEOUT: Duration = Duration::from_secs(64);
+const MIN_SEARCH_INTERVAL: Duration = Duration::from_millis(250);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Probes find a silent server much sooner. On a slow link, a ping waits behind the data that was sent before it.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Additional connections are closed, and the checks stop, after this long without a call.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A younger connection is not replaced, so that calls that fail together open one new connection.
+const MIN_AGE: Duration = Duration::from_millis(250);
+
+/// The connections to a list of endpoints, which are identified by their index.
+pub(crate) struct Connections(Arc<Mutex<State>>);
+
+/// Where connections lead.
+pub(crate) enum Target {
+    Network(TlsIdentity),
+    /// A server in this process, which is never probed.
+    InProcess(Pipe),
+}
+
+/// The share of one call in the connection of its current attempt. Dropping it releases that share.
+#[derive(Default)]
+pub(crate) struct Lease {
+    traffic: Traffic,
+    /// When the probe timeout last grew.
+    raised_at: Option<Instant>,
+    link: Option<Arc<Link>>,
+}
+
+/// Calls share a connection only if they agree in this.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Traffic {
+    /// A pipeline that waits can use up the flow control window of its connection.
+    is_pipeline: bool,
+    probe_timeout: Duration,
+}
+
+struct State {
+    target: Target,
+    endpoints: Vec<String>,
+    /// By endpoint: it has not responded since one of its probes became overdue.
+    silent: Vec<bool>,
+    /// The one that has responded last comes first.
+    all: Vec<Connection>,
+    checks: Option<JoinHandle<()>>,
+    used_at: Instant,
+    responded_at: Option<Instant>,
+    searched_at: Option<Instant>,
+}
+
+struct Connection {
+    at: usize,
+    /// Shared with the leases of its calls.
+    link: Arc<Link>,
+    traffic: Traffic,
+    created_at: Instant,
+    used_at: Instant,
+    next_probe_at: Instant,
+    probe: Option<Probe>,
+    /// Whether it takes no more calls.
+    is_retired: bool,
+}
+
+/// A pending health check. Dropping it cancels the call.
+struct Probe {
+    task: JoinHandle<()>,
+    sent_at: Instant,
+    /// When it exceeded its timeout.
+    overdue_at: Option<Instant>,
+}
+
+impl Connections {
+    pub(crate) fn new(target: Target, endpoints: Vec<String>) -> Connections {
+        Connections(Arc::new(Mutex::new(State {
+            target,
+            silent: vec![false; endpoints.len()],
+            endpoints,
+            all: Vec::new(),
+            checks: None,
+            used_at: Instant::now(),
+            responded_at: None,
+            searched_at: None,
+        })))
+    }
+
+    /// Gives `lease` a connection to endpoint `at`. Must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// `CONFIG` if the endpoint is invalid.
+    pub(crate) fn acquire(&self, at: usize, lease: &mut Lease) -> Result<Link> {
+        let now = Instant::now();
+        let traffic = lease.next_traffic(now);
+        let mut state = lock(&self.0);
+        let connection = state.find(at, now, |connection| connection.accepts(traffic))?;
+        (connection.traffic, connection.used_at) = (traffic, now);
+        let link = Link::clone(lease.link.insert(connection.link.clone()));
+        state.used_at = now;
+        // The task also ends with its runtime.
+        if matches!(state.target, Target::Network(_))
+            && state.checks.as_ref().is_none_or(JoinHandle::is_finished)
+        {
+            state.checks = Some(tokio::spawn(check_while_active(Arc::downgrade(&self.0))));
+        }
+        Ok(link)
+    }
+
+    /// The first index from `at` on whose endpoint is not silent, or `at` if all are. Indexes wrap around.
+    pub(crate) fn skip_silent(&self, at: usize) -> usize {
+        let silent = &lock(&self.0).silent;
+        (at..at + silent.len()).find(|at| !silent[at % silent.len()]).unwrap_or(at)
+    }
+
+    /// Makes the next call to endpoint `at` open a new connection, which may reach another server. Calls in flight
+    /// continue.
+    pub(crate) fn reconnect(&self, at: usize) {
+        lock(&self.0).all.retain_mut(|connection| {
+            connection.is_retired |= connection.at == at && connection.created_at.elapsed() >= MIN_AGE;
+            !connection.is_retired || connection.calls() > 0
+        });
+    }
+}
+
+impl Lease {
+    pub(crate) fn for_pipeline() -> Lease {
+        Lease { traffic: Traffic { is_pipeline: true, ..Traffic::default() }, ..Lease::default() }
+    }
+
+    /// Records that the call no longer uses its connection.
+    pub(crate) fn release(&mut self) {
+        self.link = None;
+    }
+
+    /// Releases the connection of the previous attempt. The probe timeout grows if that was abandoned, because on a
+    /// slow link the call's own data may have delayed the probe.
+    fn next_traffic(&mut self, now: Instant) -> Traffic {
+        if self.raised_at.take_if(|at| now - *at > 2 * MAX_PROBE_TIMEOUT).is_some() {
+            self.traffic.probe_timeout = PROBE_TIMEOUT;
+        }
+        if self.link.take().is_some_and(|link| link.is_abandoned()) {
+            self.traffic.probe_timeout = MAX_PROBE_TIMEOUT.min(4 * self.traffic.probe_timeout);
+            self.raised_at = Some(now);
+        }
+        self.traffic
+    }
+}
+
+impl Default for Traffic {
+    fn default() -> Traffic {
+        Traffic { is_pipeline: false, probe_timeout: PROBE_TIMEOUT }
+    }
+}
+
+async fn check_while_active(state: Weak<Mutex<State>>) {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if !state.upgrade().is_some_and(|state| lock(&state).check(Instant::now())) {
+            return;
+        }
+    }
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl State {
+    /// The first suitable connection to endpoint `at`, or a new one.
+    fn find(
+        &mut self,
+        at: usize,
+        now: Instant,
+        is_suitable: impl Fn(&Connection) -> bool,
+    ) -> Result<&mut Connection> {
+        let found = self.all.iter().position(|each| each.at == at && !each.is_retired && is_suitable(each));
+        let position = found.unwrap_or(self.all.len());
+        if found.is_none() {
+            self.all.push(Connection::new(at, self.target.open(&self.endpoints[at])?, now));
+        }
+        Ok(&mut self.all[position])
+    }
+
+    /// Sends probes, and closes silent and unused connections. Returns whether to check again.
+    fn check(&mut self, now: Instant) -> bool {
+        for position in 0..self.all.len() {
+            self.update(position, now);
+        }
+        let (responded_at, mut has_first) = (self.responded_at, vec![false; self.endpoints.len()]);
+        self.all.retain(|connection| {
+            let is_additional = std::mem::replace(&mut has_first[connection.at], true);
+            let should_close = connection.should_close(responded_at, is_additional, now);
+            if should_close && connection.calls() > 0 {
+                connection.link.abandon();
+            }
+            !should_close
+        });
+        if now - self.used_at <= IDLE_TIMEOUT {
+            self.search(now);
+        } else if self.all.iter().all(|connection| connection.probe.is_none()) {
+            self.checks = None;
+        }
+        self.checks.is_some()
+    }
+
+    fn update(&mut self, position: usize, now: Instant) {
+        let connection = &mut self.all[position];
+        let has_calls = connection.calls() > 0;
+        if has_calls {
+            (connection.used_at, self.used_at) = (now, now);
+        }
+        match &mut connection.probe {
+            None if has_calls && now >= connection.next_probe_at => connection.start_probe(now),
+            Some(probe) if probe.task.is_finished() => self.finish_probe(position, now),
+            Some(probe)
+                if probe.overdue_at.is_none() && now - probe.sent_at >= connection.traffic.probe_timeout =>
+            {
+                probe.overdue_at = Some(now);
+                self.silent[connection.at] = true;
+            }
+            _ => {}
+        }
+    }
+
+    fn finish_probe(&mut self, position: usize, now: Instant) {
+        let connection = &mut self.all[position];
+        connection.probe = None;
+        if connection.link.is_confirmed() {
+            (self.silent[connection.at], self.responded_at) = (false, Some(now));
+            self.all[..=position].rotate_right(1);
+        } else {
+            connection.is_retired |= connection.calls() == 0;
+        }
+    }
+
+    /// Probes every endpoint while calls wait on a silent connection, and otherwise those that were silent.
+    fn search(&mut self, now: Instant) {
+        let waiting = self.all.iter().filter(|connection| connection.calls() > 0);
+        let silent_since = waiting.filter_map(Connection::overdue_at).min();
+        let is_due = self.searched_at.is_none_or(|searched_at| match silent_since {
+            Some(since) if searched_at < since => true,
+            Some(since) => {
+                now - searched_at >= (searched_at - since).clamp(MIN_SEARCH_INTERVAL, CONNECT_TIMEOUT)
+            }
+            None => now - searched_at >= CONNECT_TIMEOUT,
+        });
+        for at in 0..self.endpoints.len() {
+            if is_due && (silent_since.is_some() || self.silent[at]) {
+                self.searched_at = Some(now);
+                // A call to an invalid endpoint reports the error.
+                if let Ok(connection) = self.find(at, now, |connection| connection.probe.is_none()) {
+                    connection.start_probe(now);
+                }
+            }
+        }
+    }
+}
+
+impl Target {
+    fn open(&self, endpoint: &str) -> Result<Link> {
+        match self {
+            Target::Network(identity) => {
+                let options = ConnectOptions {
+                    connect_timeout: CONNECT_TIMEOUT,
+                    keepalive_timeout: KEEPALIVE_TIMEOUT,
+                    ..ConnectOptions::client()
+                };
+                Ok(Link::new(connect(endpoint, identity, &options)?, false))
+            }
+            Target::InProcess(pipe) => {
+                Ok(Link::new(annals_transport::Connections::in_process(pipe.clone()).to(endpoint)?, true))
+            }
+        }
+    }
+}
+
+impl Connection {
+    fn new(at: usize, link: Link, now: Instant) -> Connection {
+        Connection {
+            at,
+            link: Arc::new(link),
+            traffic: Traffic::default(),
+            created_at: now,
+            used_at: now,
+            // The first probe leaves time for the handshake.
+            next_probe_at: now + PROBE_INTERVAL / 2,
+            probe: None,
+            is_retired: false,
+        }
+    }
+
+    fn calls(&self) -> usize {
+        Arc::strong_count(&self.link) - 1
+    }
+
+    fn overdue_at(&self) -> Option<Instant> {
+        self.probe.as_ref()?.overdue_at
+    }
+
+    fn accepts(&self, traffic: Traffic) -> bool {
+        let calls = self.calls();
+        self.overdue_at().is_none() && (calls == 0 || calls < MAX_CALLS && self.traffic == traffic)
+    }
+
+    fn should_close(&self, responded_at: Option<Instant>, is_additional: bool, now: Instant) -> bool {
+        if self.calls() > 0 {
+            // If no server responds, the client or its network may be the cause, and the calls lose nothing by waiting.
+            return self.overdue_at().is_some_and(|overdue_at| responded_at > Some(overdue_at));
+        }
+        let is_stuck = self.probe.as_ref().is_some_and(|probe| now - probe.sent_at >= CONNECT_TIMEOUT);
+        self.is_retired || is_stuck || is_additional && now - self.used_at >= IDLE_TIMEOUT
+    }
+
+    fn start_probe(&mut self, now: Instant) {
+        let link = Link::clone(&self.link);
+        // The link records the outcome.
+        let task = tokio::spawn(async move { drop(link.probe().await) });
+        self.probe = Some(Probe { task, sent_at: now, overdue_at: None });
+        self.next_probe_at = now + PROBE_INTERVAL;
+    }
+}
+
+impl Drop for Probe {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
