@@ -37,7 +37,9 @@ class Server(grpc.GenericRpcHandler):
         self.errors, self.reads, self.commits, self.suffix = [], [], [], b"r"
 
     def service(self, details):
-        """Returns the handler of a method."""
+        """Returns the handler of a method. Like some proxies, it does not route health checks."""
+        if details.method.endswith("/Check"):
+            return None
         kind, handler, request = {
             "Read": (grpc.unary_stream_rpc_method_handler, self._read, query_pb2.ReadRequest),
             "Pull": (grpc.unary_unary_rpc_method_handler, self._pull, query_pb2.PullRequest),

@@ -8,6 +8,7 @@ from datetime import timedelta
 import pytest
 
 import annalsdb
+from annalsdb import _calls, _sync
 
 DOCS = '[:find ?e :where [?e :db/doc "new"]]'
 GEVENT = f"""
@@ -26,7 +27,7 @@ with annalsdb.connect(sys.argv[1], timeout=10) as client:
 def test_a_client_outlives_its_event_loop(annals_server, annals_db):
     client = annals_server.connect_async()
     assert [asyncio.run(client.database(annals_db.name).transact([])).t for _ in range(3)] == [1, 2, 3]
-    assert len(client._pool._channels) == 1
+    assert len(client._pool._connections) == 1
     asyncio.run(client.close())
 
 
@@ -65,13 +66,28 @@ def test_a_thousand_blocking_subscriptions_share_sessions(annals_server, annals_
 
 
 def test_ended_streams_free_their_connection(annals_server, annals_db, monkeypatch):
-    monkeypatch.setattr("annalsdb._pool._MAX_STREAMS_PER_CHANNEL", 1)
+    monkeypatch.setattr("annalsdb._connections._MAX_CALLS", 1)
     with annals_server.connect() as client:
         db = client.database(annals_db.name)
         for _ in range(2):
             db.pipeline([[]])
             next(db.follow(0))
-        assert [len(channels) for channels in client._pool._channels.values()] == [1]
+        assert [len(connections.all) for connections in client._pool._connections.values()] == [1]
+
+
+def test_results_beyond_the_limit_of_streams_are_fetched_in_chunks(annals_server, annals_db, monkeypatch):
+    monkeypatch.setattr("annalsdb._pool._MAX_RESULT_STREAMS", 1)
+    with annals_server.connect() as client:
+        rows = client.database(annals_db.name).query("[:find ?n :where [(range 50000) [?n ...]]]")
+        reads = [rows._read() for _ in range(2)]
+        for read in reads:
+            read.method = _calls.READ  # As after a failover.
+        results = [_sync._drive(client._pool, read) for read in reads]
+        firsts = [next(result) for result in results]
+        assert [read.method for read in reads] == [_calls.READ, _calls.READ_CHUNK]
+        for first, result in zip(firsts, results, strict=True):
+            assert sum(batch.chunk.row_count for batch in (first, *result)) == 50000
+        assert not client._pool.result_streams
 
 
 @pytest.mark.parametrize("level", ["session", "linearizable", timedelta(seconds=5)])

@@ -438,9 +438,13 @@ async def _results_of(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
     """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:
-        streams, sent = call.method.streams, attempts.send(await attempts.access_key_async())
-        statuses = record_statuses(sent) if call.method.style == "stream_stream" else []
+        access_key, statuses = await attempts.access_key_async(), []
         try:
+            if (probe := attempts.connect()) is not None:
+                await probe
+            streams, sent = call.method.streams, attempts.send(access_key)
+            if call.method.style == "stream_stream":
+                statuses = record_statuses(sent)
             while (response := await (sent.read() if streams else sent)) is not _END_OF_STREAM:
                 for result in call.accept(response):
                     yield result
@@ -450,8 +454,12 @@ async def _results_of(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
             pause = attempts.failed(None) if streams and not call.done else 0
         except grpc.RpcError as failure:
             pause = 0 if call.done else attempts.failed(statuses[0] if statuses else failure)
+        except asyncio.CancelledError:
+            if not attempts.explains_cancellation():
+                raise
+            pause = 0 if call.done else attempts.failed(None)
         finally:
-            attempts.release(sent)
+            attempts.release()
         if pause:
             await asyncio.sleep(pause)
             attempts.resume()

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from typing import Any, Generic, NamedTuple, TypeVar
 from uuid import UUID
 
+from google.protobuf.empty_pb2 import Empty
+
 from annalsdb import _access, _encode, _results
 from annalsdb._errors import AnnalsError, Interrupted, Unavailable
 from annalsdb._proto import access_pb2, database_pb2, live_pb2, query_pb2, transact_pb2
@@ -32,6 +34,7 @@ class Method(NamedTuple):
     streams: bool
     inline: bool = False
     """Whether the calling thread receives the stream. That is faster, but gRPC never frees one that is abandoned."""
+    is_pipeline: bool = False
 
 
 def _method(module: Any, service: str, name: str, style: str = "unary_unary") -> Method:
@@ -52,9 +55,12 @@ READ_CHUNK = _method(query_pb2, "Query", "ReadChunk")
 READ = _method(query_pb2, "Query", "Read", "unary_stream")
 READ_WHOLE = READ._replace(inline=True)
 TRANSACT = _method(transact_pb2, "Transact", "Transact")
-TRANSACT_STREAM = _method(transact_pb2, "Transact", "TransactStream", "stream_stream")
+TRANSACT_STREAM = _method(transact_pb2, "Transact", "TransactStream", "stream_stream")._replace(is_pipeline=True)
 LIVE = _method(live_pb2, "Live", "Live", "stream_stream")
 FOLLOW = _method(live_pb2, "Live", "Follow", "unary_stream")
+HEALTH_CHECK = Method("/grpc.health.v1.Health/Check", Empty.FromString, "unary_unary", streams=False)
+PROBE = Empty()
+"""The request of a health check."""
 
 
 class Call(ABC, Generic[T]):

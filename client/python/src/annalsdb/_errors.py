@@ -148,6 +148,8 @@ _HINTS = {
 }
 _TLS_FAILURE = re.compile(
     r"CERTIFICATE_VERIFY_FAILED|ALERT_\w*(CERTIFICATE|CA|DECRYPT)|name .*not in peer cert|Hostname Verif"
+    # Recent versions of gRPC report only this for the alert with which a server rejects the client's certificate.
+    r"|failed to connect.*TSI_DATA_CORRUPTED"
 )
 
 
@@ -163,6 +165,11 @@ def from_rpc(failure: Any, request: Any, endpoint: str) -> AnnalsError:
     if known := _FOREIGN.get(failure.code().name):
         return known[0](known[1], text)
     return unreachable(endpoint, text)
+
+
+def is_from_annals(failure: Any) -> bool:
+    """Returns whether a `grpc.RpcError` comes from a server, and not from gRPC or a proxy."""
+    return any(key == "grpc-status-details-bin" for key, _ in failure.trailing_metadata() or ())
 
 
 def from_status(encoded: bytes, request: Any) -> AnnalsError | None:

@@ -169,7 +169,7 @@ class Driver(Generic[T]):
     def results(self) -> Generator[T, None, None]:
         """Yields the results of the call until `stop`."""
         while not self._stopped.is_set():
-            sent = self._sent = self._attempts.send(self._attempts.access_key())
+            sent = self._sent = self._attempts.start_endless(self._attempts.access_key())
             finished, silent, failure = threading.Event(), threading.Event(), None
             in_background(partial(self._watch, sent, finished, silent), "annals-watchdog")
             try:
@@ -180,7 +180,7 @@ class Driver(Generic[T]):
                 failure = error
             finally:
                 finished.set()
-                self._attempts.release(sent)
+                self._attempts.release()
             if not self._stopped.is_set():
                 self._stopped.wait(self._attempts.failed(TimeoutError() if silent.is_set() else failure))
 

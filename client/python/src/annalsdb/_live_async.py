@@ -161,7 +161,7 @@ async def drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
     """Yields the results of an endless call. It replaces a stream that fails, ends or stays silent."""
     attempts = Attempts(pool, call)
     while not call.done:
-        sent = attempts.send(await attempts.access_key_async())
+        sent = attempts.start_endless(await attempts.access_key_async())
         statuses = record_statuses(sent)
         failure: Exception | None = None
         try:
@@ -173,8 +173,11 @@ async def drive(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
             failure = statuses[0] if statuses else error
         except asyncio.TimeoutError:
             failure = TimeoutError()
+        except asyncio.CancelledError:
+            if not attempts.explains_cancellation():
+                raise
         finally:
-            attempts.release(sent)
+            attempts.release()
         if not call.done:
             await asyncio.sleep(attempts.failed(failure))
 

@@ -1,21 +1,21 @@
-"""Channels to the peer servers, and the retry policy. Nothing here blocks, so both clients use it."""
+"""The endpoints of a client, and the retry policy. Both clients use it."""
 
+import asyncio
 import ipaddress
 import itertools
 import math
 import random
 import threading
 import time
-from asyncio import AbstractEventLoop
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
-from typing import Any, Literal, TypeAlias
+from typing import Any
 
 import grpc
 
-from annalsdb._calls import MESSAGE_BYTES, Call, Method
-from annalsdb._errors import AnnalsError, Fault, Forbidden, Unavailable, from_rpc, unreachable
+from annalsdb._calls import HEALTH_CHECK, MESSAGE_BYTES, PROBE, READ, READ_CHUNK, Call, Method, Read
+from annalsdb._connections import CONNECT_TIMEOUT_S, Connection, Connections, Lease, is_response
+from annalsdb._errors import AnnalsError, Fault, Forbidden, Unavailable, from_rpc, is_from_annals, unreachable
 from annalsdb._profile import Profile
 from annalsdb._runtimes import run_now, support_gevent
 
@@ -26,57 +26,37 @@ _CERTIFICATE_CHECK_S = 1.0
 _CHANNEL_OPTIONS = (
     ("grpc.max_receive_message_length", MESSAGE_BYTES),
     ("grpc.keepalive_time_ms", 5000),
-    ("grpc.keepalive_timeout_ms", 5000),
-    ("grpc.http2.ping_timeout_ms", 5000),
+    # Probes find a silent server much sooner. On a slow link, a ping waits behind the data that was sent before it.
+    ("grpc.keepalive_timeout_ms", 20_000),
+    ("grpc.http2.ping_timeout_ms", 20_000),
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1000),
     # Despite its name, this is the connect timeout.
-    ("grpc.min_reconnect_backoff_ms", 5000),
+    ("grpc.min_reconnect_backoff_ms", int(CONNECT_TIMEOUT_S * 1000)),
+    # Otherwise all channels of the process to one endpoint share a connection.
+    ("grpc.use_local_subchannel_pool", 1),
 )
 # gRPC would send even a connection to this host through `$https_proxy`.
 _LOOPBACK_OPTIONS = (("grpc.enable_http_proxy", 0),)
-_Use: TypeAlias = Literal["unary", "inline", "stream"]
-_USE_OPTIONS: dict[_Use, tuple[tuple[str, int], ...]] = {
-    "unary": (),
-    "inline": (("SingleThreadedUnaryStream", 1),),
-    # Otherwise all channels of the process to one endpoint share a connection.
-    "stream": (("grpc.use_local_subchannel_pool", 1),),
-}
-# A server allows 128, and gRPC queues any further call.
-_MAX_STREAMS_PER_CHANNEL = 100
+_INLINE_OPTIONS = (("SingleThreadedUnaryStream", 1),)
+# A result stream holds one of the server's 256 workers while it is not read. Further results are fetched in chunks.
+_MAX_RESULT_STREAMS = 128
 # gRPC treats a deadline that overflows its clock as expired.
 MAX_TIMEOUT_SECONDS = 1e6
 # The server sends something every 10 seconds on an endless stream.
 SILENCE_S = 30.0
 
 
-@dataclass
-class _Channel:
-    """A gRPC channel, and the calls that keep a stream open on it."""
-
-    inner: Any
-    stubs: dict[Method, Any] = field(default_factory=dict)
-    streams: set[object] = field(default_factory=set)
-
-    def stub(self, method: Method) -> Any:
-        if method not in self.stubs:
-            self.stubs[method] = getattr(self.inner, method.style)(method.path, _serialize, method.parse)
-        return self.stubs[method]
-
-
 class Pool:
-    """The channels to the endpoints, opened on first use and replaced when the certificate files change.
-
-    Streams that can stay open have channels of their own, as many as they need, so they never block another call.
-    """
+    """The endpoints and their connections, which are opened on first use and replaced when the certificates change."""
 
     def __init__(
         self,
         profile: Profile,
         timeout: float | None,
         open_channel: Callable[..., Any],
-        current_loop: Callable[[], AbstractEventLoop | None] = lambda: None,
+        current_loop: Callable[[], asyncio.AbstractEventLoop | None] = lambda: None,
     ) -> None:
         self.endpoints, self.timeout = profile.endpoints, MAX_TIMEOUT_SECONDS if timeout is None else timeout
         self.resting_until = [0.0] * len(self.endpoints)
@@ -86,10 +66,12 @@ class Pool:
         self._credentials = profile.credentials(self._contents)
         self._check_at = time.monotonic() + _CERTIFICATE_CHECK_S
         self._turns = itertools.count(random.randrange(len(self.endpoints)))
+        self._silent = [False] * len(self.endpoints)
         self._current_loop = current_loop
-        self._channels: dict[tuple[AbstractEventLoop | None, int, _Use], list[_Channel]] = {}
+        self._connections: dict[asyncio.AbstractEventLoop | None, Connections] = {}
         self.sessions: set[Any] = set()
         """The live sessions that are open."""
+        self.result_streams: set[Lease] = set()
         self._lock = threading.Lock()
         self._closed = False
 
@@ -98,25 +80,25 @@ class Pool:
         now = time.monotonic()
         for _ in self.endpoints:
             at = next(self._turns) % len(self.endpoints)
-            if self.resting_until[at] <= now:
+            if self.resting_until[at] <= now and not self._silent[at]:
                 return at
-        return random.randrange(len(self.endpoints))
+        return self.endpoint_after(random.randrange(len(self.endpoints)))
 
-    def acquire(self, at: int, call: Call[Any]) -> _Channel:
-        """Returns a channel to endpoint number `at`. The caller removes the call from its `streams` afterwards."""
-        use: _Use = "inline" if call.method.inline else "stream" if call.method.streams else "unary"
+    def endpoint_after(self, at: int) -> int:
+        """Returns the following endpoint, but skips silent ones unless all are."""
+        following = [(at + step + 1) % len(self.endpoints) for step in range(len(self.endpoints))]
+        return next((each for each in following if not self._silent[each]), following[0])
+
+    def acquire(self, at: int, method: Method, lease: Lease) -> Connection:
+        """Gives `lease` a connection to endpoint number `at`."""
         with self._lock:
             if self._closed:
                 raise ValueError("the client is closed")
             if time.monotonic() >= self._check_at:
                 self._reload_certificates()
-            channels = self._channels.setdefault((self._current_loop(), at, use), [])
-            channel = next((each for each in channels if len(each.streams) < _MAX_STREAMS_PER_CHANNEL), None)
-            if channel is None:
-                channels.append(channel := self._open(self.endpoints[at], use))
-            if use == "stream":
-                channel.streams.add(call)
-            return channel
+            loop = self._current_loop()
+            connections = self._connections.get(loop) or self._add_loop(loop)
+        return connections.acquire(at, method, lease)
 
     def close(self) -> list[Any]:
         """Closes the live sessions, and returns the channels for the caller to close."""
@@ -124,26 +106,31 @@ class Pool:
             session.close()
         with self._lock:
             self._closed = True
-            return [channel.inner for channels in self._channels.values() for channel in channels]
+            return [channel for connections in self._connections.values() for channel in connections.close()]
 
-    def _open(self, endpoint: str, use: _Use) -> _Channel:
+    def _add_loop(self, loop: asyncio.AbstractEventLoop | None) -> Connections:
         """A channel of asyncio works only on the event loop that opened it, so those of closed loops are closed."""
-        if self._current_loop() is None:
+        if loop is None:
             support_gevent()
-        for key in [key for key in self._channels if key[0] and key[0].is_closed()]:
-            for channel in self._channels.pop(key):
-                run_now(channel.inner.close())
-        options = (*_CHANNEL_OPTIONS, *_USE_OPTIONS[use], *(_LOOPBACK_OPTIONS if _is_loopback(endpoint) else ()))
-        return _Channel(self._open_channel(endpoint, self._credentials, options))
+        for closed in [each for each in self._connections if each and each.is_closed()]:
+            for channel in self._connections.pop(closed).close():
+                run_now(channel.close())
+        return self._connections.setdefault(loop, Connections(self._silent, self._open, loop))
+
+    def _open(self, at: int, inline: bool) -> Any:
+        endpoint = self.endpoints[at]
+        options = (*(_INLINE_OPTIONS if inline else ()), *(_LOOPBACK_OPTIONS if _is_loopback(endpoint) else ()))
+        return self._open_channel(endpoint, self._credentials, (*_CHANNEL_OPTIONS, *options))
 
     def _reload_certificates(self) -> None:
-        """Calls in flight keep their channel, which is freed when they end. A half-written renewal is retried."""
+        """A half-written renewal is retried."""
         self._check_at = time.monotonic() + _CERTIFICATE_CHECK_S
         with suppress(AnnalsError):
             contents = self._profile.read_files()
             if contents != self._contents:
                 self._credentials, self._contents = self._profile.credentials(contents), contents
-                self._channels = {}
+                for connections in self._connections.values():
+                    connections.retire()
 
 
 class Attempts:
@@ -156,8 +143,8 @@ class Attempts:
             self._timeout = math.inf
         self._at = pool.next_endpoint()
         self._deadline, self._failures = time.monotonic() + self._timeout, 0
-        self._progressed = False
-        self._channel: _Channel | None = None
+        self._progressed = self._is_sent = False
+        self._lease = Lease()
         self._not_before: dict[int, float] = {}
         self._cause: AnnalsError | None = None
 
@@ -177,22 +164,55 @@ class Attempts:
         except Forbidden as error:
             raise self._call.final(error) from error.__cause__
 
-    def send(self, access_key: str | None) -> Any:
-        """Starts an attempt. Returns what the gRPC callable returns."""
-        self._progressed = False
-        self._channel = self._pool.acquire(self._at, self._call)
-        stub, remaining = self._channel.stub(self._call.method), self._deadline - time.monotonic()
-        metadata = self._pool.metadata()
-        if access_key:
-            metadata += (("authorization", f"Bearer {access_key}"),)
-        timeout = None if self._call.endless else max(remaining, 0)
-        return stub(self._call.request(), timeout=timeout, metadata=metadata or None)
+    def connect(self) -> Any:
+        """Starts an attempt, which `release` ends. With asyncio, await the result unless it is `None`.
 
-    def release(self, sent: Any) -> None:
-        """Ends an attempt. This takes no lock of the pool, because the garbage collector may call it."""
-        sent.cancel()
-        if self._channel:
-            self._channel.streams.discard(self._call)
+        It probes a new connection first, because gRPC does not report whether a call that timed out was ever sent.
+        """
+        self._progressed = self._is_sent = False
+        if self._call.method is READ and isinstance(self._call, Read):
+            if len(self._pool.result_streams) < _MAX_RESULT_STREAMS:
+                self._pool.result_streams.add(self._lease)
+            else:
+                self._call.method = READ_CHUNK
+        self._connection = self._pool.acquire(self._at, self._call.method, self._lease)
+        return None if self._connection.confirmed else self._invoke(HEALTH_CHECK, PROBE, ())
+
+    def send(self, access_key: str | None) -> Any:
+        """Sends the request, after `connect`. Returns what the gRPC callable returns."""
+        self._is_sent = self._connection.confirmed = True
+        return self._invoke(self._call.method, self._call.request(), self._metadata(access_key))
+
+    def start_endless(self, access_key: str | None) -> Any:
+        """Starts an attempt of an endless call, which `release` ends. Returns the gRPC call."""
+        self._progressed, self._is_sent = False, True
+        self._connection = self._pool.acquire(self._at, self._call.method, self._lease)
+        return self._invoke(self._call.method, self._call.request(), self._metadata(access_key))
+
+    def _metadata(self, access_key: str | None) -> Any:
+        metadata = self._pool.metadata()
+        return (*metadata, ("authorization", f"Bearer {access_key}")) if access_key else metadata
+
+    def _invoke(self, method: Method, request: Any, metadata: Any) -> Any:
+        timeout = None if self._call.endless else max(self._deadline - time.monotonic(), 0)
+        try:
+            sent = self._connection.stub(method)(request, timeout=timeout, metadata=metadata or None)
+        except (ValueError, grpc.aio.UsageError) as closed:
+            if self._lease.abandoned:
+                raise grpc.RpcError from closed
+            raise
+        self._lease.sent = sent if hasattr(sent, "cancel") else None
+        return sent
+
+    def release(self) -> None:
+        """Ends an attempt. This takes no lock, because the garbage collector may call it."""
+        self._lease.release()
+        self._pool.result_streams.discard(self._lease)
+
+    def explains_cancellation(self) -> bool:
+        """Returns whether a `CancelledError` comes from closing a silent connection, and not from the task's owner."""
+        is_requested = getattr(asyncio.current_task(), "cancelling", None)  # From Python 3.11 on.
+        return self._lease.abandoned and not (is_requested and is_requested())
 
     def progressed(self) -> None:
         """Records that the caller has consumed a result and waits for the next."""
@@ -204,12 +224,16 @@ class Attempts:
 
         `None` is a stream that ended too early, and a `TimeoutError` one that stayed silent.
         """
-        endpoint, count = self._pool.endpoints[self._at], len(self._pool.endpoints)
-        if isinstance(failure, grpc.RpcError):
-            error = from_rpc(failure, self._call.source(), endpoint)
-        else:
-            error = unreachable(endpoint, f"the stream was silent for {SILENCE_S:g} s" if failure else "stream ended")
-        self._call.disconnected(error, self._progressed or _may_have_applied(error) or isinstance(error, Fault))
+        if self._lease.abandoned:
+            failure = None
+        if not self._is_sent and isinstance(failure, grpc.RpcError) and _is_unrouted(failure):
+            self._connection.confirmed = True
+            return 0
+        error, count = self._error_of(failure), len(self._pool.endpoints)
+        may_have_applied = self._is_sent and _may_have_applied(error)
+        if error.code == "UNREACHABLE":
+            self._connection.confirmed = False
+        self._call.disconnected(error, self._progressed or may_have_applied or isinstance(error, Fault))
         if error.code == "DEADLINE_EXCEEDED" and self._progressed:
             return 0
         if self._pool.access_key and isinstance(failure, grpc.RpcError) and failure.code().name == "UNAUTHENTICATED":
@@ -220,13 +244,13 @@ class Attempts:
             return 0
         if self._call.recover(error):
             return 0
-        self._call.in_doubt |= _may_have_applied(error) or (self._progressed and error.code == "ACCESS_STALE")
+        self._call.in_doubt |= may_have_applied or (self._progressed and error.code == "ACCESS_STALE")
         if not (_is_transient(error) or (self._call.endless and error.code == "DEADLINE_EXCEEDED")):
             raise self._call.final(error) from None
         now = time.monotonic()
         self._pool.resting_until[self._at] = now + _REST_S
         self._not_before[self._at] = now + _requested_delay(error) * random.uniform(1, 1.5)
-        self._at, self._failures = (self._at + 1) % count, self._failures + 1
+        self._at, self._failures = self._pool.endpoint_after(self._at), self._failures + 1
         rounds, into_round = divmod(self._failures, count)
         pause = max(0 if into_round else _backoff(rounds), self._not_before.get(self._at, now) - now)
         hopeless = rounds > 0 and error.code in ("UNAUTHENTICATED", "BASIS_NOT_REACHED")
@@ -236,6 +260,16 @@ class Attempts:
             raise self._call.final(error) from None
         self._cause = error
         return pause
+
+    def _error_of(self, failure: Exception | None) -> AnnalsError:
+        endpoint = self._pool.endpoints[self._at]
+        if self._lease.abandoned:
+            return unreachable(endpoint, "the connection is silent")
+        if not isinstance(failure, grpc.RpcError):
+            return unreachable(endpoint, f"the stream was silent for {SILENCE_S:g} s" if failure else "stream ended")
+        if not self._is_sent and failure.code() == grpc.StatusCode.DEADLINE_EXCEEDED:
+            return unreachable(endpoint, "timed out while connecting")
+        return from_rpc(failure, self._call.source(), endpoint)
 
     def resume(self) -> None:
         """Raises the latest failure if its pause took so long that no time is left for another attempt."""
@@ -284,8 +318,9 @@ def _may_have_applied(error: AnnalsError) -> bool:
     return error.code in ("UNKNOWN_OUTCOME", "DEADLINE_EXCEEDED", "CANCELLED")
 
 
-def _serialize(message: Any) -> Any:
-    return message.SerializeToString()
+def _is_unrouted(failure: Any) -> bool:
+    """Returns whether a proxy has rejected a probe. It may still pass the call on."""
+    return is_response(failure.code()) and not is_from_annals(failure)
 
 
 def _trace_context() -> Callable[[], Any]:

@@ -412,9 +412,10 @@ def _results_of(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
     """Yields the results of a call, retrying as `Attempts` decides. A stream is read to its status, not reset."""
     attempts = Attempts(pool, call)
     while not call.done:
-        streams, sent = call.method.streams, None
+        access_key = attempts.access_key()
         try:
-            sent = attempts.send(attempts.access_key())
+            attempts.connect()
+            streams, sent = call.method.streams, attempts.send(access_key)
             for response in sent if streams else [sent]:
                 for result in call.accept(response):
                     yield result
@@ -423,8 +424,7 @@ def _results_of(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
         except grpc.RpcError as failure:
             pause = 0 if call.done else attempts.failed(failure)
         finally:
-            if streams and sent is not None:
-                attempts.release(sent)
+            attempts.release()
         if pause:
             time.sleep(pause)
             attempts.resume()
