@@ -1,6 +1,7 @@
 /** The handle to a database. */
 import type { MessageInitShape as Init } from "@bufbuild/protobuf";
 import { isDroppedState, retryConflicts, unsupportedByServer } from "./attempt.js";
+import { MESSAGE_BYTES } from "./channel.js";
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
 import { AnnalsError, unknownOutcome } from "./errors.js";
@@ -17,7 +18,7 @@ import type { RowsSnapshot } from "./live/results/rows.js";
 import { LiveStream } from "./live/stream.js";
 import type { Subscription } from "./live/subscription.js";
 import { windows } from "./pipeline.js";
-import { MESSAGE_BYTES, run, type Call } from "./pool.js";
+import { run, type Call } from "./pool.js";
 import { isTransient } from "./retry.js";
 import type { Checked, Exact, Forms, Schema, Untyped } from "./schema.js";
 import { SerializableTransaction } from "./serializable.js";

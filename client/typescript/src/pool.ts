@@ -1,16 +1,16 @@
-/** Channels to the peer servers, and the loop that retries calls across them. */
-import { isIP } from "node:net";
+/** The endpoints of a client, and the loop that retries calls across them. */
 import type { Readable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
-import { checkServerIdentity, createSecureContext, type SecureContext } from "node:tls";
+import { createSecureContext, type SecureContext } from "node:tls";
 import { create, toBinary, type DescMethod } from "@bufbuild/protobuf";
-import { Client, Metadata, credentials, status, type ClientDuplexStream, type ServiceError } from "@grpc/grpc-js";
-import { Channels } from "./channels.js";
+import { Metadata, status, type Client, type ClientDuplexStream, type ServiceError } from "@grpc/grpc-js";
+import { openChannel } from "./channel.js";
+import { Connections, HEALTH_CHECK, Lease, PROBE, SILENT, isResponse, same } from "./connections.js";
 import * as decode from "./decode.js";
 import { AnnalsError, unreachable } from "./errors.js";
 import type { Settings } from "./profile.js";
 import { BACKOFF_FIRST_MS, Failover, isTransient } from "./retry.js";
-import { fromStatus } from "./status.js";
+import { fromStatus, isFromAnnals } from "./status.js";
 
 /** Options that every call takes. */
 export interface CallOptions {
@@ -30,31 +30,24 @@ export interface Call {
   /** The endpoint of the latest attempt. If set in advance, it is tried first. */
   at?: number;
   done?: boolean;
+  /** A unary method that can replace a streaming one. */
+  fallback?: DescMethod;
   /** Whether a retry starts from the beginning, so that responses do not extend the timeout. */
   restarts?: boolean;
   /** Whether a failed attempt may have taken effect. */
   inDoubt?: boolean;
 }
 
-export const MESSAGE_BYTES = 64 << 20;
 /** An endpoint that failed is skipped for this long, unless all have failed. */
 const REST_MS = 5000;
-const same = (bytes: Buffer) => bytes;
 const CERTIFICATE_CHECK_MS = 1000;
-const CHANNEL_OPTIONS = {
-  "grpc.max_receive_message_length": MESSAGE_BYTES,
-  "grpc.keepalive_time_ms": 5000,
-  "grpc.keepalive_timeout_ms": 5000,
-  "grpc.initial_reconnect_backoff_ms": 100,
-  "grpc.max_reconnect_backoff_ms": 1000,
-  "grpc.enable_retries": 0,
-  "grpc.enable_channelz": 0,
-  "grpc.use_local_subchannel_pool": 1,
-};
+/** A result stream holds one of the server's 256 workers while it is not read. Further results are fetched in chunks. */
+const MAX_RESULT_STREAMS = 128;
 
-/** The channels to each endpoint, opened on first use and replaced when the certificate files change. */
+/** The endpoints and their connections, which are opened on first use and replaced when the certificates change. */
 export class Pool {
-  #channels: (Channels | undefined)[] = [];
+  readonly #connections: Connections;
+  readonly #resultStreams = new Set<Lease>();
   #restingUntil: number[] = [];
   #turn = Math.floor(Math.random() * 1000);
   #tls?: { files: Buffer; context: SecureContext };
@@ -67,13 +60,15 @@ export class Pool {
     readonly timeoutMs: number,
     private readonly headers: () => Record<string, string>,
   ) {
+    const { endpoints } = profile;
+    this.#connections = new Connections(endpoints.length, (at, signal) => openChannel(endpoints[at], this.#context(), signal));
     this.#context();
   }
 
   close(): void {
     this.#closed = true;
     for (const listener of this.#closeListeners) listener();
-    this.#closeChannels();
+    this.#connections.close();
   }
 
   /** Registers an endless operation that must stop with the client. Returns a function that unregisters it. */
@@ -88,14 +83,18 @@ export class Pool {
 
   /** Returns the endpoint selection of one operation, which starts at `at`. */
   failover(at = this.#nextEndpoint()): Failover {
-    return new Failover(this.endpoints.length, at, (failed) => (this.#restingUntil[failed] = Date.now() + REST_MS));
+    return new Failover(this.endpoints.length, at, (failed) => {
+      this.#restingUntil[failed] = Date.now() + REST_MS;
+      return this.#endpointAfter(failed);
+    });
   }
 
   /** Starts a bidirectional call without a deadline. `signal` only interrupts the wait for the credential. */
-  async duplex(at: number, method: DescMethod, signal: AbortSignal): Promise<ClientDuplexStream<Buffer, Buffer>> {
+  async duplex(at: number, method: DescMethod, lease: Lease, signal: AbortSignal): Promise<ClientDuplexStream<Buffer, Buffer>> {
     const metadata = await this.#metadata(Date.now() + this.timeoutMs, signal);
-    const path = `/${method.parent.typeName}/${method.name}`;
-    return this.#channelsTo(at).stream((channel) => channel.makeBidiStreamRequest(path, same, same, metadata));
+    signal.throwIfAborted();
+    const stream = this.#acquire(at, lease).makeBidiStreamRequest(pathOf(method), same, same, metadata);
+    return lease.track(stream);
   }
 
   /** Yields responses until the consumer stops or marks the call as done. */
@@ -103,14 +102,16 @@ export class Pool {
     const { endpoints } = this.profile;
     const fromNow = () => Date.now() + (options.timeoutMs ?? this.timeoutMs);
     const failover = this.failover(call.at);
+    const lease = new Lease(call.method.methodKind === "bidi_streaming");
     let deadline = fromNow();
     while (!call.done) {
       const at = (call.at = failover.at);
+      if (call.fallback && this.#resultStreams.size >= MAX_RESULT_STREAMS) call.method = call.fallback;
       const { method } = call;
       let progressed = false;
       let error: AnnalsError;
       try {
-        for await (const response of this.#send(at, call, deadline, options.signal)) {
+        for await (const response of this.#send(at, call, lease, deadline, options.signal)) {
           yield decode.message(method.output, response) as Response;
           if (call.done) return;
           // A stream starts with a header, which repeating the call would only repeat.
@@ -123,7 +124,7 @@ export class Pool {
       } catch (failure) {
         options.signal?.throwIfAborted();
         if (!(Object(failure).metadata instanceof Metadata)) throw failure;
-        error = fromStatus(failure as ServiceError, call.source?.() ?? call.requests()[0], endpoints[at]);
+        error = this.#errorOf(failure as ServiceError, call, lease, endpoints[at]);
         if (this.profile.bearer && (failure as ServiceError).code === status.UNAUTHENTICATED) {
           if (!progressed) throw error;
           // The key expired or was revoked during a stream. The next attempt may have a new one.
@@ -132,8 +133,8 @@ export class Pool {
         }
       }
       if (error.code === "DEADLINE_EXCEEDED" && progressed && Date.now() < deadline) continue;
-      call.inDoubt ||= mayHaveApplied(error) || (progressed && error.code === "ACCESS_STALE");
-      if (!isTransient(error)) throw error;
+      call.inDoubt ||= (lease.isSent && mayHaveApplied(error)) || (progressed && error.code === "ACCESS_STALE");
+      if (!isTransient(error) || this.#closed) throw error;
       const pause = failover.next(error);
       const hopeless = failover.failures >= endpoints.length && ["UNAUTHENTICATED", "BASIS_NOT_REACHED"].includes(error.code);
       if (hopeless || Date.now() + pause + BACKOFF_FIRST_MS >= deadline) throw error;
@@ -144,35 +145,49 @@ export class Pool {
     }
   }
 
-  async *#send(at: number, call: Call, deadline: number, signal?: AbortSignal): AsyncGenerator<Buffer> {
+  async *#send(at: number, call: Call, lease: Lease, deadline: number, signal?: AbortSignal): AsyncGenerator<Buffer> {
     signal?.throwIfAborted();
-    const { input, name, parent, methodKind } = call.method;
+    const { input, methodKind } = call.method;
     const requests = call.requests().map((request) => Buffer.from(toBinary(input, create(input, request as never))));
     const metadata = await this.#metadata(deadline, signal);
     signal?.throwIfAborted();
-    const [channels, path] = [this.#channelsTo(at), `/${parent.typeName}/${name}`];
-    let cancel = () => {};
-    const abort = () => cancel();
-    signal?.addEventListener("abort", abort);
+    const [channel, path] = [this.#acquire(at, lease), pathOf(call.method)];
+    const cancel = () => lease.sent?.cancel();
+    signal?.addEventListener("abort", cancel);
     try {
-      if (methodKind === "unary") {
-        yield await new Promise<Buffer>((resolve, reject) => {
-          const sent = channels.first.makeUnaryRequest(path, same, same, requests[0], metadata, { deadline }, (error, body) =>
-            body ? resolve(body) : reject(error),
-          );
-          cancel = () => sent.cancel();
+      if (call.fallback && methodKind !== "unary") this.#resultStreams.add(lease);
+      // gRPC does not report whether a call that timed out was ever sent, so a new connection is probed first.
+      if (!lease.isConfirmed) {
+        await unary(channel, lease, HEALTH_CHECK, PROBE, new Metadata(), deadline).catch((failure: ServiceError) => {
+          if (!isResponse(failure) || isFromAnnals(failure)) throw failure;
         });
-        cancel = () => {};
+        signal?.throwIfAborted();
+      }
+      lease.markSent();
+      if (methodKind === "unary") {
+        const response = await unary(channel, lease, path, requests[0], metadata, deadline);
+        lease.release();
+        yield response;
         return;
       }
-      const stream = channels.stream((channel) => channel.makeBidiStreamRequest(path, same, same, metadata, { deadline }));
-      cancel = () => stream.cancel();
+      const stream = lease.track(channel.makeBidiStreamRequest(path, same, same, metadata, { deadline }));
+      stream.once("status", () => this.#resultStreams.delete(lease));
       requests.forEach((request) => stream.write(request));
       yield* responses(stream.end());
     } finally {
-      signal?.removeEventListener("abort", abort);
+      signal?.removeEventListener("abort", cancel);
       cancel();
+      lease.release();
+      this.#resultStreams.delete(lease);
     }
+  }
+
+  #errorOf(failure: ServiceError, call: Call, lease: Lease, endpoint: string): AnnalsError {
+    if (lease.abandoned && this.#closed) return new AnnalsError("interrupted", "CANCELLED", "the client is closed");
+    if (lease.abandoned) return unreachable(endpoint, SILENT);
+    if (!lease.isSent && failure.code === status.DEADLINE_EXCEEDED) return unreachable(endpoint, "timed out while connecting");
+    if (failure.code === status.UNAVAILABLE && !isFromAnnals(failure)) lease.markBroken();
+    return fromStatus(failure, call.source?.() ?? call.requests()[0], endpoint);
   }
 
   async #metadata(deadline: number, signal?: AbortSignal): Promise<Metadata> {
@@ -186,15 +201,21 @@ export class Pool {
     const count = this.profile.endpoints.length;
     for (let tried = 0; tried < count; tried++) {
       const at = this.#turn++ % count;
-      if (!(this.#restingUntil[at] > Date.now())) return at;
+      if (!(this.#restingUntil[at] > Date.now() || this.#connections.isSilent(at))) return at;
     }
-    return Math.floor(Math.random() * count);
+    return this.#endpointAfter(Math.floor(Math.random() * count));
   }
 
-  #channelsTo(at: number): Channels {
+  /** Returns the following endpoint, but skips silent ones unless all are. */
+  #endpointAfter(at: number): number {
+    const following = this.endpoints.map((_, step, { length }) => (at + step + 1) % length);
+    return following.find((each) => !this.#connections.isSilent(each)) ?? following[0];
+  }
+
+  #acquire(at: number, lease: Lease): Client {
     if (this.#closed) throw new Error("the client is closed");
-    const context = this.#context();
-    return (this.#channels[at] ??= new Channels(() => open(this.profile.endpoints[at], context)));
+    this.#context();
+    return this.#connections.acquire(at, lease);
   }
 
   /** A half-written renewal is ignored until the next check. */
@@ -209,7 +230,7 @@ export class Pool {
       // Node.js would accept any text, and then trust no server.
       if (!ca.includes("CERTIFICATE-----")) throw new Error("ca contains no PEM certificate");
       this.#tls = { files, context: createSecureContext({ ca, key, cert }) };
-      this.#closeChannels();
+      this.#connections.retire();
     } catch (error) {
       if (this.#tls) return this.#tls.context;
       if (error instanceof AnnalsError) throw error;
@@ -217,22 +238,18 @@ export class Pool {
     }
     return this.#tls.context;
   }
-
-  #closeChannels(): void {
-    for (const channel of this.#channels.splice(0)) channel?.close();
-  }
 }
 
-/** grpc-js would send an IP address as the TLS server name, which Node.js warns about. It is still what is verified. */
-function open(endpoint: string, context: SecureContext): Client {
-  const host = endpoint.replace(/^\[|\]?:\d+$/g, "");
-  const tls = credentials.createFromSecureContext(context, {
-    checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+function pathOf({ parent, name }: DescMethod): string {
+  return `/${parent.typeName}/${name}`;
+}
+
+function unary(channel: Client, lease: Lease, path: string, request: Buffer, metadata: Metadata, deadline: number): Promise<Buffer> {
+  return new Promise((resolve, reject) => {
+    lease.sent = channel.makeUnaryRequest(path, same, same, request, metadata, { deadline }, (error, body) =>
+      body ? resolve(body) : reject(error),
+    );
   });
-  const serverName = isIP(host) ? { "grpc.ssl_target_name_override": "annals.invalid" } : {};
-  // grpc-js would send even a connection to this host through `$https_proxy`.
-  const proxy = /^(localhost|127(\.\d+){3}|::1)$/i.test(host) ? { "grpc.enable_http_proxy": 0 } : {};
-  return new Client(endpoint, tls, { ...CHANNEL_OPTIONS, ...serverName, ...proxy });
 }
 
 /** Iterating a failed stream directly would drop the responses that arrived before the failure. */

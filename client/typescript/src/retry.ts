@@ -16,15 +16,15 @@ export class Failover {
     private readonly endpoints: number,
     /** The endpoint of the next attempt. */
     public at = 0,
-    private readonly onFailure?: (at: number) => void,
+    /** Receives an endpoint that has failed, and returns the one to try next. */
+    private readonly onFailure = (at: number) => (at + 1) % endpoints,
     private readonly backoffMaxMs = BACKOFF_MAX_MS,
   ) {}
 
   /** Moves to the next endpoint after `error`, and returns the milliseconds to wait before trying it. */
   next(error: AnnalsError): number {
-    this.onFailure?.(this.at);
     this.#notBefore[this.at] = Date.now() + requestedDelay(error) * (1 + Math.random() / 2);
-    this.at = (this.at + 1) % this.endpoints;
+    this.at = this.onFailure(this.at);
     const rounds = ++this.failures / this.endpoints;
     const backoff = (0.5 + Math.random() / 2) * Math.min(BACKOFF_FIRST_MS * 2 ** (rounds - 1), this.backoffMaxMs);
     return Math.max(Number.isInteger(rounds) ? backoff : 0, (this.#notBefore[this.at] ?? 0) - Date.now());

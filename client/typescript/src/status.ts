@@ -13,9 +13,16 @@ const FOREIGN: Partial<Record<status, [ErrorKind, string]>> = {
   [status.OUT_OF_RANGE]: ["busy", "MESSAGE_TOO_LARGE"],
 };
 
+const STATUS_DETAILS = "grpc-status-details-bin";
+
+/** Whether a failure comes from a server, and not from gRPC or a proxy. */
+export function isFromAnnals(failure: ServiceError): boolean {
+  return failure.metadata.get(STATUS_DETAILS).length > 0;
+}
+
 /** Translates the failure of a call to `endpoint`. */
 export function fromStatus(failure: ServiceError, request: unknown, endpoint: string): AnnalsError {
-  const [encoded] = failure.metadata.get("grpc-status-details-bin");
+  const [encoded] = failure.metadata.get(STATUS_DETAILS);
   const error = parseStatus(typeof encoded === "string" ? undefined : encoded, request);
   if (error) return error;
   if (/certificate|alert unknown ca|alert decrypt/i.test(failure.details)) {

@@ -1,6 +1,7 @@
 /** Read-only views of a database. */
 import { create, type DescMethod, type MessageInitShape as Init } from "@bufbuild/protobuf";
 import type { Attempt, TransactionState } from "./attempt.js";
+import { MESSAGE_BYTES } from "./channel.js";
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
 import { AnnalsError } from "./errors.js";
@@ -9,7 +10,7 @@ import { LATEST, checkReadLevel, type ReadLevel, type SessionBases } from "./fre
 import { ViewSchema, type DatabaseValueSchema, type ResultHeader } from "./generated/annals/v1/common_pb.js";
 import * as q from "./generated/annals/v1/query_pb.js";
 import type { Basis } from "./live/basis.js";
-import { MESSAGE_BYTES, run, type Call, type CallOptions, type Pool } from "./pool.js";
+import { run, type Call, type CallOptions, type Pool } from "./pool.js";
 import { Rows, type Batch } from "./rows.js";
 import { uncommittedReport, type Datom, type Report } from "./transactions.js";
 import { Edn, kw, type Entity, type EntityMap, type Input, type Keyword, type TxData, type Value } from "./values.js";
@@ -258,7 +259,7 @@ export class View {
     const value = { ...fields, database: this.#current(), options };
     const startedAt = performance.now();
     const requests = () => [{ request: { case: kind, value } }];
-    const call: Call = { method: READS.readChunk, requests, source: () => value };
+    const call: Call = { method: READS.readChunk, fallback: READS.readChunk, requests, source: () => value };
     let header: ResultHeader | undefined;
     for await (const response of this.pool.drive<q.ReadChunkResponse | q.ReadResponse>(call, this.options)) {
       const parts: Partial<q.ReadChunkResponse> =

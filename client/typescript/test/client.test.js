@@ -1,13 +1,15 @@
 // What the shared conformance suite cannot express: the parts that are specific to JavaScript.
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createSecureServer } from "node:http2";
 import { createRequire } from "node:module";
+import { createServer } from "node:net";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
-import { inspect } from "node:util";
+import { inspect, promisify } from "node:util";
 import { runInNewContext } from "node:vm";
 import { status } from "@grpc/grpc-js";
 import { connect as connectBrowser } from "../dist/browser.js";
@@ -190,6 +192,26 @@ test("read tokens and levels apply to reads and subscriptions of another client"
   const { readToken, t: basis } = await db.transact([{ "p/n": 2 }]);
   assert.deepEqual(await latest.asOf(basis - 1).query(NUMBERS).all(), [1]);
   assert.equal(other.readToken, readToken);
+});
+
+test("closing a client closes the sockets that are still connecting", { timeout: 60_000 }, async (t) => {
+  const silent = createServer((socket) => socket.resume().unref()).listen(0, "127.0.0.1");
+  t.after(() => silent.close());
+  await once(silent, "listening");
+  const options = { profile: server.profile, endpoints: [`127.0.0.1:${silent.address().port}`] };
+  // The client is closed at each step between the start of a call and the TLS handshake.
+  const program = `
+    import { setImmediate, setTimeout } from "node:timers/promises";
+    import { connect } from ${JSON.stringify(new URL("../dist/index.js", import.meta.url))};
+    for (const step of [() => new Promise(process.nextTick), setImmediate, () => setTimeout(20)]) {
+      const [client, controller] = [await connect(${JSON.stringify(options)}), new AbortController()];
+      const call = client.listDatabases({ signal: controller.signal }).catch(() => {});
+      await step();
+      controller.abort();
+      await call;
+      client.close();
+    }`;
+  await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program], { signal: t.signal });
 });
 
 test("1,000 subscriptions do not block other calls", { timeout: 60_000 }, async (t) => {

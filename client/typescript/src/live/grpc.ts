@@ -1,5 +1,6 @@
 /** Carries a live stream over gRPC. */
 import { status, type ServiceError } from "@grpc/grpc-js";
+import { Lease, SILENT } from "../connections.js";
 import { unreachable } from "../errors.js";
 import { LiveService } from "../generated/annals/v1/live_pb.js";
 import type { Pool } from "../pool.js";
@@ -10,6 +11,7 @@ import type { Carrier, Connection } from "./carrier.js";
 /** Each connection is one call on the client's channel to an endpoint. */
 export class GrpcCarrier implements Carrier {
   readonly failover: Failover;
+  readonly #lease = new Lease();
   /** The number of consecutive connections whose TLS handshake failed. */
   #untrusted = 0;
 
@@ -19,7 +21,7 @@ export class GrpcCarrier implements Carrier {
 
   async connect(connection: Connection): Promise<void> {
     const [{ signal }, endpoint] = [connection, this.pool.endpoints[this.failover.at]];
-    const call = await this.pool.duplex(this.failover.at, LiveService.method.live, signal);
+    const call = await this.pool.duplex(this.failover.at, LiveService.method.live, this.#lease, signal);
     call.on("error", (failure: ServiceError) => connection.failed(this.#translate(failure, endpoint)));
     if (signal.aborted) return call.cancel();
     signal.addEventListener("abort", () => call.cancel());
@@ -32,6 +34,7 @@ export class GrpcCarrier implements Carrier {
 
   /** A failed handshake is final only if it fails with every endpoint. */
   #translate(failure: ServiceError, endpoint: string): Error {
+    if (this.#lease.abandoned) return unreachable(endpoint, SILENT);
     const error = fromStatus(failure, undefined, endpoint);
     const isTls = error.code === "UNAUTHENTICATED" && failure.code !== status.UNAUTHENTICATED;
     this.#untrusted = isTls ? this.#untrusted + 1 : 0;
