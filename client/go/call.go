@@ -10,7 +10,6 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -36,9 +35,10 @@ type call struct {
 	maybeApplied bool        // an attempt was sent and its outcome is unknown
 
 	stream    grpc.ClientStream // nil between attempts
-	lane      *lane             // of the stream
+	lease     lease             // held during a separate gRPC call
 	cancel    context.CancelFunc
-	responded bool // the latest stream has delivered a message
+	endIdle   func() (isOpen bool) // set while the stream is an idle result
+	responded bool                 // the latest stream has delivered a message
 }
 
 func (p *pool) call(ctx context.Context, timeout time.Duration, method string, sources texts) *call {
@@ -85,15 +85,31 @@ func (c *call) invoke(ctx context.Context, request, response proto.Message) (sen
 	}
 	ctx, cancel := context.WithDeadline(ctx, c.deadline)
 	defer cancel()
+	connection, err := c.pool.acquire(c.pool.endpoints[c.at], &c.lease)
+	if err != nil {
+		return false, err
+	}
+	defer c.lease.release()
 	var server peer.Peer
-	err = c.pool.endpoints[c.at].Invoke(ctx, c.method, request, response, grpc.Peer(&server))
-	return server.Addr != nil, err
+	err = connection.Invoke(ctx, c.method, request, response, grpc.Peer(&server))
+	return server.Addr != nil, c.explain(err)
+}
+
+// explain replaces the error of an attempt whose connection was closed because it was silent.
+func (c *call) explain(err error) error {
+	if err != nil && c.lease.isAbandoned() {
+		return errSilent
+	}
+	return err
 }
 
 // receive reads stream messages into response until done returns true. Whenever there is no stream, it opens one and
 // passes it to start, which sends the requests that are still unanswered.
 func (c *call) receive(start func(grpc.ClientStream) error, response proto.Message, done func() bool) error {
 	c.startWait()
+	if !c.wake() {
+		c.close()
+	}
 	for {
 		ctx, err := c.ctx, error(nil)
 		if c.stream == nil {
@@ -101,7 +117,7 @@ func (c *call) receive(start func(grpc.ClientStream) error, response proto.Messa
 				return err
 			}
 		}
-		err = c.attempt(ctx, start, response, done)
+		err = c.explain(c.attempt(ctx, start, response, done))
 		if err == nil {
 			return nil
 		}
@@ -127,7 +143,7 @@ func (c *call) await(start func(grpc.ClientStream) error, response proto.Message
 				return err
 			}
 		}
-		if err = c.attempt(ctx, start, response, func() bool { return true }); err == nil {
+		if err = c.explain(c.attempt(ctx, start, response, func() bool { return true })); err == nil {
 			return nil
 		}
 		e, sent := fromStatus(err, c.sources), c.stream != nil
@@ -135,7 +151,7 @@ func (c *call) await(start func(grpc.ClientStream) error, response proto.Message
 		switch {
 		case c.ctx.Err() != nil:
 			return interrupted(c.ctx.Err())
-		case c.pool.endpoints[c.at].GetState() == connectivity.Shutdown:
+		case c.pool.closed.Load():
 			return newError(KindInterrupted, Cancelled, "the client is closed")
 		case err == io.EOF:
 			e = unreachable("the stream ended")
@@ -192,7 +208,7 @@ func (c *call) authorize(ctx context.Context) (context.Context, error) {
 	return metadata.NewOutgoingContext(ctx, headers), nil
 }
 
-func (c *call) attempt(ctx context.Context, start func(grpc.ClientStream) error, response proto.Message, done func() bool) (err error) {
+func (c *call) attempt(ctx context.Context, start func(grpc.ClientStream) error, response proto.Message, done func() bool) error {
 	if ended := c.multiplex(ctx); ended != nil {
 		c.stream = ended
 	} else if c.stream == nil {
@@ -206,10 +222,12 @@ func (c *call) attempt(ctx context.Context, start func(grpc.ClientStream) error,
 	if c.stream == nil {
 		sends := c.method == "/annals.v1."+transactStream || c.method == "/annals.v1."+liveMethod
 		streams := &grpc.StreamDesc{ServerStreams: true, ClientStreams: sends}
-		if c.lane, err = c.pool.endpoints[c.at].acquire(); err != nil {
+		c.lease.isPipeline = c.method == "/annals.v1."+transactStream
+		connection, err := c.pool.acquire(c.pool.endpoints[c.at], &c.lease)
+		if err != nil {
 			return err
 		}
-		if c.stream, err = c.lane.NewStream(ctx, streams, c.method); err != nil {
+		if c.stream, err = connection.NewStream(ctx, streams, c.method); err != nil {
 			return err
 		}
 		// After io.EOF, RecvMsg returns the reason.
@@ -232,10 +250,23 @@ func (c *call) close() {
 	if c.cancel != nil {
 		c.cancel()
 	}
-	if c.lane != nil {
-		c.lane.streams.Add(-1)
+	c.wake()
+	c.lease.release()
+	c.stream, c.cancel = nil, nil
+}
+
+// markIdle allows the stream to be cancelled until the next receive, which then starts another attempt.
+func (c *call) markIdle() {
+	if c.lease.isHeld {
+		c.endIdle = c.pool.endpoints[c.at].idleResults.add(c.cancel)
 	}
-	c.stream, c.lane, c.cancel = nil, nil, nil
+}
+
+// wake undoes markIdle, and returns false if the stream was cancelled meanwhile.
+func (c *call) wake() bool {
+	endIdle := c.endIdle
+	c.endIdle = nil
+	return endIdle == nil || endIdle()
 }
 
 func (c *call) startWait() {
@@ -265,7 +296,7 @@ func (c *call) retry(cause error, sent bool) error {
 		return e
 	case errors.Is(c.ctx.Err(), context.Canceled):
 		return interrupted(c.ctx.Err())
-	case endpoint.GetState() == connectivity.Shutdown:
+	case c.pool.closed.Load():
 		return newError(KindInterrupted, Cancelled, "the client is closed")
 	case lost && sent && !now.Before(c.deadline):
 		return interrupted(context.DeadlineExceeded)
@@ -300,7 +331,7 @@ func (c *call) moveOn(delay time.Duration) (pause time.Duration) {
 		c.notBefore = make([]time.Time, count)
 	}
 	c.notBefore[c.at] = time.Now().Add(delay + rand.N(delay/2+1))
-	c.at, c.failures = (c.at+1)%count, c.failures+1
+	c.at, c.failures = c.pool.after(c.at), c.failures+1
 	if c.failures%count == 0 {
 		limit := min(minBackoff<<min(c.failures/count-1, 10), maxBackoff)
 		pause = limit/2 + rand.N(limit/2)

@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/protoadapt"
 
@@ -62,18 +64,21 @@ func newMock(t *testing.T, replies ...reply) *mock {
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 		return m.serve(stream, <-script)
 	}))
+	healthpb.RegisterHealthServer(server, health.NewServer())
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	same(t, "error", err, nil)
 	go server.Serve(listener)
-	connection, err := dial(listener.Addr().String(), insecure.NewCredentials())
-	same(t, "error", err, nil)
-	m.db = offlineDatabase(&endpoint{ClientConn: connection})
+	m.db = offlineDatabase(plainEndpoint(listener))
 	t.Cleanup(func() {
-		connection.Close()
+		m.db.client.Close()
 		server.Stop()
 		same(t, "unused replies", len(script), 0)
 	})
 	return m
+}
+
+func plainEndpoint(listener net.Listener) *endpoint {
+	return &endpoint{address: listener.Addr().String(), credentials: insecure.NewCredentials()}
 }
 
 func (m *mock) serve(stream grpc.ServerStream, messages reply) error {

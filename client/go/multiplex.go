@@ -47,10 +47,10 @@ type multiplexer struct {
 
 // sharedStream returns a stream for calls with this authorization header, or nil. A server may run all the calls of a
 // stream on one core, so a crowded stream gets a second one.
-func (e *endpoint) sharedStream(authorization string) *sharedStream {
-	first := e.multiplexers[0].current(e.ClientConn, authorization)
+func (p *pool) sharedStream(e *endpoint, authorization string) *sharedStream {
+	first := e.multiplexers[0].current(p, e, authorization)
 	if calls, _ := first.load(); calls >= crowdedCalls {
-		second := e.multiplexers[1].current(e.ClientConn, authorization)
+		second := e.multiplexers[1].current(p, e, authorization)
 		if others, isOpen := second.load(); isOpen && others < calls {
 			return second
 		}
@@ -59,7 +59,7 @@ func (e *endpoint) sharedStream(authorization string) *sharedStream {
 }
 
 // current counts a call, and returns the stream for it, or nil.
-func (m *multiplexer) current(connection *grpc.ClientConn, authorization string) *sharedStream {
+func (m *multiplexer) current(p *pool, e *endpoint, authorization string) *sharedStream {
 	now := time.Now()
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
@@ -68,7 +68,7 @@ func (m *multiplexer) current(connection *grpc.ClientConn, authorization string)
 	}
 	if m.calls++; m.calls == busyCalls {
 		m.stream, m.until = newSharedStream(authorization), now.Add(sharedLifetime)
-		go m.run(m.stream, connection)
+		go m.run(m.stream, p, e)
 	}
 	if m.stream == nil || m.stream.authorization != authorization {
 		return nil
@@ -76,8 +76,14 @@ func (m *multiplexer) current(connection *grpc.ClientConn, authorization string)
 	return m.stream
 }
 
-func (m *multiplexer) run(stream *sharedStream, connection *grpc.ClientConn) {
-	if status.Code(stream.run(connection)) == codes.Unimplemented {
+func (m *multiplexer) run(stream *sharedStream, p *pool, e *endpoint) {
+	var l lease
+	defer l.release()
+	connection, err := p.acquire(e, &l)
+	if err != nil {
+		return // the stream never takes a call
+	}
+	if status.Code(stream.run(connection.ClientConn)) == codes.Unimplemented {
 		m.mutex.Lock()
 		defer m.mutex.Unlock()
 		m.calls, m.until = busyCalls, time.Now().Add(unsupportedPause)
@@ -102,7 +108,7 @@ func (c *call) multiplex(ctx context.Context) *replay {
 			return nil
 		}
 	}
-	stream, left := c.pool.endpoints[c.at].sharedStream(authorization), time.Until(c.deadline)
+	stream, left := c.pool.sharedStream(c.pool.endpoints[c.at], authorization), time.Until(c.deadline)
 	if stream == nil || left <= 0 {
 		return nil
 	}

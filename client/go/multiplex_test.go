@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -53,13 +52,11 @@ func sharing(t *testing.T, serve func(grpc.ServerStream, *pb.MultiplexedCall) er
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	is(t, err, nil)
 	go server.Serve(listener)
-	connection, err := dial(listener.Addr().String(), insecure.NewCredentials())
-	is(t, err, nil)
+	db = offlineDatabase(plainEndpoint(listener))
 	t.Cleanup(func() {
-		connection.Close()
+		db.client.Close()
 		server.Stop()
 	})
-	db = offlineDatabase(&endpoint{ClientConn: connection})
 	db.client.pool.multiplexes = true
 	return db, served
 }
@@ -155,6 +152,6 @@ func TestASecondSharedStreamTakesCallsOnlyFromACrowdedOne(t *testing.T) {
 			}
 			e.multiplexers[at].stream = stream
 		}
-		same(t, "the expected stream", e.sharedStream("") == e.multiplexers[c.want].stream, true)
+		same(t, "the expected stream", new(pool).sharedStream(e, "") == e.multiplexers[c.want].stream, true)
 	}
 }

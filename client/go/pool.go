@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 )
@@ -25,7 +24,6 @@ const (
 	minBackoff       = 50 * time.Millisecond
 	maxBackoff       = time.Second
 	failurePenalty   = time.Second // how long new calls avoid an endpoint that failed
-	maxLaneStreams   = 96          // a server allows 128 calls per connection; the rest is for unary calls
 )
 
 // A pool hands out endpoints in round-robin order.
@@ -36,22 +34,22 @@ type pool struct {
 
 	multiplexes  bool
 	shortQueries shortQueries
+
+	closed atomic.Bool
+	mutex  sync.Mutex  // guards the connections, and the fields below
+	checks *time.Timer // nil while the client is idle
+
+	usedAt, respondedAt, searchedAt time.Time
 }
 
 type endpoint struct {
-	*grpc.ClientConn // for unary calls, and the first lane
-	dial             func() (*grpc.ClientConn, error)
-	failedAt         atomic.Pointer[time.Time]
-	multiplexers     [2]multiplexer
-
-	mutex sync.Mutex
-	lanes []*lane
-}
-
-// A lane is a connection with a count of its open streams. gRPC disconnects it after 30 minutes without calls.
-type lane struct {
-	*grpc.ClientConn
-	streams atomic.Int32
+	address      string
+	credentials  credentials.TransportCredentials
+	connections  []*connection // the one that has responded last comes first
+	failedAt     atomic.Pointer[time.Time]
+	isSilent     atomic.Bool // it has not responded since one of its probes became overdue
+	multiplexers [2]multiplexer
+	idleResults  idleResults
 }
 
 func newPool(profile Profile, accessKey keySource) (*pool, error) {
@@ -62,8 +60,8 @@ func newPool(profile Profile, accessKey keySource) (*pool, error) {
 	p := &pool{accessKey: accessKey}
 	p.turn.Store(rand.Uint32()) // short-lived programs must not all start with the same server
 	for _, address := range profile.Endpoints {
-		e := &endpoint{dial: func() (*grpc.ClientConn, error) { return dial(address, credentials) }}
-		if e.ClientConn, err = e.dial(); err != nil {
+		e := &endpoint{address: address, credentials: credentials}
+		if _, err = p.find(e, nil); err != nil { // validates the address, without connecting
 			return nil, errors.Join(err, p.close())
 		}
 		p.endpoints = append(p.endpoints, e)
@@ -92,48 +90,39 @@ func dial(address string, credentials credentials.TransportCredentials) (*grpc.C
 	return grpc.NewClient("dns:///"+address, options...)
 }
 
-// acquire counts a stream on a lane that has room for it, and adds a lane if none has.
-func (e *endpoint) acquire() (l *lane, err error) {
-	e.mutex.Lock()
-	defer e.mutex.Unlock()
-	for _, l := range e.lanes {
-		if l.streams.Load() < maxLaneStreams || l.GetState() == connectivity.Shutdown {
-			l.streams.Add(1)
-			return l, nil
-		}
-	}
-	if l = (&lane{ClientConn: e.ClientConn}); len(e.lanes) > 0 {
-		if l.ClientConn, err = e.dial(); err != nil {
-			return nil, err
-		}
-	}
-	l.streams.Add(1)
-	e.lanes = append(e.lanes, l)
-	return l, nil
-}
-
 // next returns the index of the next endpoint that has not failed recently, or of any if all have.
 func (p *pool) next() (at int) {
 	for range p.endpoints {
 		at = int(p.turn.Add(1) % uint32(len(p.endpoints)))
-		if failed := p.endpoints[at].failedAt.Load(); failed == nil || time.Since(*failed) > failurePenalty {
-			break
+		e := p.endpoints[at]
+		if failed := e.failedAt.Load(); !e.isSilent.Load() && (failed == nil || time.Since(*failed) > failurePenalty) {
+			return at
 		}
 	}
-	return at
+	return p.after(at)
+}
+
+// after returns the index of the following endpoint, but skips silent ones unless all are.
+func (p *pool) after(at int) int {
+	for step := range p.endpoints {
+		if next := (at + step + 1) % len(p.endpoints); !p.endpoints[next].isSilent.Load() {
+			return next
+		}
+	}
+	return (at + 1) % max(len(p.endpoints), 1)
 }
 
 func (p *pool) close() error {
+	var connections []*connection
+	p.mutex.Lock()
+	p.closed.Store(true)
+	for _, e := range p.endpoints {
+		connections, e.connections = append(connections, e.connections...), nil
+	}
+	p.mutex.Unlock()
 	var err error
-	for _, endpoint := range p.endpoints {
-		if closed := endpoint.Close(); !errors.Is(closed, grpc.ErrClientConnClosing) {
-			err = errors.Join(err, closed)
-		}
-		endpoint.mutex.Lock()
-		for _, l := range endpoint.lanes {
-			_ = l.Close() // fails only if it is closed already
-		}
-		endpoint.mutex.Unlock()
+	for _, c := range connections {
+		err = errors.Join(err, c.close())
 	}
 	return err
 }

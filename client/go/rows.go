@@ -73,7 +73,7 @@ func (db *Database) readRows(ctx context.Context, build func(*pb.ReadLevel) (row
 	})
 	if r.err != nil {
 		r.Close()
-	} else if r.call != nil && r.call.lane != nil {
+	} else if r.call != nil && r.call.lease.isHeld {
 		// An abandoned result must not keep its share of a connection.
 		r.cleanup = &streamCleanup{r.call}
 		runtime.SetFinalizer(r.cleanup, func(c *streamCleanup) { c.call.close() })
@@ -109,6 +109,7 @@ func (r *Rows) fetch() {
 	r.err = r.call.receive(start, &response, func() bool { return r.accept(&response) || response.GetChunk().GetRowCount() > 0 })
 	if chunk := response.GetChunk(); r.err == nil && chunk != nil {
 		r.options.ResumeToken = chunk.ResumeToken
+		r.call.markIdle()
 		r.load(chunk)
 	} else {
 		r.Close()
@@ -120,7 +121,7 @@ func (r *Rows) accept(response *pb.ReadResponse) bool {
 	if header := response.GetHeader(); header != nil {
 		r.header = header
 	}
-	if r.call.lane != nil && r.bytes <= maxShortQueryBytes {
+	if r.call.lease.isHeld && r.bytes <= maxShortQueryBytes {
 		if r.bytes += proto.Size(response); r.bytes > maxShortQueryBytes {
 			r.record.set(false)
 		}

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"annals.example/annals/internal/pb"
 )
@@ -276,14 +275,13 @@ func TestASilentStreamIsReplaced(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	same(t, "error", err, nil)
 	go server.Serve(listener)
-	connection, err := grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	same(t, "error", err, nil)
-	defer connection.Close()
+	db := offlineDatabase(plainEndpoint(listener))
+	defer db.client.Close()
 
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	states := make(chan State, 100)
-	s := offlineDatabase(&endpoint{ClientConn: connection}).Live(ctx, OnState(func(state State, _ error) { states <- state }))
+	s := db.Live(ctx, OnState(func(state State, _ error) { states <- state }))
 	same(t, "states", []State{<-states, <-states, <-states}, []State{Connected, Reconnecting, Connected})
 	for s.Close(); <-states != Closed; {
 	}
