@@ -47,6 +47,7 @@ final class Call<R extends Message> {
     private final Pool pool;
     private final String method;
     private final R prototype;
+    private final Lease lease;
     private final Context context = Context.current();
     private final Metadata trace = traceHeaders();
     /** By endpoint, as requested by its last error. */
@@ -94,6 +95,7 @@ final class Call<R extends Message> {
         this.timeout = timeout;
         this.method = "annals.v1." + method;
         this.prototype = prototype;
+        lease = new Lease(method.equals("TransactService/TransactStream"));
         at = pool.next();
     }
 
@@ -186,7 +188,7 @@ final class Call<R extends Message> {
         var headers = new Metadata();
         headers.merge(trace);
         if (pool.accessKey != null) headers.put(AUTHORIZATION, "Bearer " + pool.accessKey.current());
-        context.run(() -> attempt = new Attempt(pool.newCall(at, descriptor, options)));
+        context.run(() -> attempt = new Attempt(pool.newCall(at, descriptor, options.withOption(Lease.KEY, lease))));
         attempt.call.start(attempt, headers);
         attempt.call.request(3); // a header, a chunk and a trailer
     }
@@ -221,7 +223,7 @@ final class Call<R extends Message> {
         pool.failed(at);
         long now = System.nanoTime(), delay = failure.requestedDelayNanos();
         notBefore.put(at, now + delay + ThreadLocalRandom.current().nextLong(delay / 2 + 1));
-        at = (at + 1) % pool.size();
+        at = pool.after(at);
         long pause = notBefore.getOrDefault(at, now) - now;
         if (failures % pool.size() == 0) {
             if (oneRound) throw failure.exception();

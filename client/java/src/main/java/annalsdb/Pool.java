@@ -4,21 +4,17 @@ import com.google.protobuf.ByteString;
 import io.grpc.CallOptions;
 import io.grpc.ChannelCredentials;
 import io.grpc.ClientCall;
-import io.grpc.ManagedChannel;
 import io.grpc.MethodDescriptor;
 import io.grpc.TlsChannelCredentials;
 import java.io.IOException;
-import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 
-/**
- * The channels to the endpoints, in round-robin order. An endpoint gets another channel when its others are full. All
- * are replaced when the certificate files change.
- */
+/** The endpoints, in round-robin order, and their connections, which are replaced when the certificate files change. */
 class Pool {
     static final int MAX_MESSAGE_BYTES = 64 << 20;
     private static final long RENEWAL_CHECK_NANOS = TimeUnit.SECONDS.toNanos(1);
@@ -29,11 +25,9 @@ class Pool {
 
     private final Profile profile;
     private final long[] avoidUntil;
-    private final List<ManagedChannel> opened = new ArrayList<>();
+    private final Connections connections;
     private final List<IdleResults> idleResults;
-    /** By endpoint. */
-    private List<List<CountedChannel>> channels = List.of();
-    private ChannelCredentials credentials;
+    private volatile ChannelCredentials credentials;
     private List<ByteString> files = List.of();
     private long checkedAt = System.nanoTime();
     private int turn;
@@ -43,6 +37,7 @@ class Pool {
         this.profile = accessKey == null ? profile : new Profile(profile.endpoints(), profile.ca(), null, null);
         this.accessKey = accessKey;
         GrpcProviders.registerMissing();
+        connections = new Connections(size(), at -> open(at, credentials));
         idleResults = Stream.generate(IdleResults::new).limit(size()).toList();
         avoidUntil = new long[size()];
         Arrays.fill(avoidUntil, checkedAt);
@@ -62,22 +57,29 @@ class Pool {
     synchronized int next() {
         for (int i = 0; i < size(); i++) {
             turn = (turn + 1) % size();
-            if (System.nanoTime() - avoidUntil[turn] >= 0) break;
+            if (System.nanoTime() - avoidUntil[turn] >= 0 && !connections.isSilent(turn)) return turn;
         }
-        return turn;
+        return turn = after(turn);
+    }
+
+    /** Returns the following endpoint, but skips silent ones unless all are. */
+    int after(int at) {
+        for (int step = 1; step <= size(); step++) {
+            if (!connections.isSilent((at + step) % size())) return (at + step) % size();
+        }
+        return (at + 1) % size();
     }
 
     synchronized void failed(int at) {
         avoidUntil[at] = System.nanoTime() + FAILURE_PENALTY_NANOS;
-        // gRPC would wait up to two minutes; calls have their own backoff.
-        channels.get(at).forEach(counted -> counted.channel.resetConnectBackoff());
+        connections.resetBackoff(at);
     }
 
     IdleResults idleResults(int at) {
         return idleResults.get(at);
     }
 
-    /** Returns a call on a channel that has room for it. Tests override this to script a server. */
+    /** Returns a call on a connection that has room for it. Tests override this to script a server. */
     synchronized <Q, R> ClientCall<Q, R> newCall(int at, MethodDescriptor<Q, R> method, CallOptions options) {
         if (!closed && System.nanoTime() - checkedAt > RENEWAL_CHECK_NANOS) {
             checkedAt = System.nanoTime();
@@ -88,18 +90,11 @@ class Pool {
                     .log(System.Logger.Level.WARNING, "keeping the previous certificates: " + e);
             }
         }
-        for (var channel : channels.get(at)) {
-            if (closed || channel.hasRoom()) return channel.newCall(method, options);
-        }
-        var added = open(profile.endpoints().get(at), credentials);
-        channels.get(at).add(added);
-        return added.newCall(method, options);
+        return connections.newCall(at, method, options);
     }
 
-    private CountedChannel open(String address, ChannelCredentials tls) {
-        var counted = new CountedChannel(address, tls);
-        opened.add(counted.channel);
-        return counted;
+    private Connection open(int at, ChannelCredentials tls) {
+        return new Connection(at, profile.endpoints().get(at), tls);
     }
 
     private void renew() throws IOException {
@@ -110,13 +105,11 @@ class Pool {
         var tls = TlsChannelCredentials.newBuilder().trustManager(read.get(0).newInput());
         if (profile.cert() != null) tls.keyManager(read.get(1).newInput(), read.get(2).newInput());
         var renewed = tls.build();
-        var previous = List.copyOf(opened);
-        channels = profile.endpoints().stream()
-            .<List<CountedChannel>>map(address -> new ArrayList<>(List.of(open(address, renewed)))).toList();
+        // Creating a channel validates the address and the certificates, without connecting.
+        var replacements = IntStream.range(0, size()).mapToObj(at -> open(at, renewed)).toList();
         credentials = renewed;
         files = read;
-        previous.forEach(ManagedChannel::shutdown); // lets their calls finish
-        opened.removeIf(ManagedChannel::isTerminated);
+        connections.replace(replacements);
     }
 
     boolean isClosed() {
@@ -125,6 +118,6 @@ class Pool {
 
     synchronized void close() {
         closed = true;
-        opened.forEach(ManagedChannel::shutdownNow);
+        connections.close();
     }
 }

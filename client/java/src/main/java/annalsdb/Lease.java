@@ -1,0 +1,41 @@
+package annalsdb;
+
+import io.grpc.CallOptions;
+import java.util.concurrent.TimeUnit;
+
+/** What the attempts of one call need of their connections. */
+final class Lease {
+    static final CallOptions.Key<Lease> KEY = CallOptions.Key.create("annalsdb.lease");
+
+    private static final long PROBE_TIMEOUT_NANOS = TimeUnit.SECONDS.toNanos(1);
+    private static final long MAX_PROBE_TIMEOUT_NANOS = TimeUnit.SECONDS.toNanos(64);
+
+    /** Of the latest attempt. */
+    Connection connection;
+
+    private final boolean isPipeline;
+    private long probeTimeoutNanos = PROBE_TIMEOUT_NANOS;
+    private long raisedAt;
+
+    /**
+     * Calls share a connection only if they agree in this. A pipeline that waits can use up the flow control window of
+     * its connection.
+     */
+    record Traffic(boolean isPipeline, long probeTimeoutNanos) {
+        static final Traffic DEFAULT = new Traffic(false, PROBE_TIMEOUT_NANOS);
+    }
+
+    Lease(boolean isPipeline) {
+        this.isPipeline = isPipeline;
+    }
+
+    /** The timeout grows with each abandoned attempt, because on a slow link its data may have delayed the probe. */
+    Traffic nextTraffic(long now) {
+        if (now - raisedAt > 2 * MAX_PROBE_TIMEOUT_NANOS) probeTimeoutNanos = PROBE_TIMEOUT_NANOS;
+        if (connection != null && connection.abandoned) {
+            probeTimeoutNanos = Math.min(4 * probeTimeoutNanos, MAX_PROBE_TIMEOUT_NANOS);
+            raisedAt = now;
+        }
+        return new Traffic(isPipeline, probeTimeoutNanos);
+    }
+}
