@@ -1,39 +1,100 @@
-"""deploy/haproxy.cfg follows a peer server to a new address. The DNS server is a mock on loopback."""
+"""deploy/haproxy.cfg follows a peer server that moves, drains or freezes. The servers are mocks on loopback."""
 
 import socket
-from contextlib import suppress
+import ssl
+import threading
+from contextlib import closing, suppress
+from http.client import HTTPSConnection
 from pathlib import Path
 
-from launcher import ANNALS, ROOT, Process, command
+import pytest
+
+from launcher import ANNALS, ROOT, TIMEOUT_SECONDS, Handler, Process, command, reserve_address, serve, server_tls
 from name_server import name_server
 from plugin import program
 from pods import needs_pods
 
 pytestmark = needs_pods
 
+ADDRESS, STATE = 4, 5
+RUNNING, STOPPING = "2", "3"
+# Two in each of three sections.
+SERVERS = 6
 
-def addresses(stats: Path) -> list[str]:
-    """The address that HAProxy has for each server; none while it starts."""
+
+def column(directory: Path, number: int) -> list[str]:
+    """A column of the state that HAProxy has for each server; none while it starts."""
     with suppress(OSError), socket.socket(socket.AF_UNIX) as channel:
-        channel.connect(str(stats))
+        channel.connect(str(directory / "stats"))
         channel.sendall(b"show servers state\n")
-        return [line.split()[4] for line in channel.makefile() if " peer-" in line]
+        return [line.split()[number] for line in channel.makefile() if " peer-" in line]
     return []
 
 
-def test_a_peer_server_is_found_at_its_new_address(tmp_path: Path) -> None:
-    haproxy, address = program("haproxy"), "127.0.0.2"
+def issue_certificates(directory: Path) -> None:
     command("ip", "link", "set", "lo", "up")
     for words in ("ca --cluster test", "node balancer", "client balancer"):
-        command(ANNALS, "cert", *words.split(), "--dir", str(tmp_path))
+        command(ANNALS, "cert", *words.split(), "--dir", str(directory))
     for name in ("node-balancer", "client-balancer"):
-        (tmp_path / f"{name}.key").rename(tmp_path / f"{name}.pem.key")
-    text = (ROOT / "deploy/haproxy.cfg").read_text().replace("/etc/annals", str(tmp_path))
-    stats, config = tmp_path / "stats", tmp_path / "haproxy.cfg"
-    with name_server("127.0.0.1", 0, lambda: address) as port:
-        text = text.replace("parse-resolv-conf", f"nameserver mock 127.0.0.1:{port}")
-        config.write_text(f"global\n    stats socket {stats}\n    maxconn 100\n\n{text}")
-        with Process([haproxy, "-db", "-f", config], tmp_path / "haproxy.log") as process:
-            process.wait_for("the names are resolved", lambda: addresses(stats) == 4 * [address])
-            address = "127.0.0.3"
-            process.wait_for("the names are resolved again", lambda: addresses(stats) == 4 * [address])
+        (directory / f"{name}.key").rename(directory / f"{name}.pem.key")
+
+
+def haproxy(directory: Path, replacements: dict[str, str]) -> Process:
+    text = (ROOT / "deploy/haproxy.cfg").read_text().replace("/etc/annals", str(directory))
+    for old, new in replacements.items():
+        text = text.replace(old, new)
+    config = directory / "haproxy.cfg"
+    config.write_text(f"global\n    stats socket {directory / 'stats'}\n    maxconn 100\n\n{text}")
+    return Process([program("haproxy"), "-db", "-f", config], directory / "haproxy.log")
+
+
+def test_a_peer_server_is_found_at_its_new_address(tmp_path: Path) -> None:
+    address = "127.0.0.2"
+    issue_certificates(tmp_path)
+    with (
+        name_server("127.0.0.1", 0, lambda: address) as port,
+        haproxy(tmp_path, {"parse-resolv-conf": f"nameserver mock 127.0.0.1:{port}"}) as process,
+    ):
+        process.wait_for("the names are resolved", lambda: column(tmp_path, ADDRESS) == SERVERS * [address])
+        address = "127.0.0.3"
+        process.wait_for("the names are resolved again", lambda: column(tmp_path, ADDRESS) == SERVERS * [address])
+
+
+@pytest.mark.parametrize("bind", [":7071", ":7072"])
+@pytest.mark.parametrize("freezes", [False, True])
+def test_a_request_outlives_a_drain_but_not_a_frozen_server(tmp_path: Path, bind: str, freezes: bool) -> None:
+    received, released = threading.Event(), threading.Event()
+
+    class Peer(Handler):
+        """After its first request, it is frozen or not ready."""
+
+        def do_GET(self) -> None:
+            if self.path != "/readyz":
+                received.set()
+            if received.is_set() and (freezes or self.path != "/readyz"):
+                released.wait()
+            self.respond(503 if self.path == "/readyz" and received.is_set() else 200)
+
+    issue_certificates(tmp_path)
+    context = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+    context.load_cert_chain(tmp_path / "client-balancer.pem", tmp_path / "client-balancer.pem.key")
+    binds = {each: reserve_address() for each in (":7071", ":7072")}
+    with serve(Peer, server_tls(tmp_path / "node-balancer.pem", tmp_path / "node-balancer.pem.key")) as url:
+        servers = {f"peer-{n}:7071 resolvers dns": url.removeprefix("https://") for n in (1, 2)}
+        with (
+            haproxy(tmp_path, servers | {f"bind {old}": f"bind {new}" for old, new in binds.items()}) as process,
+            closing(HTTPSConnection(binds[bind], context=context, timeout=TIMEOUT_SECONDS)) as client,
+        ):
+            try:
+                process.wait_for("it has started", lambda: column(tmp_path, STATE) == SERVERS * [RUNNING])
+                client.request("GET", "/wait")
+                if freezes:
+                    with suppress(ConnectionError):
+                        assert client.getresponse().status >= 500
+                    assert received.is_set()
+                else:
+                    process.wait_for("the servers drain", lambda: column(tmp_path, STATE) == SERVERS * [STOPPING])
+                    released.set()
+                    assert client.getresponse().status == 200
+            finally:
+                released.set()
