@@ -5,6 +5,7 @@ import inspect
 import json
 import sys
 import threading
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
@@ -129,6 +130,18 @@ async def submit(session, transactions):
     return [outcome.code if isinstance(outcome, Exception) else outcome.t for outcome in outcomes]
 
 
+def start(db, request):
+    def call():
+        if "query" in request:
+            return db.query(request["query"], *request["args"]).all()
+        return db.transact(request["data"])
+
+    if isinstance(db, annalsdb.AsyncDatabase):
+        return [asyncio.create_task(call()) for _ in range(request["count"])]
+    threads = ThreadPoolExecutor(request["count"])
+    return [asyncio.wrap_future(threads.submit(call)) for _ in range(request["count"])]
+
+
 class Runner:
     """Executes requests against the current client."""
 
@@ -142,7 +155,12 @@ class Runner:
                 connect = annalsdb.connect_async if "--async" in sys.argv else annalsdb.connect
                 timeout = request["timeout_ms"] / 1000
                 self.client = connect(request.get("profile"), access_key=access_key(request), timeout=timeout)
-                self.streams = {}
+                self.streams, self.results = {}, []
+            case "start":
+                self.started = start(self.client.database(request["db"]), request)
+            case "finish":
+                outcomes = await asyncio.gather(*self.started, return_exceptions=True)
+                return Counter(outcome.code if isinstance(outcome, Exception) else "ok" for outcome in outcomes)
             case "live" | "subscribe" | "unsubscribe" | "submit" | "follow" | "next":
                 return await self._live(request)
             case "whoami":
@@ -217,6 +235,7 @@ class Runner:
                 return await result(view.explain(request["query"], *request["args"]))
             case "open":
                 self.rows, self.count, self.sum = each(view.query(request["query"], *request["args"])), 0, 0
+                self.results.append(self.rows)
                 return None
             case "query":
                 timeout = request["timeout_ms"] / 1000 if "timeout_ms" in request else None

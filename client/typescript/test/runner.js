@@ -66,7 +66,7 @@ const SUBSCRIBERS = {
   scope: (r) => session.subscribeScope(r.query, r.args, r.pattern ?? undefined),
 };
 
-let client, cursor, session;
+let client, cursor, session, started;
 const streams = new Map();
 
 async function viewOf(request) {
@@ -109,6 +109,15 @@ const OPERATIONS = {
   index_range: (r, db) => db.indexRange(r.attribute, r.start, r.end).all().then(encoded),
   log: (r, db) => db.log(r.start ?? undefined, r.end ?? undefined).all().then(encoded),
   explain: (r, db) => db.explain(r.query, ...r.args),
+  start(r, db) {
+    const call = () => OPERATIONS[r.query ? "query" : "transact"](r, db);
+    started = Array.from({ length: r.count }, () => call().then(() => "ok", ({ code }) => code));
+  },
+  async finish() {
+    const counts = {};
+    for (const outcome of await Promise.all(started)) counts[outcome] = (counts[outcome] ?? 0) + 1;
+    return counts;
+  },
   open(r, db) {
     cursor = { rows: db.query(r.query, ...r.args)[Symbol.asyncIterator](), count: 0, sum: 0 };
   },

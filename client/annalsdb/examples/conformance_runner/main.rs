@@ -4,6 +4,7 @@
 mod live;
 mod values;
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -15,14 +16,16 @@ use annalsdb::{
     StreamOptions, TxId, With,
 };
 use serde_json::{Map, Value, json};
+use tokio::task::JoinSet;
 
 use values::{edn_text, from_json, items, string, to_json};
 
-/// The client of the last `connect` request, the result of the last `open`, and the live streams.
+/// The client of the last `connect` request, the results of `open`, the calls of `start`, and the live streams.
 struct Runner {
     client: Client,
     timeout_ms: u32,
-    open: Option<Cursor>,
+    open: Vec<Cursor>,
+    started: JoinSet<Result<Value>>,
     live: live::Live,
 }
 
@@ -60,9 +63,9 @@ impl Runner {
             (_, _, Some(file)) => Client::with_bearer(&profile()?, bearer_in(file.to_owned())),
             _ => Config::thin(profile()?).connect().await,
         };
-        let client = client?.balanced();
         let timeout_ms = timeout_ms(request).expect("connect has a timeout");
-        Ok(Runner { client, timeout_ms, open: None, live: live::Live::default() })
+        let (open, started, live) = Default::default();
+        Ok(Runner { client: client?.balanced(), timeout_ms, open, started, live })
     }
 
     async fn execute(&mut self, op: &str, request: &Value) -> Result<Value> {
@@ -103,9 +106,11 @@ impl Runner {
             }
             "open" => {
                 let results = client.query(db, string(&request["query"]), &texts("args"), &read).await?;
-                self.open = Some(Cursor { results, count: 0, sum: 0 });
+                self.open.push(Cursor { results, count: 0, sum: 0 });
                 Value::Null
             }
+            "start" => self.start(db, request).into(),
+            "finish" => self.finish().await,
             "take" => self.take(request["count"].as_u64().expect("a count")).await?,
             _ => self.live.execute(client, op, request, self.timeout()).await?,
         })
@@ -142,8 +147,31 @@ impl Runner {
         }
     }
 
+    fn start(&mut self, db: &str, request: &Value) {
+        for _ in 0..request["count"].as_u64().expect("a count") {
+            let (client, db, request) = (self.client.clone(), db.to_owned(), request.clone());
+            let (read, timeout) = (self.read(&request), self.timeout());
+            self.started.spawn(async move {
+                let Some(query) = request["query"].as_str() else {
+                    let data = edn_text(&request["data"]);
+                    return Ok(report(&client.transact_as(&db, &data, TxId::random(), timeout).await?));
+                };
+                let args: Vec<String> = items(&request["args"]).iter().map(edn_text).collect();
+                rows(client.query(&db, query, &args, &read).await?).await
+            });
+        }
+    }
+
+    async fn finish(&mut self) -> Value {
+        let mut counts = BTreeMap::<&str, u64>::new();
+        for outcome in std::mem::take(&mut self.started).join_all().await {
+            *counts.entry(outcome.map_or_else(|error| error.code_info().name, |_| "ok")).or_default() += 1;
+        }
+        json!(counts)
+    }
+
     async fn take(&mut self, count: u64) -> Result<Value> {
-        let cursor = self.open.as_mut().expect("open precedes take");
+        let cursor = self.open.last_mut().expect("open precedes take");
         for _ in 0..count {
             let Some(row) = cursor.results.next().await? else { break };
             cursor.count += 1;

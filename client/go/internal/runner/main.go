@@ -42,6 +42,8 @@ type object = map[string]any
 type runner struct {
 	client     *annals.Client
 	open       *annals.Rows
+	results    []*annals.Rows // all that were opened
+	started    []chan string  // the outcome of each call
 	count, sum int64
 	live       live
 }
@@ -56,6 +58,7 @@ func main() {
 	for input, output := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout); ; {
 		var q request
 		if err := input.Decode(&q); err == io.EOF {
+			r.close()
 			return
 		} else if err != nil {
 			log.Fatal(err)
@@ -75,12 +78,46 @@ func main() {
 	}
 }
 
+func (r *runner) close() {
+	if r.client != nil {
+		r.client.Close()
+	}
+	r.results = nil
+}
+
+func (r *runner) start(db *annals.Database, q request) {
+	if q.Op = "transact"; q.Query != "" {
+		q.Op = "query"
+	}
+	for range q.Count {
+		outcome := make(chan string, 1)
+		r.started = append(r.started, outcome)
+		go func() {
+			_, err := r.executeOn(db, q)
+			if e := (*annals.Error)(nil); errors.As(err, &e) {
+				outcome <- string(e.Code)
+			} else if err != nil {
+				log.Fatal(err)
+			} else {
+				outcome <- "ok"
+			}
+		}()
+	}
+}
+
+func (r *runner) finish() map[string]int {
+	counts := map[string]int{}
+	for _, outcome := range r.started {
+		counts[<-outcome]++
+	}
+	r.started = nil
+	return counts
+}
+
 func (r *runner) execute(q request) (result any, err error) {
 	switch q.Op {
 	case "connect":
-		if r.client != nil {
-			r.client.Close()
-		}
+		r.close()
 		r.client, err = connect(q)
 		r.live = newLive()
 		return nil, err
@@ -104,6 +141,11 @@ func (r *runner) execute(q request) (result any, err error) {
 		return nil, r.client.DeleteDatabase(ctx, q.DB)
 	case "list":
 		return r.client.ListDatabases(ctx)
+	case "start":
+		r.start(r.client.Database(q.DB), q)
+		return nil, nil
+	case "finish":
+		return r.finish(), nil
 	case "take":
 		for taken := 0; taken < q.Count && r.open.Next(); taken++ {
 			var n int64
@@ -162,6 +204,7 @@ func (r *runner) executeOn(db *annals.Database, q request) (result any, err erro
 		return rows(db.Query(ctx, q.Query, each(q.Args, native)...))
 	case "open":
 		r.open, r.count, r.sum = db.Query(ctx, q.Query, each(q.Args, native)...), 0, 0
+		r.results = append(r.results, r.open)
 		return nil, r.open.Err()
 	case "explain":
 		return db.Explain(ctx, q.Query, each(q.Args, native)...)

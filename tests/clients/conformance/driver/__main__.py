@@ -44,8 +44,9 @@ def main() -> int:
 
 def _network_cases(smoke: bool) -> list[cases.Case]:
     """Returns the cases about credentials and failing peer servers, which only a thin client has."""
-    names = ["credentials"] if smoke else ["credentials", "access", "faults", "live-faults"]
+    names = ["credentials", "connections"]
     if not smoke:
+        names += ["access", "faults", "live-faults", "silence", "waiting"]
         if shutil.which("haproxy"):
             names.append("balancers")
         else:
@@ -90,6 +91,7 @@ def _run(selected: list[cases.Case], servers: Servers, target: str | None, comma
                 failed, session = failed + 1, None
             if runner.variables:
                 runner.restart({})
+            actions.resume_all(servers)
             servers.restart()
             if verbose:
                 print(f"{case.id}: {time.monotonic() - started:.1f} s", flush=True)

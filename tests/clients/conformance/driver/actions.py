@@ -1,14 +1,16 @@
 """What the driver does for a step with `:do`. Each function receives the other keys of the step as arguments."""
 
 import json
+import os
 import shutil
+import signal
 import time
 
 import edn
 from edn import Form
-from launcher import IS_LINUX, peak_memory_bytes, reserve_address, tls
+from launcher import IS_LINUX, Servers, peak_memory_bytes, reserve_address, tls
 
-from . import balancer, faulty, keys, pem
+from . import balancer, faulty, keys, pem, silent
 from .relay import Relay
 from .session import TIMEOUT_MS, Mismatch, Session, Step, plain
 
@@ -29,28 +31,51 @@ def step_of(form: Form) -> Step:
 
 
 def connect(
-    session: Session, role: Form = None, to: Form = None, detail: Form = None, timeout_ms: Form = TIMEOUT_MS
+    session: Session,
+    role: Form = None,
+    to: Form = None,
+    detail: Form = None,
+    timeout_ms: Form = TIMEOUT_MS,
+    and_peers: Form = False,
 ) -> None:
-    """Connects with a certificate of another `:role`, or `:to` something other than the peer servers.
+    """Connects with a certificate of another `:role`, or `:to` something instead of the peer servers, or `:and-peers`.
 
-    That is `:nobody`, `:relay`, `:tcp-balancer`, `:http-balancer`, `:faulty-server`, or `:overloaded-server`, which
-    first asks for a delay in the error `:detail` of that name.
+    That is `:nobody`, `:one-peer`, `:relay`, `:tcp-balancer`, `:http-balancer`, `:faulty-server`, or one of these with
+    a `:detail`: `:overloaded-server` first asks for a delay in the error detail of that name, `:holding-server` fails
+    calls once so many are open, and `:silent-server` stops at that stage of a handshake. A certificate with the role
+    `:untrusted` is of another CA.
     """
     servers = session.servers
-    endpoints = [_address_of(session, plain(to), detail)] if to else servers.endpoints()
-    renew(session, role or "admin")
+    endpoints = [_address_of(session, plain(to), plain(detail))] if to else []
+    if and_peers or not to:
+        endpoints += servers.endpoints()
+    credential = tls("case")
+    if plain(role) == "untrusted":
+        credential = credential.replace("pki/case", silent.issue_untrusted(servers, "client"))
+        # A library may check its own certificate against the CAs that it trusts.
+        cas = [(servers.directory / name / "ca.pem").read_text() for name in ("pki", "other-pki")]
+        (servers.directory / "both.pem").write_text("".join(cas))
+        credential = credential.replace("pki/ca.pem", "both.pem")
+    else:
+        renew(session, role or "admin")
     profile = servers.directory / "case.toml"
-    profile.write_text(f"endpoints = {json.dumps(endpoints)}\n{tls('case')}")
+    profile.write_text(f"endpoints = {json.dumps(endpoints)}\n{credential}")
     session.connect(profile, plain(timeout_ms))
 
 
-def _address_of(session: Session, name: str, detail: str | None) -> str:
+def _address_of(session: Session, name: str, detail: Form) -> str:
     servers = session.servers
     if name == "relay":
         session.relay = Relay(servers.endpoints())
         return session.relay.address
     if name == "nobody":
         return reserve_address()
+    if name == "one-peer":
+        return servers.endpoints()[0]
+    if name == "silent-server":
+        return silent.start(servers, detail)
+    if name == "holding-server":
+        return faulty.start(servers.tls_for_mock(), None, hold=detail)
     if name.endswith("-balancer"):
         return balancer.start(servers, name.removesuffix("-balancer"))
     return faulty.start(servers.tls_for_mock(), detail)
@@ -87,6 +112,50 @@ def kill(session: Session, process: Form) -> None:
 def restart(session: Session) -> None:
     """Starts what was killed."""
     session.servers.restart()
+
+
+def pause(session: Session, processes: Form) -> None:
+    """Stops these `:processes` until `resume`, or the end of the case."""
+    for name in plain(processes):
+        os.kill(session.servers.processes[name].pid, signal.SIGSTOP)
+
+
+def resume(session: Session) -> None:
+    """Continues what was paused."""
+    resume_all(session.servers)
+
+
+def resume_all(servers: Servers) -> None:
+    """Continues every process that is paused."""
+    for process in servers.processes.values():
+        os.kill(process.pid, signal.SIGCONT)
+
+
+def freeze(session: Session) -> None:
+    """Makes the open connections of the relay silent."""
+    _relay(session).freeze()
+
+
+def slow_down(session: Session, round_trip_ms: Form, bytes_per_s: Form) -> None:
+    """Makes the relay a slow link."""
+    _relay(session).slow_down(plain(round_trip_ms) / 1000, plain(bytes_per_s))
+
+
+def await_requests(session: Session, bytes: Form) -> None:
+    """Waits until the client has sent so many `:bytes` through the relay."""
+    if not _relay(session).await_requests(plain(bytes), WAIT_TIMEOUT_S):
+        raise Mismatch(f"the client sent fewer than {plain(bytes)} bytes")
+
+
+def _relay(session: Session) -> Relay:
+    assert session.relay, "connect to the relay first"
+    return session.relay
+
+
+def await_exit(session: Session) -> None:
+    """Expects the runner to close its client and exit, and starts another."""
+    session.runner.await_exit()
+    session.runner.restart({})
 
 
 def repeat(session: Session, times: Form, steps: Form, kill: Form = None) -> None:
@@ -126,8 +195,7 @@ def interrupt(session: Session, steps: Form, after_bytes: Form, times: Form = 1,
 
     With `:kill`, it first kills the peer server that was responding.
     """
-    relay, servers = session.relay, session.servers
-    assert relay, "connect to the relay first"
+    relay, servers = _relay(session), session.servers
     relay.limit(plain(after_bytes))
     for form in steps:
         session.send(step_of(form))
@@ -176,6 +244,7 @@ ACTIONS = {
     action.__name__.replace("_", "-"): action
     for action in (
         *(connect, environment, renew, kill, restart, repeat, pipeline, interrupt, fails, eventually, memory),
+        *(pause, resume, freeze, slow_down, await_requests, await_exit),
         *(keys.create_key, keys.revoke_key, keys.use_key, keys.use_profile, keys.use_open_server),
         *(pem.use_pem_text, pem.misplace_keys, pem.bypass_proxy),
     )

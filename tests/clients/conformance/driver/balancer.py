@@ -2,32 +2,29 @@
 
 import shutil
 
-from launcher import Servers, reserve_address
+from launcher import ROOT, Servers, reserve_address
 
 
 def start(servers: Servers, mode: str) -> str:
     """Returns the address of a new balancer. `tcp` passes TLS through, and `http` terminates it to spread calls."""
-    address, name = reserve_address(), f"balancer-{mode}"
-    front = back = ""
-    if mode == "http":
-        servers.annals("cert", "node", name)
-        for stem in (f"node-{name}", "client-admin"):
+    addresses, name = {"tcp": reserve_address(), "http": reserve_address()}, f"balancer-{mode}"
+    if not (servers.directory / "pki/node-balancer.pem").exists():
+        servers.annals("cert", "node", "balancer")
+        servers.annals("cert", "client", "balancer", "--role", "admin")
+        for stem in ("node-balancer", "client-balancer"):
             shutil.copy(servers.directory / f"pki/{stem}.key", servers.directory / f"pki/{stem}.pem.key")
-        front = f"ssl alpn h2 crt pki/node-{name}.pem ca-file pki/ca.pem verify required"
-        back = "ssl alpn h2 crt pki/client-admin.pem ca-file pki/ca.pem"
-    lines = [
-        "global",
-        "maxconn 100",
-        "listen annals",
-        f"mode {mode}",
-        f"bind {address} {front}",
-        "balance roundrobin",
-        "option redispatch 1",
-        "timeout connect 1s",
-        "timeout client 1h",
-        "timeout server 1h",
-        *(f"server peer-{peer} {endpoint} {back}" for peer, endpoint in enumerate(servers.endpoints())),
-    ]
-    (servers.directory / f"{name}.cfg").write_text("\n".join(lines) + "\n")
-    servers.spawn(name, "haproxy", "-db", "-f", f"{name}.cfg").await_port(address)
-    return address
+    replacements = {
+        "/etc/annals": "pki",
+        "bind :7071": f"bind {addresses['tcp']}",
+        "bind :7072": f"bind {addresses['http']}",
+        **{f"peer-{n}:7071 resolvers dns": endpoint for n, endpoint in enumerate(servers.endpoints(), 1)},
+    }
+    text = (ROOT / "deploy/haproxy.cfg").read_text()
+    for old, new in replacements.items():
+        assert old in text, f"deploy/haproxy.cfg does not contain '{old}'"
+        text = text.replace(old, new)
+    (servers.directory / f"{name}.cfg").write_text(f"global\n    maxconn 500\n\n{text}")
+    if name in servers.processes:
+        servers.kill(name)
+    servers.spawn(name, "haproxy", "-db", "-f", f"{name}.cfg").await_port(addresses[mode])
+    return addresses[mode]

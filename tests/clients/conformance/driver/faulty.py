@@ -1,57 +1,81 @@
-"""A gRPC server that fails every call with DATA_LOSS, because a healthy Annals server cannot be made to fault."""
+"""A gRPC server that fails every call with DATA_LOSS, because a healthy Annals server cannot be made to fault.
 
+It takes a call whose first message is empty for a health check, and rejects that like a proxy that does not route it.
+"""
+
+import asyncio
 import contextlib
 import socket
 import ssl
 import threading
 import time
 from base64 import b64encode
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import repeat
 
-HEADERS, SETTINGS, PING = 1, 4, 6
+DATA, HEADERS, SETTINGS, PING = 0, 1, 4, 6
 ACK, END_STREAM_AND_HEADERS = 1, 5
 PREFACE_BYTES = 24
-GRPC_CANCELLED = 1
+# The setting MAX_CONCURRENT_STREAMS, with the value that many proxies have.
+STREAM_LIMIT = (3).to_bytes(2) + (100).to_bytes(4)
+EMPTY_MESSAGE = bytes(5)
+GRPC_CANCELLED, GRPC_UNIMPLEMENTED = 1, 12
 GRPC_RESOURCE_EXHAUSTED, GRPC_DATA_LOSS = 8, 15
 GRPC_UNAVAILABLE = 14
 GRPC_DENIALS = {"POLICY_DENIED": 7, "UNAUTHENTICATED": 16}
 # Far above the first backoff of any client.
 DELAY_MS = 600
 
+Respond = Callable[[bytes], None]
 
-def start(context: ssl.SSLContext, detail: str | None) -> str:
+
+def start(context: ssl.SSLContext, detail: str | None, hold: int = 0) -> str:
     """Serves on a loopback port until the driver exits, and returns the address.
 
     With `detail`, the first call fails with OVERLOADED and a delay under that name, and a premature retry with
     TOO_EARLY. With `cancelled-by`, it fails with CANCELLED instead, and with a code of `GRPC_DENIALS` with that code.
-    With ACCESS_STALE, every call fails with that code.
+    With ACCESS_STALE, every call fails with that code. No call gets a response until `hold` calls are open at once.
     """
-    responses = _responses(detail)
+    responses, held = _responses(detail), list[Respond]()
     context.set_alpn_protocols(["h2"])
     listener = socket.create_server(("127.0.0.1", 0))
 
-    def accept() -> None:
-        while True:
-            threading.Thread(target=_serve, args=(context, listener.accept()[0], responses), daemon=True).start()
+    def on_call(respond: Respond) -> None:
+        nonlocal hold
+        held.append(respond)
+        while held and len(held) >= hold:
+            hold = 0
+            held.pop()(next(responses))
 
-    threading.Thread(target=accept, daemon=True).start()
+    async def serve() -> None:
+        await (await asyncio.start_server(partial(_serve, on_call), sock=listener, ssl=context)).serve_forever()
+
+    threading.Thread(target=asyncio.run, args=[serve()], daemon=True).start()
     return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
-def _serve(context: ssl.SSLContext, plain: socket.socket, responses: Iterator[bytes]) -> None:
-    with contextlib.suppress(OSError), context.wrap_socket(plain, server_side=True) as connection:
+async def _serve(on_call: Callable[[Respond], None], incoming: asyncio.StreamReader, out: asyncio.StreamWriter) -> None:
+    def send(kind: int, flags: int, stream: bytes, payload: bytes = b"") -> None:
+        if not out.is_closing():
+            out.write(len(payload).to_bytes(3) + bytes([kind, flags]) + stream + payload)
 
-        def send(kind: int, flags: int, stream: bytes, payload: bytes = b"") -> None:
-            connection.sendall(len(payload).to_bytes(3) + bytes([kind, flags]) + stream + payload)
-
-        incoming = connection.makefile("rb")
-        incoming.read(PREFACE_BYTES)
-        send(SETTINGS, 0, bytes(4))
-        while len(head := incoming.read(9)) == 9:
-            payload, kind, flags, stream = incoming.read(int.from_bytes(head[:3])), head[3], head[4], head[5:]
+    opened: set[bytes] = set()
+    with contextlib.suppress(OSError, EOFError), contextlib.closing(out):
+        await incoming.readexactly(PREFACE_BYTES)
+        send(SETTINGS, 0, bytes(4), STREAM_LIMIT)
+        while head := await incoming.readexactly(9):
+            payload, kind, flags = await incoming.readexactly(int.from_bytes(head[:3])), head[3], head[4]
+            stream = head[5:]
+            respond = partial(send, HEADERS, END_STREAM_AND_HEADERS, stream)
             if kind == HEADERS:
-                send(HEADERS, END_STREAM_AND_HEADERS, stream, next(responses))
+                opened.add(stream)
+            elif kind == DATA and stream in opened:
+                opened.remove(stream)
+                if payload == EMPTY_MESSAGE:
+                    respond(_trailers(GRPC_UNIMPLEMENTED, {}))
+                else:
+                    on_call(respond)
             elif kind in (SETTINGS, PING) and not flags & ACK:
                 send(kind, ACK, stream, payload if kind == PING else b"")
 
@@ -72,24 +96,30 @@ def _responses(detail: str | None) -> Iterator[bytes]:
 
 
 def _response(grpc_status: int, code: str, details: dict[str, str]) -> bytes:
-    """Returns the HPACK block of a response that has only trailers."""
+    """Returns the trailers of an error of Annals."""
 
     def field(number: int, body: bytes) -> bytes:
         return bytes([number << 3 | 2]) + _varint(len(body)) + body
-
-    def string(text: bytes) -> bytes:
-        return (bytes([len(text)]) if len(text) < 127 else b"\x7f" + _varint(len(text) - 127)) + text
 
     entries = b"".join(field(3, field(1, name.encode()) + field(2, value.encode())) for name, value in details.items())
     info = field(1, code.encode()) + field(2, b"annals") + entries
     detail = field(1, b"type.googleapis.com/google.rpc.ErrorInfo") + field(2, info)
     status = bytes([1 << 3, grpc_status]) + field(2, b"failed") + field(3, detail)
+    return _trailers(grpc_status, {b"grpc-status-details-bin": b64encode(status).rstrip(b"=")})
+
+
+def _trailers(grpc_status: int, more: dict[bytes, bytes]) -> bytes:
+    """Returns the HPACK block of a response that has only trailers."""
+
+    def string(text: bytes) -> bytes:
+        return (bytes([len(text)]) if len(text) < 127 else b"\x7f" + _varint(len(text) - 127)) + text
+
     headers = {
         b":status": b"200",
         b"content-type": b"application/grpc",
         b"grpc-status": b"%d" % grpc_status,
         b"grpc-message": b"failed",
-        b"grpc-status-details-bin": b64encode(status).rstrip(b"="),
+        **more,
     }
     return b"".join(b"\0" + string(name) + string(value) for name, value in headers.items())
 

@@ -1,7 +1,9 @@
-"""A TCP relay in front of the peer servers, which breaks connections at a chosen point of their responses."""
+"""A TCP relay in front of the peer servers, which breaks, freezes or slows down connections."""
 
+import queue
 import socket
 import threading
+import time
 from contextlib import suppress
 
 BUFFER_BYTES = 1 << 16
@@ -18,6 +20,9 @@ class Relay:
         self._sockets: list[socket.socket] = []
         self._allowed_bytes: int | None = None
         self._stalled: str | None = None
+        self._frozen: set[socket.socket] = set()
+        self._request_bytes = 0
+        self._delay_s, self._bytes_per_s = 0.0, float("inf")
         threading.Thread(target=self._accept, daemon=True).start()
 
     def limit(self, response_bytes: int) -> None:
@@ -36,6 +41,20 @@ class Relay:
             for connection in self._sockets:
                 _shut_down(connection)
             self._sockets, self._allowed_bytes, self._stalled = [], next_limit, None
+
+    def freeze(self) -> None:
+        """Discards everything on the open connections, as a balancer does whose server is paused. New ones work."""
+        with self._changed:
+            self._frozen.update(self._sockets)
+
+    def slow_down(self, round_trip_s: float, bytes_per_s: float) -> None:
+        """Delays all data, and limits the rate of each direction of each connection."""
+        self._delay_s, self._bytes_per_s = round_trip_s / 2, bytes_per_s
+
+    def await_requests(self, request_bytes: int, timeout_s: float) -> bool:
+        """Returns whether the clients have sent so many bytes within the timeout."""
+        with self._changed:
+            return self._changed.wait_for(lambda: self._request_bytes >= request_bytes, timeout_s)
 
     def _accept(self) -> None:
         while True:
@@ -58,10 +77,28 @@ class Relay:
         return True
 
     def _copy(self, source: socket.socket, target: socket.socket, endpoint: str | None) -> None:
+        in_flight: queue.Queue[tuple[float, bytes]] = queue.Queue()
+        threading.Thread(target=self._deliver, args=(in_flight, target), daemon=True).start()
         with suppress(OSError):
             while data := source.recv(BUFFER_BYTES):
-                target.sendall(self._allowed(source, data, endpoint) if endpoint else data)
-        _shut_down(target)
+                if data := self._allowed(source, data, endpoint) if endpoint else self._counted(data):
+                    in_flight.put((time.monotonic() + self._delay_s, data))
+        in_flight.put((0, b""))
+
+    def _deliver(self, in_flight: queue.Queue[tuple[float, bytes]], target: socket.socket) -> None:
+        with suppress(OSError):
+            for due, data in iter(in_flight.get, (0, b"")):
+                time.sleep(max(due - time.monotonic(), 0) + len(data) / self._bytes_per_s)
+                if target not in self._frozen:
+                    target.sendall(data)
+        if target not in self._frozen:
+            _shut_down(target)
+
+    def _counted(self, data: bytes) -> bytes:
+        with self._changed:
+            self._request_bytes += len(data)
+            self._changed.notify_all()
+        return data
 
     def _allowed(self, source: socket.socket, data: bytes, endpoint: str) -> bytes:
         with self._changed:

@@ -9,6 +9,7 @@ from typing import IO, Any
 from launcher import ENVIRONMENT
 
 RESPONSE_TIMEOUT_S = 300
+EXIT_TIMEOUT_S = 20
 
 
 class RunnerLost(Exception):
@@ -40,6 +41,16 @@ class Runner:
         except ValueError:
             raise RunnerLost(f"the runner printed {line!r}" if line else "the runner exited") from None
 
+    def await_exit(self) -> None:
+        """Ends the input, and expects a clean exit."""
+        self._requests.put(None)
+        try:
+            code = self.process.wait(EXIT_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            raise RunnerLost(f"the runner did not exit within {EXIT_TIMEOUT_S} s of closing its client") from None
+        if code != 0:
+            raise RunnerLost(f"the runner exited with the code {code}")
+
     def stop(self) -> None:
         """Kills the runner."""
         self.process.kill()
@@ -49,16 +60,17 @@ class Runner:
         self.variables = variables
         environment = ENVIRONMENT | variables
         self.process = subprocess.Popen(self._command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        self._requests: queue.Queue[dict[str, Any]] = queue.Queue()
+        self._requests: queue.Queue[dict[str, Any] | None] = queue.Queue()
         self._lines: queue.Queue[bytes] = queue.Queue()
         threading.Thread(target=_write, args=(self._requests, self.process.stdin), daemon=True).start()
         threading.Thread(target=_read, args=(self.process.stdout, self._lines), daemon=True).start()
 
 
-def _write(requests: queue.Queue[dict[str, Any]], stream: IO[bytes]) -> None:
-    while True:
-        stream.write(json.dumps(requests.get()).encode() + b"\n")
+def _write(requests: queue.Queue[dict[str, Any] | None], stream: IO[bytes]) -> None:
+    for request in iter(requests.get, None):
+        stream.write(json.dumps(request).encode() + b"\n")
         stream.flush()
+    stream.close()
 
 
 def _read(stream: IO[bytes], lines: queue.Queue[bytes]) -> None:

@@ -95,6 +95,8 @@ class Session:
                 return self.variables[name]
             case {"tagged": ["times", [{"long": count}, template]]}:
                 return [edn.walk(template, partial(_numbered, n)) for n in range(int(count))]
+            case {"tagged": ["padding", {"long": length}]}:
+                return "x" * int(length)
             case {"tagged": ["edn", inner]}:
                 return {"edn": edn.write(inner)}
             case {"tagged": ["annals/id", {"keyword": ident}]}:

@@ -27,7 +27,9 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /** Executes the requests of the conformance suite in tests/clients/conformance. */
@@ -35,6 +37,7 @@ final class Runner {
     private Client client;
     private final LiveRunner live = new LiveRunner();
     private Iterator<Row> open;
+    private List<CompletableFuture<String>> started;
     private long count;
     private long sum;
 
@@ -53,6 +56,7 @@ final class Runner {
             }
             output.println(json.toJson(response));
         }
+        if (runner.client != null) runner.client.close();
     }
 
     private Object execute(Map<?, ?> q) {
@@ -78,6 +82,10 @@ final class Runner {
                 open = view(q).query(query, list(q.get("args")).toArray()).iterator();
                 count = sum = 0;
             }
+            case "start" -> started = Stream.generate(() -> start(view(q), q)).limit(number(q.get("count"))).toList();
+            case "finish" -> {
+                return started.stream().collect(Collectors.groupingBy(CompletableFuture::join, Collectors.counting()));
+            }
             case "take" -> {
                 for (long end = count + number(q.get("count")); count < end && open.hasNext(); count++) {
                     sum += open.next().longValue(0);
@@ -95,6 +103,13 @@ final class Runner {
             }
         }
         return null;
+    }
+
+    private static CompletableFuture<String> start(Database db, Map<?, ?> q) {
+        var request = new HashMap<Object, Object>(q);
+        request.put("op", q.containsKey("query") ? "query" : "transact");
+        return CompletableFuture.supplyAsync(() -> execute(db, request), call -> new Thread(call).start())
+            .handle((result, error) -> error == null ? "ok" : ((AnnalsException) error.getCause()).code());
     }
 
     private static String read(String file) {
