@@ -17,7 +17,8 @@ use tokio::task::JoinHandle;
 use crate::Result;
 pub(crate) use link::{Link, may_have_acted, track};
 
-/// gRPC queues the calls beyond a connection's limit, which is 128 on a server and 100 on many proxies. Probes need room.
+/// gRPC queues the calls beyond a connection's limit, which is 128 on a server and 100 on many proxies. Probes need
+/// room.
 const MAX_CALLS: usize = 96;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);

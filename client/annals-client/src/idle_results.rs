@@ -74,8 +74,8 @@ impl OpenStream {
         polled
     }
 
-    /// Ends the call, and keeps what has arrived, so that a small result needs no other call. Returns false if the first
-    /// chunk is still on its way.
+    /// Ends the call, and keeps what has arrived, so that a small result needs no other call. Returns false if the
+    /// first chunk is still on its way.
     fn suspend(&mut self) -> bool {
         let (mut kept, mut context) = (Vec::new(), Context::from_waker(Waker::noop()));
         while kept.len() < MAX_KEPT_EVENTS

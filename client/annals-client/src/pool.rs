@@ -274,7 +274,8 @@ impl Attempts<'_> {
         self.pool.connections.acquire(self.pool.position(self.at)?, lease)
     }
 
-    /// Like [`Attempts::link`], but fails over until a server has responded on the connection. Each has `limit` for that.
+    /// Like [`Attempts::link`], but fails over until a server has responded on the connection. Each has `limit` for
+    /// that.
     ///
     /// # Errors
     /// As [`Attempts::failed`].

@@ -27,7 +27,8 @@ final class Connection {
      */
     private static final int MAX_CALLS = 96;
     private static final MethodDescriptor<Empty, Empty> HEALTH_CHECK = MethodDescriptor
-        .newBuilder(ProtoUtils.marshaller(Empty.getDefaultInstance()), ProtoUtils.marshaller(Empty.getDefaultInstance()))
+        .newBuilder(ProtoUtils.marshaller(Empty.getDefaultInstance()),
+            ProtoUtils.marshaller(Empty.getDefaultInstance()))
         .setType(MethodDescriptor.MethodType.UNARY).setFullMethodName("grpc.health.v1.Health/Check").build();
 
     final int at;
