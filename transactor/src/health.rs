@@ -76,6 +76,7 @@ impl<E: Engine> HealthMonitor<E> {
                 if is_member {
                     self.compare(&reports).await;
                 }
+                self.checked = Instant::now();
                 let _ = timeout(self.board().response_timeout / ROUNDS_PER_TIMEOUT, status.changed()).await;
             }
         };
@@ -132,7 +133,7 @@ impl<E: Engine> HealthMonitor<E> {
 
     async fn compare(&mut self, reports: &Reports) {
         let now = Instant::now();
-        if now - std::mem::replace(&mut self.checked, now) > self.board().response_timeout * 2 {
+        if now - self.checked > self.board().response_timeout * 2 {
             self.resumed = Some(now);
             self.commits = CommitWatch::default();
         }

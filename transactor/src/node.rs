@@ -234,7 +234,7 @@ fn begin<E: Engine>(
         std::future::pending().await
     });
     tasks.spawn("membership maintenance", membership::maintain(group.clone()));
-    let watcher = Watcher { group: group.clone(), waits: waits_rx, goal: None };
+    let watcher = Watcher { group: group.clone(), waits: waits_rx, goal: None, served: None };
     tasks.spawn("access rules", access::enforce(group.clone()));
     tasks.spawn("quorum contact check", contact::keep(group.clone()));
     tasks.spawn("repair", repair::run(group.clone(), config.index, readiness.clone()));

@@ -105,31 +105,52 @@ impl HealthMonitor {
     /// Compares this server with the others while it is impaired, and otherwise only learns their addresses.
     async fn compare(&self) {
         let (mut impaired, mut addresses, mut refresh) =
-            (self.is_impaired.subscribe(), BTreeSet::new(), REFRESH_BACKOFF);
+            (self.is_impaired.subscribe(), Vec::new(), REFRESH_BACKOFF);
         loop {
             if !*impaired.borrow_and_update() {
                 self.comparison.send_replace(None);
-                if timeout(refresh.pause(), impaired.changed()).await.is_err()
-                    && let Some(listed) = self.api.forward.listed_peer_servers().await
-                {
-                    let others = listed.into_iter().filter(|server| !self.is_self(server));
-                    addresses = others.take(MAX_ADDRESSES).map(|server| server.endpoint).collect();
+                if timeout(refresh.pause(), impaired.changed()).await.is_err() {
+                    addresses = self.reachable_addresses().await.unwrap_or(addresses);
                 }
                 continue;
             }
-            let forward = &self.api.forward;
-            let others = match forward.is_cut_off() {
-                true => {
-                    join_all(addresses.iter().map(|address| forward.peer_servers_at(address))).await.concat()
+            let started = Instant::now();
+            let has_better = match self.api.forward.is_cut_off() {
+                true => self.finds_better(&addresses).await,
+                false => {
+                    self.includes_better(&self.api.forward.listed_peer_servers().await.unwrap_or_default())
                 }
-                false => forward.listed_peer_servers().await.unwrap_or_default(),
             };
-            let has_better = others.iter().any(|server| !self.is_self(server) && is_healthy(server));
             self.comparison.send_modify(|last| {
-                *last = last.filter(|(known, _)| *known == has_better).or(Some((has_better, Instant::now())));
+                *last = last.filter(|(known, _)| *known == has_better).or(Some((has_better, started)));
             });
             sleep(COMPARE_INTERVAL).await;
         }
+    }
+
+    /// The addresses of some other peer servers, or `None` if no transactor lists them.
+    async fn reachable_addresses(&self) -> Option<Vec<String>> {
+        let listed = self.api.forward.listed_peer_servers().await?.into_iter().filter(|it| !self.is_self(it));
+        let mut reachable = Vec::new();
+        for address in BTreeSet::from_iter(listed.take(MAX_ADDRESSES).map(|server| server.endpoint)) {
+            if self.api.forward.peer_servers_at(&address).await.iter().any(|it| !self.is_self(it)) {
+                reachable.push(address);
+            }
+        }
+        Some(reachable)
+    }
+
+    /// Asks the servers at `addresses` directly. If neither they nor any transactor can be reached, the fault is local.
+    async fn finds_better(&self, addresses: &[String]) -> bool {
+        let (forward, transactors) = (&self.api.forward, self.api.peer.by_likelihood());
+        let others = join_all(addresses.iter().map(|address| forward.peer_servers_at(address)));
+        let reached = join_all(addresses.iter().chain(&transactors).map(|address| forward.reaches(address)));
+        let (others, reached) = tokio::join!(others, reached);
+        self.includes_better(&others.concat()) || (!addresses.is_empty() && !reached.contains(&true))
+    }
+
+    fn includes_better(&self, servers: &[v1::ProcessStatus]) -> bool {
+        servers.iter().any(|server| !self.is_self(server) && is_healthy(server))
     }
 
     fn is_self(&self, server: &v1::ProcessStatus) -> bool {

@@ -26,6 +26,8 @@ pub(crate) struct Watcher<E: Engine> {
     pub(crate) waits: watch::Receiver<Option<String>>,
     /// The log position that the member must apply next.
     pub(crate) goal: Option<Goal>,
+    /// When this member was last fully ready.
+    pub(crate) served: Option<Instant>,
 }
 
 /// A past commit index, which the member must apply before it becomes ready, and promptly afterwards.
@@ -82,13 +84,22 @@ impl<E: Engine> Watcher<E> {
                 let serving = matches!(*self.group.parts().intake.phase().borrow(), Phase::Serving(_));
                 let answered =
                     self.group.parts().raft.majority_silence().is_some_and(|silence| silence <= SILENCE);
-                (!serving || !answered)
+                if serving {
+                    self.served = Some(Instant::now());
+                }
+                // An epoch opens after each election and each short loss of the quorum, while requests wait.
+                let is_stuck = self.served.is_none_or(|at| at.elapsed() > SILENCE);
+                (is_stuck || (serving && !answered))
                     .then(|| "this member is the leader and is waiting for a majority".to_owned())
             }
             Role::Learner => {
                 Some("this member is a learner: it is catching up or waiting to be promoted".to_owned())
             }
-            Role::Follower => self.follower(status.votes),
+            Role::Follower => {
+                let problem = self.follower(status.votes);
+                self.served = problem.is_none().then(Instant::now).or(self.served);
+                problem
+            }
         }
     }
 

@@ -7,6 +7,7 @@ use crate::cluster::{Servers, Setup};
 use crate::fault::{EIO, ENOSPC, EROFS, Fault, Limit, Spoil};
 use crate::names::Lookups;
 use crate::network::{CLIENTS, Machine};
+use crate::shim::Io;
 use crate::wire::Wire;
 
 const PLAIN: Setup = Setup { shares_store: false, tenants: 0, servers: Servers::FrequentIndexing };
@@ -177,6 +178,7 @@ pub const ALL: &[Scenario] = &[
     long("files_of_the_leader_may_not_grow", |roles| {
         vec![under(vec![Fault::Limited(roles.leader, Limit::FilesFull)])]
     }),
+    gate("the_disk_of_the_leader_hangs", |roles| vec![under(vec![Fault::DiskHangs(roles.leader, Io::All)])]),
     gate("every_sync_takes_300_ms", |roles| {
         let slow = |machine| Fault::SyncSlow(machine, Duration::from_millis(300));
         vec![under(roles.transactors().into_iter().map(slow).collect())]
