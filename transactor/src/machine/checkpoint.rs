@@ -48,11 +48,12 @@ struct Advance {
     last_instant: i64,
 }
 
-/// A run of copies, which has all transactions of a database from its latest root up to `last_t`.
+/// A run of copies, which has all transactions of a database from `first_t`, which its latest root reaches, up to `last_t`.
 #[derive(Debug)]
 struct Copies {
     /// The position of its first entry.
     start: LogPosition,
+    first_t: u64,
     last_t: u64,
 }
 
@@ -129,7 +130,7 @@ impl Journal {
             let (id, last_t) = (section.incarnation, section.last_t());
             let Some(root) = state.databases.get(&id).and_then(Database::root) else { continue };
             if section.first_t <= root.covers_t + 1 {
-                self.copies.insert(id, Copies { start: position, last_t });
+                self.copies.insert(id, Copies { start: position, first_t: section.first_t, last_t });
             } else if let Some(run) = self.copies.get_mut(&id).filter(|run| run.last_t + 1 == section.first_t)
             {
                 run.last_t = last_t;
@@ -144,8 +145,9 @@ impl Journal {
         position: LogPosition,
         (id, t): (&Incarnation, u64),
     ) -> bool {
-        t > adopted.get(id).map_or(0, |root| root.covers_t)
-            && self.copies.get(id).is_none_or(|run| run.start <= position || run.last_t < t)
+        let covers_t = adopted.get(id).map_or(0, |root| root.covers_t);
+        let has_copy = |run: &Copies| run.start > position && run.first_t <= covers_t + 1 && t <= run.last_t;
+        t > covers_t && !self.copies.get(id).is_some_and(has_copy)
     }
 
     /// The databases with transactions that the base does not cover.

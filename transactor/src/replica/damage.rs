@@ -114,8 +114,9 @@ impl<E: Engine> Replica<E> {
         damaged: &BTreeSet<Incarnation>,
     ) -> Cow<'a, BTreeMap<Incarnation, RootRef>> {
         let mut roots = Cow::Borrowed(adopted);
-        let is_final =
-            |damage: Damage| !damage.is_replaceable || damage.since.elapsed() > REPLACEMENT_TIMEOUT;
+        let is_final = |damage: Damage| {
+            !damage.is_replaceable || (damage.is_loss() && damage.since.elapsed() > REPLACEMENT_TIMEOUT)
+        };
         for slot in damaged.iter().filter_map(|id| self.committed.get(*id)) {
             if let Some(root) = slot.root().filter(|_| slot.damage().is_some_and(is_final)) {
                 roots.to_mut().insert(slot.incarnation, root);

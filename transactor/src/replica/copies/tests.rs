@@ -38,21 +38,28 @@ impl Member {
             options: Options::default(),
         }));
         member.add_one();
-        let build = member.apply(&Command::BuildStart(BuildStart { incarnation: DB, base: None }));
-        let (tip, progress) = (member.slot().tip(), Arc::default());
-        let job = IndexJob { incarnation: DB, build, base: None, number: 1, lineage: tip.lineage, progress };
-        let root = member.engine.build(&tip.value, &job).unwrap();
-        member.apply(&Command::PublishRoot(PublishRoot {
-            incarnation: DB,
-            build,
-            base: None,
-            root,
-            holders: vec![],
-        }));
+        let root = member.publish(None);
         member.replica.adopt(DB, root).unwrap();
         (0..unindexed).for_each(|_| member.add_one());
         assert!(member.replica.note_failure(&member.slot(), &root, &missing(&Hash(root.hash))));
         (member, root)
+    }
+
+    /// Builds and publishes a root, without adopting it.
+    fn publish(&mut self, base: Option<RootRef>) -> RootRef {
+        let (hash, number) = (base.map(|root| root.hash), base.map_or(1, |root| root.number + 1));
+        let build = self.apply(&Command::BuildStart(BuildStart { incarnation: DB, base: hash }));
+        let (tip, progress) = (self.slot().tip(), Arc::default());
+        let job = IndexJob { incarnation: DB, build, base, number, lineage: tip.lineage, progress };
+        let root = self.engine.build(&tip.value, &job).unwrap();
+        self.apply(&Command::PublishRoot(PublishRoot {
+            incarnation: DB,
+            build,
+            base: hash,
+            root,
+            holders: vec![],
+        }));
+        root
     }
 
     fn slot(&self) -> Arc<DatabaseSlot<Sums>> {
@@ -152,4 +159,17 @@ fn an_interrupted_run_does_not_invalidate_the_snapshot_before_it() {
     member.copy(&root, 1);
     let (successor, index) = member.successor();
     assert_eq!((index, successor.total_at(root)), (first - 1, 9));
+}
+
+#[test]
+fn copies_do_not_replace_the_log_from_which_a_lost_root_can_be_rebuilt() {
+    let (mut member, first) = Member::with_damage(0);
+    member.replica.note_complete(&member.slot(), &first);
+    let published = member.log.len() as u64;
+    member.add_one();
+    let lost = member.publish(Some(first));
+    member.add_one();
+    assert!(member.replica.note_failure(&member.slot(), &lost, &missing(&Hash(lost.hash))));
+    member.copy(&lost, usize::MAX);
+    assert_eq!(member.successor().1, published);
 }
