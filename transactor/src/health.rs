@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use annals_transport::internal::{CERTIFICATE, Condition, ProgressWatch};
+use annals_transport::internal::{CERTIFICATE, Condition, Conditions, ProgressWatch};
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
@@ -72,6 +72,9 @@ impl<E: Engine> HealthMonitor<E> {
             let mut status = self.raft().status();
             loop {
                 let is_member = !status.borrow_and_update().members.is_empty();
+                if status.borrow().leader.is_some() {
+                    self.clocks.note_leader();
+                }
                 let reports = self.collect_reports().await;
                 if is_member {
                     self.compare(&reports).await;
@@ -142,7 +145,7 @@ impl<E: Engine> HealthMonitor<E> {
             self.check_resource(Resource::Store, &self.board().store, reports),
             self.check_clock(reports),
             self.check_replication(reports),
-            self.check_certificate(),
+            self.check_certificate(reports),
         ];
         let is_impaired = handovers.iter().any(Option::is_some) || self.failed_to_replicate.is_some();
         let raft = self.raft();
@@ -222,13 +225,17 @@ impl<E: Engine> HealthMonitor<E> {
         Some(Handover { cause: CAUSE, successor: Some(successor) })
     }
 
-    fn check_certificate(&mut self) -> Option<Handover> {
-        let conditions =
-            self.group.conditions().get().map(|conditions| conditions.list()).unwrap_or_default();
-        let has_expired = conditions.iter().any(|condition| condition.name == CERTIFICATE);
-        self.expired = has_expired.then(|| self.expired.unwrap_or_else(Instant::now));
+    fn check_certificate(&mut self, reports: &Reports) -> Option<Handover> {
+        let message = self.group.conditions().get().and_then(Conditions::expired_certificate);
+        self.expired = message.is_some().then(|| self.expired.unwrap_or_else(Instant::now));
         // The members may share a certificate, and notice its expiry at different times.
         let is_due = self.expired?.elapsed() >= self.board().stall_timeout();
+        let is_rejected = reports.is_empty() && self.raft().voters().len() > 1;
+        let has_better = is_rejected || reports.values().any(|it| it.health.is_some_and(|it| !it.impaired));
+        self.report(
+            CERTIFICATE,
+            message.map(if is_due && has_better { Condition::Unready } else { Condition::Warning }),
+        );
         Some(Handover { cause: CERTIFICATE, successor: self.raft().healthy_successor(|_| is_due) })
     }
 

@@ -185,14 +185,18 @@ impl Forward {
         responses.into_iter().flatten().flat_map(|response| response.peers).collect()
     }
 
-    /// Whether a host at `endpoint` responds at all, if only by refusing the connection.
-    pub(crate) async fn reaches(&self, endpoint: &str) -> bool {
+    /// Whether another host at `endpoint` responds at all, if only by refusing the connection.
+    pub(crate) async fn reaches(&self, endpoint: &str, is_self: impl Fn(&v1::ProcessStatus) -> bool) -> bool {
+        let is_self = &is_self;
         let reach = |channel| async move {
             let request =
                 v1::StatusRequest { whole_group: false, detail: v1::StatusDetail::NoDatabases.into() };
             let response =
                 tokio::time::timeout(STATUS_TIMEOUT, AdminServiceClient::new(channel).status(request)).await;
-            response.is_ok_and(|response| !response.is_err_and(|it| is_broken(&it) && may_have_acted(&it)))
+            response.is_ok_and(|response| match response {
+                Ok(response) => !response.get_ref().peers.iter().any(is_self),
+                Err(status) => !(is_broken(&status) && may_have_acted(&status)),
+            })
         };
         let channels =
             within(STATUS_TIMEOUT, self.transactors.to_each_address(endpoint)).await.unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Decides whether this peer server is ready. See docs/design/health.md.
 //!
-//! A server whose store, databases or transactors fail can still serve some requests. It therefore becomes unready only
+//! A server whose store, databases, transactors or certificate fail can still serve some requests. It therefore becomes unready only
 //! while another peer server has none of these problems, so that a shared failure never empties a load balancer.
 
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_peer::internal::Observations;
-use annals_transport::internal::{Condition, Conditions, ProgressWatch};
+use annals_transport::internal::{CERTIFICATE, Condition, Conditions, ProgressWatch};
 use annals_transport::{Backoff, Readiness, State};
 use annals_wire::v1;
 use futures_util::future::join_all;
@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::api::Api;
 
 /// The conditions that make a server worse than one without them.
-const IMPAIRMENTS: [&str; 3] = ["databases", "store", "transactors"];
+const IMPAIRMENTS: [&str; 4] = ["databases", "store", "transactors", CERTIFICATE];
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the store may stall before that is reported.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,6 +71,7 @@ impl HealthMonitor {
                 group.trouble,
                 stall.map(|stall| format!("the store is unusable: {}", stall.cause)),
                 self.api.forward.is_cut_off().then(|| cut_off.to_owned()),
+                conditions.expired_certificate(),
             ];
             let is_impaired = problems.iter().any(Option::is_some);
             self.is_impaired.send_if_modified(|known| std::mem::replace(known, is_impaired) != is_impaired);
@@ -115,17 +116,22 @@ impl HealthMonitor {
                 continue;
             }
             let started = Instant::now();
-            let has_better = match self.api.forward.is_cut_off() {
-                true => self.finds_better(&addresses).await,
-                false => {
-                    self.includes_better(&self.api.forward.listed_peer_servers().await.unwrap_or_default())
-                }
-            };
+            let has_better = self.has_better(&addresses).await;
             self.comparison.send_modify(|last| {
                 *last = last.filter(|(known, _)| *known == has_better).or(Some((has_better, started)));
             });
             sleep(COMPARE_INTERVAL).await;
         }
+    }
+
+    async fn has_better(&self, addresses: &[String]) -> bool {
+        let is_cut_off = self.api.forward.is_cut_off();
+        if !is_cut_off && let Some(listed) = self.api.forward.listed_peer_servers().await {
+            return self.includes_better(&listed);
+        }
+        // With an expired certificate, it cannot open a connection to ask.
+        Conditions::of(self.readiness.clone()).expired_certificate().is_some()
+            || (is_cut_off && self.finds_better(addresses).await)
     }
 
     /// The addresses of some other peer servers, or `None` if no transactor lists them.
@@ -144,7 +150,8 @@ impl HealthMonitor {
     async fn finds_better(&self, addresses: &[String]) -> bool {
         let (forward, transactors) = (&self.api.forward, self.api.peer.by_likelihood());
         let others = join_all(addresses.iter().map(|address| forward.peer_servers_at(address)));
-        let reached = join_all(addresses.iter().chain(&transactors).map(|address| forward.reaches(address)));
+        let reaches = |address| forward.reaches(address, |server| self.is_self(server));
+        let reached = join_all(addresses.iter().chain(&transactors).map(String::as_str).map(reaches));
         let (others, reached) = tokio::join!(others, reached);
         self.includes_better(&others.concat()) || (!addresses.is_empty() && !reached.contains(&true))
     }

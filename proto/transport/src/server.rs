@@ -285,7 +285,7 @@ impl Server {
             .into_axum_router()
             .merge(services)
             .merge(strip_fallback(reflection))
-            .merge(health::probes::routes(self.readiness.clone()))
+            .merge(health::probes::routes(self.readiness.clone(), true))
             .merge(metrics::routes(self.metrics.clone()));
         let (running, tasks, stop) = (TaskTracker::new(), Tasks::default(), CancellationToken::new());
         let registry = Registry::new(self.capacity(), Arc::default());

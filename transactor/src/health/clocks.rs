@@ -29,6 +29,8 @@ pub(super) struct ClockComparison {
     /// Since when a majority has contradicted it.
     contradicted: Option<Instant>,
     searched: Option<Instant>,
+    /// The group has had a leader. Until then, the other members may still be starting.
+    has_group_formed: bool,
 }
 
 /// The result of a comparison.
@@ -39,7 +41,7 @@ pub(super) struct ClockVerdict {
 }
 
 impl ClockComparison {
-    /// Withholds timestamps until the first comparison.
+    /// Withholds timestamps until the first comparison after [`ClockComparison::note_leader`].
     pub(super) fn begin(clock: &CheckedClock) -> Self {
         clock.allow(RangeInclusive::new(1, 0));
         Self {
@@ -47,7 +49,13 @@ impl ClockComparison {
             step: None,
             contradicted: None,
             searched: None,
+            has_group_formed: false,
         }
+    }
+
+    /// Records that the group has a leader, before the reports of the next comparison are requested.
+    pub(super) fn note_leader(&mut self) {
+        self.has_group_formed = true;
     }
 
     /// Compares the clocks of a group with this many `voters`, and sets the timestamps that this member may issue.
@@ -59,7 +67,9 @@ impl ClockComparison {
         let others = Vec::from_iter(reports.iter().filter_map(|(id, it)| Some((*id, it.clock_offset_ms?))));
         let allowed = allowed_offsets(others.iter().map(|(_, offset)| *offset).collect(), voters / 2 + 1);
         self.contradicted = (!allowed.contains(&own)).then(|| self.contradicted.unwrap_or(now));
-        board.clock.allow(allowed);
+        if self.has_group_formed {
+            board.clock.allow(allowed);
+        }
         // All clocks may be stepping together, which the next reports would show.
         let is_wrong = self.contradicted.is_some_and(|since| now - since >= board.response_timeout);
         let farthest = others

@@ -39,7 +39,7 @@ impl Plain {
     /// Serves on the current runtime until the server stops.
     pub(super) fn serve(self, shared: &Shared) -> Result<(), Error> {
         let listener = tokio::net::TcpListener::from_std(self.listener).map_err(super::internal)?;
-        let probes = health::probes::routes(shared.readiness.clone());
+        let probes = health::probes::routes(shared.readiness.clone(), false);
         let router = probes.merge(metrics::routes(shared.metrics.clone()));
         let (header_timeout, timeout) =
             (shared.limits.header_read_timeout, shared.limits.stream_stall_timeout);

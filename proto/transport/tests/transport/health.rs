@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_edn::Code;
-use annals_transport::internal::{Condition, Conditions, Startup};
+use annals_transport::internal::{CERTIFICATE, Condition, Conditions, Startup};
 use annals_transport::{
     Authority, ConnectOptions, Identity, Limits, Routes, Server, State, TlsIdentity, connect,
 };
@@ -181,7 +181,16 @@ async fn a_condition_appears_in_the_probe_and_the_metrics_until_it_ends() {
 }
 
 #[tokio::test]
-async fn a_server_is_unready_from_the_expiry_of_its_certificate_until_its_renewal() {
+async fn the_api_port_does_not_name_databases_to_a_caller_without_a_credential() {
+    let stand = Stand::start().await;
+    Conditions::of(stand.handle.readiness()).set("data_loss", Some(Condition::Warning("in 'tenant'".into())));
+    let listed = get(&stand, "/readyz?verbose").await.1;
+    assert!(listed.contains("[+]data_loss ok: see `annals status`\n"), "{listed}");
+    assert!(!listed.contains("tenant"), "{listed}");
+}
+
+#[tokio::test]
+async fn an_expired_certificate_is_a_condition_until_its_renewal() {
     let stand = Stand::start().await;
     let issue = |seconds| {
         let authority =
@@ -192,8 +201,16 @@ async fn a_server_is_unready_from_the_expiry_of_its_certificate_until_its_renewa
         assert!(stand.identity.reload().unwrap());
     };
     issue(3);
+    let conditions = Conditions::of(stand.handle.readiness());
+    let expiry = async {
+        while conditions.expired_certificate().is_none() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, expiry).await.unwrap();
+    assert_eq!(stand.metric("annals_ready"), 1, "the other replicas may share the certificate");
+    conditions.set(CERTIFICATE, conditions.expired_certificate().map(Condition::Unready));
     stand.metric_when("annals_ready", |ready| ready == 0).await;
-    assert_eq!(stand.metric("annals_condition{condition=\"certificate\"}"), 1);
     issue(3_600);
     stand.metric_when("annals_ready", |ready| ready == 1).await;
 }

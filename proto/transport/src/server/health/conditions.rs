@@ -15,6 +15,8 @@ use crate::tls::{TlsIdentity, WebTls};
 
 /// The condition of a server whose certificate has expired.
 pub const CERTIFICATE: &str = "certificate";
+const CERTIFICATE_EXPIRED: &str =
+    "the certificate of this server has expired, so new connections to and from it fail";
 /// How often the conditions that every server can have are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -76,6 +78,12 @@ impl Conditions {
         failed.chain(notes).map(convert).collect()
     }
 
+    /// Describes the expiry of the server's certificate. It is a warning until the server finds a better replica.
+    #[must_use]
+    pub fn expired_certificate(&self) -> Option<String> {
+        self.list().into_iter().find(|it| it.name == CERTIFICATE).map(|it| it.message)
+    }
+
     pub(crate) fn record(&self, report: &mut Report) {
         self.list().iter().for_each(|condition| report.record(&CONDITION, &[&condition.name], 1));
     }
@@ -84,11 +92,11 @@ impl Conditions {
     pub(crate) async fn check_connectivity(self, identity: TlsIdentity, web: Option<WebTls>) {
         let has_expired = |facts: Facts| facts.remaining(SystemTime::now()).is_zero();
         loop {
-            let own = "the certificate of this server has expired, so new connections to and from it fail";
-            self.set(
-                CERTIFICATE,
-                identity.facts().is_some_and(has_expired).then(|| Condition::Unready(own.into())),
-            );
+            if !identity.facts().is_some_and(has_expired) {
+                self.set(CERTIFICATE, None);
+            } else if self.expired_certificate().is_none() {
+                self.set(CERTIFICATE, Some(Condition::Warning(CERTIFICATE_EXPIRED.into())));
+            }
             let is_web_expired = web.as_ref().map(WebTls::facts).is_some_and(has_expired);
             let of_web = || Condition::Warning("the certificate of the web listener has expired".into());
             self.set("web_certificate", is_web_expired.then(of_web));

@@ -14,12 +14,21 @@ use super::{Check, Readiness};
 /// Notes on components that do not affect readiness.
 type Notes = BTreeMap<&'static str, String>;
 
-/// Routes for liveness (`/health` and `/livez`) and readiness (`/readyz`).
-pub(crate) fn routes(readiness: Readiness) -> Router {
+/// The notes that name databases.
+const PRIVATE_NOTES: [&str; 3] = ["data_loss", "databases", "future_timestamps"];
+
+/// Routes for liveness (`/health` and `/livez`) and readiness (`/readyz`). They need no credential, so on a port that
+/// `is_public`, the notes name no database.
+pub(crate) fn routes(readiness: Readiness, is_public: bool) -> Router {
     let alive = readiness.clone();
     let livez = move |uri: Uri| ready(answer("livez", &alive.liveness_checks(), &BTreeMap::new(), &uri));
-    let readyz =
-        move |uri: Uri| ready(answer("readyz", &readiness.readiness_checks(), &readiness.notes(), &uri));
+    let readyz = move |uri: Uri| {
+        let mut notes = readiness.notes();
+        for (_, note) in notes.iter_mut().filter(|(name, _)| is_public && PRIVATE_NOTES.contains(name)) {
+            *note = "see `annals status`".to_owned();
+        }
+        ready(answer("readyz", &readiness.readiness_checks(), &notes, &uri))
+    };
     Router::new()
         .route("/health", get(livez.clone()))
         .route("/livez", get(livez))
