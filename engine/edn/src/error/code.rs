@@ -423,7 +423,7 @@ codes! {
             "Report the bug, and include the request and the server log.";
         DataLoss => "DATA_LOSS",
             "Stored data is corrupt, and no other copy was found.",
-            "Restore the files from a backup or from another member.";
+            "Put the file back from a backup. In a cluster, only the database in the message is affected, and it then recovers without a restart. If no copy exists, delete the database and restore it. See docs/backup.md.";
         Storage => "STORAGE",
             "A disk or store operation failed.",
             "Check the file in the message and follow the hint. Common causes are an unmounted volume, missing write permission and the limit on open files. This error does not lose data, and the server retries automatically if a retry can help.";
