@@ -143,7 +143,7 @@ async fn recover<E: Engine>(group: &GroupMember<E>) {
 
 /// As the leader, replaces a lost root if this member still reads the database from an earlier one.
 async fn replace_root<E: Engine>(group: &GroupMember<E>, slot: &DatabaseSlot<E>) {
-    let is_due = || slot.damage().is_some_and(|damage| damage.is_loss() && damage.is_replaceable);
+    let is_due = || slot.damage().is_some_and(|damage| damage.is_due_for_replacement());
     let replace = async {
         group.parts().raft.read_index(CATCH_UP_TIMEOUT).await?;
         if is_due() && slot.root().is_some_and(|root| root.covers_t == slot.t()) {

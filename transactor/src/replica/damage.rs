@@ -39,6 +39,11 @@ impl Damage {
     pub(crate) fn is_loss(&self) -> bool {
         self.error.code() == Code::DataLoss
     }
+
+    /// Whether to build a new root now. A member that may have a copy gets half of the time for which the log is kept.
+    pub(crate) fn is_due_for_replacement(&self) -> bool {
+        self.is_replaceable && (self.is_loss() || self.since.elapsed() > REPLACEMENT_TIMEOUT / 2)
+    }
 }
 
 impl<E: Engine> Replica<E> {
@@ -114,9 +119,8 @@ impl<E: Engine> Replica<E> {
         damaged: &BTreeSet<Incarnation>,
     ) -> Cow<'a, BTreeMap<Incarnation, RootRef>> {
         let mut roots = Cow::Borrowed(adopted);
-        let is_final = |damage: Damage| {
-            !damage.is_replaceable || (damage.is_loss() && damage.since.elapsed() > REPLACEMENT_TIMEOUT)
-        };
+        let is_final =
+            |damage: Damage| !damage.is_replaceable || damage.since.elapsed() > REPLACEMENT_TIMEOUT;
         for slot in damaged.iter().filter_map(|id| self.committed.get(*id)) {
             if let Some(root) = slot.root().filter(|_| slot.damage().is_some_and(is_final)) {
                 roots.to_mut().insert(slot.incarnation, root);
