@@ -183,10 +183,14 @@ async fn a_condition_appears_in_the_probe_and_the_metrics_until_it_ends() {
 #[tokio::test]
 async fn the_api_port_does_not_name_databases_to_a_caller_without_a_credential() {
     let stand = Stand::start().await;
-    Conditions::of(stand.handle.readiness()).set("data_loss", Some(Condition::Warning("in 'tenant'".into())));
-    let listed = get(&stand, "/readyz?verbose").await.1;
-    assert!(listed.contains("[+]data_loss ok: see `annals status`\n"), "{listed}");
-    assert!(!listed.contains("tenant"), "{listed}");
+    for condition in [Condition::Warning, Condition::Unready] {
+        Conditions::of(stand.handle.readiness()).set("databases", Some(condition("in 'tenant'".into())));
+        let listed = get(&stand, "/readyz?verbose").await.1;
+        assert!(
+            listed.contains("describes the condition databases") && !listed.contains("tenant"),
+            "{listed}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -14,20 +14,23 @@ use super::{Check, Readiness};
 /// Notes on components that do not affect readiness.
 type Notes = BTreeMap<&'static str, String>;
 
-/// The notes that name databases.
-const PRIVATE_NOTES: [&str; 3] = ["data_loss", "databases", "future_timestamps"];
+/// The components whose messages name databases.
+const PRIVATE: [&str; 3] = ["data_loss", "databases", "future_timestamps"];
 
 /// Routes for liveness (`/health` and `/livez`) and readiness (`/readyz`). They need no credential, so on a port that
-/// `is_public`, the notes name no database.
+/// `is_public`, the response names no database.
 pub(crate) fn routes(readiness: Readiness, is_public: bool) -> Router {
     let alive = readiness.clone();
     let livez = move |uri: Uri| ready(answer("livez", &alive.liveness_checks(), &BTreeMap::new(), &uri));
     let readyz = move |uri: Uri| {
-        let mut notes = readiness.notes();
-        for (_, note) in notes.iter_mut().filter(|(name, _)| is_public && PRIVATE_NOTES.contains(name)) {
-            *note = "see `annals status`".to_owned();
+        let (mut checks, mut notes) = (readiness.readiness_checks(), readiness.notes());
+        let reasons = checks.iter_mut().filter_map(|(name, reason)| Some((&*name, reason.as_mut()?)));
+        for (name, message) in
+            reasons.chain(&mut notes).filter(|(name, _)| is_public && PRIVATE.contains(name))
+        {
+            *message = format!("`annals status` describes the condition {name}");
         }
-        ready(answer("readyz", &readiness.readiness_checks(), &notes, &uri))
+        ready(answer("readyz", &checks, &notes, &uri))
     };
     Router::new()
         .route("/health", get(livez.clone()))
