@@ -62,6 +62,12 @@ pub trait Roots: Send + Sync {
     fn check_store(&self) -> Result<()> {
         Ok(())
     }
+
+    /// What fetches segments from the transactors, if anything does.
+    #[doc(hidden)]
+    fn segment_source(&self) -> Option<&annals_transport::SegmentSource> {
+        None
+    }
 }
 
 /// Decorates the port of a store.

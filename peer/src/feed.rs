@@ -29,7 +29,7 @@ use tonic::Streaming;
 
 use crate::databases::Databases;
 use crate::observations::Observations;
-use crate::paths::request_status;
+use crate::paths::{Paths, request_status};
 use crate::peer::{Config, Selection};
 use crate::{Loading, Result};
 use access::RuleReceiver;
@@ -78,6 +78,7 @@ pub(crate) struct Feed {
     pub(crate) group: watch::Sender<Group>,
     pub(crate) access: AccessControl,
     pub(crate) observations: Arc<Observations>,
+    pub(crate) paths: Arc<Paths>,
     pub(crate) stop: CancellationToken,
 }
 
@@ -147,7 +148,7 @@ impl Feed {
             .map_err(|_| Error::new(Code::Internal, "the request queue of the feed is closed"))?;
         let answer = tokio::time::timeout(SILENCE, client.subscribe(ReceiverStream::new(receive))).await;
         let mut stream =
-            answer.map_err(|_| silent(endpoint))?.map_err(|status| from_status(&status))?.into_inner();
+            answer.map_err(|_| self.suspend(endpoint))?.map_err(|status| from_status(&status))?.into_inner();
         let (mut received, mut acknowledged, mut has_catalog) = (Instant::now(), Instant::now(), false);
         loop {
             while let Some(read) = reception.start_read() {
@@ -217,8 +218,14 @@ impl Feed {
         deadline: Instant,
     ) -> Result<Option<Message>> {
         let message = tokio::time::timeout_at(deadline.into(), stream.message()).await;
-        let message = message.map_err(|_| silent(endpoint))?;
+        let message = message.map_err(|_| self.suspend(endpoint))?;
         Ok(message.map_err(|status| from_status(&status))?.and_then(|response| response.message))
+    }
+
+    /// Reports a silent transactor, so that all paths are probed. Returns the error that ends its feed.
+    fn suspend(&self, endpoint: &str) -> Error {
+        self.paths.record(endpoint.to_owned(), false);
+        Error::new(Code::Unreachable, format!("the transactor at {endpoint} sent no message for {SILENCE:?}"))
     }
 
     fn start(&self, positions: Vec<v1::FeedPosition>) -> v1::SubscribeStart {
@@ -297,10 +304,6 @@ fn log_end(endpoint: &str, ended: Result<()>) {
         Err(error) => tracing::info!(%endpoint, %error, "feed ended"),
         Ok(()) => tracing::info!(%endpoint, "feed ended"),
     }
-}
-
-fn silent(endpoint: &str) -> Error {
-    Error::new(Code::Unreachable, format!("the transactor at {endpoint} sent no message for {SILENCE:?}"))
 }
 
 #[cfg(test)]

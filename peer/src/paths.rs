@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use annals_transport::internal::Padding;
 use annals_transport::{ConnectOptions, TlsIdentity, connect};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{is_broken, v1};
@@ -19,8 +20,10 @@ use crate::feed::Group;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// The size of a probe, which exceeds a jumbo frame. Header compression expands its character.
-const PADDING_BYTES: usize = 6_000;
+/// The size of a probe, which exceeds a jumbo frame.
+const PADDING_BYTES: usize = 9_500;
+/// A peer is cut off once no transactor has responded to its probes for this long.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The minimum suspension. It doubles while a transactor keeps passing probes and failing requests.
 const MIN_SUSPENSION: Duration = Duration::from_secs(1);
 const MAX_SUSPENSION: Duration = Duration::from_secs(16);
@@ -79,6 +82,11 @@ impl Paths {
         self.suspended.notify_one();
     }
 
+    /// Whether the probes have reached no transactor for some time.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.outage() >= OUTAGE_TIMEOUT
+    }
+
     /// For how long no configured transactor has been reachable.
     pub(crate) fn outage(&self) -> Duration {
         let known = self.known();
@@ -127,8 +135,7 @@ impl Paths {
 pub(crate) async fn request_status(endpoint: &str, identity: &TlsIdentity) -> Option<bool> {
     let mut client = AdminServiceClient::new(connect(endpoint, identity, &ConnectOptions::node()).ok()?);
     let detail = v1::StatusDetail::NoDatabases.into();
-    let mut request = tonic::Request::new(v1::StatusRequest { whole_group: false, detail });
-    request.metadata_mut().insert("annals-padding", "~".repeat(PADDING_BYTES).parse().ok()?);
+    let request = Padding::request(v1::StatusRequest { whole_group: false, detail }, PADDING_BYTES);
     match timeout(PROBE_TIMEOUT, client.status(request)).await.ok()? {
         Ok(status) => {
             let mut conditions = status.get_ref().members.iter().flat_map(|member| &member.conditions);

@@ -132,11 +132,16 @@ impl Peer {
         if config.transactors.is_empty() {
             return Err(Error::new(Code::Config, "a peer requires at least one transactor"));
         }
+        let paths = Arc::new(Paths::new(config.transactors.clone()));
+        if let Some(source) = roots.segment_source() {
+            let paths = paths.clone();
+            annals_transport::internal::abandon_fetches_if(source, move || paths.is_cut_off());
+        }
         let (queue, worker) = maintenance::worker();
         let databases = Arc::new(Databases::maintained(roots, queue));
         let (sender, group) = watch::channel(Group::default());
         let stop = CancellationToken::new();
-        let (paths, observations) = (Arc::new(Paths::new(config.transactors.clone())), Arc::default());
+        let observations = Arc::default();
         let selection = Arc::new(config.selection.clone());
         let feed = Feed {
             config,
@@ -146,6 +151,7 @@ impl Peer {
             group: sender,
             access: access.clone(),
             observations: Arc::clone(&observations),
+            paths: paths.clone(),
             stop: stop.clone(),
         };
         let tasks = Tasks::default();

@@ -27,7 +27,7 @@ pub fn stored(url: &str) -> Result<Arc<dyn Roots>> {
 /// The roots of an open store.
 #[must_use]
 pub fn of(store: Store) -> Arc<dyn Roots> {
-    Arc::new(Stored::new(store, "the store"))
+    Arc::new(Stored::new(store, "the store", None))
 }
 
 /// The roots that `transactors` publish. Segments are read from the store at `url`, if any, and otherwise fetched from
@@ -45,15 +45,17 @@ pub fn published(
     let source = SegmentSource::new(identity, nodes);
     let source =
         source.map_err(|error| Error::new(Code::Storage, format!("cannot start a thread: {error}")))?;
-    let others: Arc<RemoteSegments> = Arc::new(move |names| source.fetch(names));
+    let source = Arc::new(source);
+    let fetcher = source.clone();
+    let others: Arc<RemoteSegments> = Arc::new(move |names| fetcher.fetch(names));
     Ok(match url {
-        Some(url) => Arc::new(Stored::new(Store::open_with(url, Some(others), caches)?, url)),
-        None => Arc::new(Fetched(Arc::new(CachedPort::fetched(others, caches)?))),
+        Some(url) => Arc::new(Stored::new(Store::open_with(url, Some(others), caches)?, url, Some(source))),
+        None => Arc::new(Fetched(Arc::new(CachedPort::fetched(others, caches)?), source)),
     })
 }
 
 /// Fetched from the transactors.
-struct Fetched(Arc<CachedPort>);
+struct Fetched(Arc<CachedPort>, Arc<SegmentSource>);
 
 impl Roots for Fetched {
     fn open(&self, incarnation: Incarnation, root: &[u8]) -> Result<(Base, Lineage)> {
@@ -76,17 +78,22 @@ impl Roots for Fetched {
     fn check_store(&self) -> Result<()> {
         annals_store::internal::check_disk_cache(&self.0)
     }
+
+    fn segment_source(&self) -> Option<&SegmentSource> {
+        Some(&self.1)
+    }
 }
 
 /// In a store.
 struct Stored {
     store: Store,
     probe: Probe,
+    source: Option<Arc<SegmentSource>>,
 }
 
 impl Stored {
-    fn new(store: Store, location: &str) -> Stored {
-        Stored { probe: Probe::reading(store.clone(), location), store }
+    fn new(store: Store, location: &str, source: Option<Arc<SegmentSource>>) -> Stored {
+        Stored { probe: Probe::reading(store.clone(), location), store, source }
     }
 }
 
@@ -111,6 +118,10 @@ impl Roots for Stored {
 
     fn check_store(&self) -> Result<()> {
         self.probe.check()
+    }
+
+    fn segment_source(&self) -> Option<&SegmentSource> {
+        self.source.as_deref()
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! Every member requests a report from each other voter a few times per second, and compares. It is *impaired* if its
 //! disk or store stalls while that of another voter works, if a majority contradicts its clock, if it cannot replicate
-//! to healthy followers, or if its certificate has expired. An impaired member transfers leadership and stays out of
-//! elections. A problem that all members have is only reported.
+//! to healthy followers, if its links drop large packets, or if its certificate has expired. An impaired member
+//! transfers leadership and stays out of elections. A problem that all members have is only reported.
 //!
 //! [`clocks`] and [`progress`] make the comparisons, and [`failover`] replaces a leader that has exited. All of this
 //! affects only who leads, never what is committed.
@@ -49,6 +49,8 @@ pub(crate) struct HealthMonitor<E: Engine> {
     failed_to_replicate: Option<Instant>,
     /// Since when its certificate has been expired.
     expired: Option<Instant>,
+    /// Since when only its small messages have reached a majority.
+    drops_packets: Option<Instant>,
 }
 
 /// Why a leader gives way, and to whom.
@@ -62,7 +64,16 @@ impl<E: Engine> HealthMonitor<E> {
     pub(crate) fn new(group: GroupMember<E>) -> Self {
         let clocks = ClockComparison::begin(&group.parts().raft.health().clock);
         let (commits, checked) = (CommitWatch::default(), Instant::now());
-        Self { group, clocks, commits, checked, resumed: None, failed_to_replicate: None, expired: None }
+        Self {
+            group,
+            clocks,
+            commits,
+            checked,
+            resumed: None,
+            failed_to_replicate: None,
+            expired: None,
+            drops_packets: None,
+        }
     }
 
     /// Runs until dropped.
@@ -138,13 +149,14 @@ impl<E: Engine> HealthMonitor<E> {
         let now = Instant::now();
         if now - self.checked > self.board().response_timeout * 2 {
             self.resumed = Some(now);
-            self.commits = CommitWatch::default();
+            (self.commits, self.drops_packets) = (CommitWatch::default(), None);
         }
         let handovers = [
             self.check_resource(Resource::Disk, &self.board().disk, reports),
             self.check_resource(Resource::Store, &self.board().store, reports),
             self.check_clock(reports),
             self.check_replication(reports),
+            self.check_network(reports),
             self.check_certificate(reports),
         ];
         let is_impaired = handovers.iter().any(Option::is_some) || self.failed_to_replicate.is_some();
@@ -223,6 +235,32 @@ impl<E: Engine> HealthMonitor<E> {
         let successor = raft.healthy_successor(can_sync).filter(|_| is_to_blame)?;
         self.failed_to_replicate = Some(Instant::now());
         Some(Handover { cause: CAUSE, successor: Some(successor) })
+    }
+
+    fn check_network(&mut self, reports: &Reports) -> Option<Handover> {
+        const CAUSE: &str = "network";
+        let (board, others_needed) = (self.group.parts().raft.health(), self.raft().voters().len() / 2);
+        let responds =
+            |it: &MemberReport| it.health.is_some() && it.requested.elapsed() <= board.response_timeout;
+        let responding = Vec::from_iter(reports.iter().filter(|(_, it)| responds(it)).map(|(id, _)| *id));
+        let working = responding.iter().filter(|id| board.carries_packets(**id)).count();
+        let drops_packets = responding.len() >= others_needed && working < others_needed;
+        self.drops_packets = drops_packets.then(|| self.drops_packets.unwrap_or_else(Instant::now));
+        let duration = self.drops_packets.map(|since| since.elapsed()).unwrap_or_default();
+        if duration < board.response_timeout * 2 {
+            self.report(CAUSE, None);
+            return None;
+        }
+        // If all links have the fault, the others have reported it by then.
+        let is_due = duration >= board.response_timeout * 7 / 2;
+        let has_better = is_due && responding.iter().any(|id| !board.is_unfit(*id));
+        let message =
+            "small messages reach the other members, but large ones do not; check the MTU".to_owned();
+        self.report(
+            CAUSE,
+            Some(if has_better { Condition::Unready(message) } else { Condition::Warning(message) }),
+        );
+        Some(Handover { cause: CAUSE, successor: self.raft().healthy_successor(|_| is_due) })
     }
 
     fn check_certificate(&mut self, reports: &Reports) -> Option<Handover> {

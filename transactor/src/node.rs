@@ -238,6 +238,7 @@ fn begin<E: Engine>(
     tasks.spawn("access rules", access::enforce(group.clone()));
     tasks.spawn("quorum contact check", contact::keep(group.clone()));
     tasks.spawn("repair", repair::run(group.clone(), config.index, readiness.clone()));
+    tasks.spawn("link probes", group.parts().raft.clone().probe_links());
     tasks.spawn("storage probes", probe_storage(group.clone(), Probe::INTERVAL));
     if let Some(dir) = &config.data_dir {
         tasks.spawn("disk reserve", reserve::maintain(dir.clone()));

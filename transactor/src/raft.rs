@@ -10,6 +10,7 @@ mod grpc;
 mod health_board;
 mod host;
 mod identity;
+mod link_probe;
 mod log_store;
 mod member_check;
 mod membership;

@@ -78,6 +78,7 @@ impl Contact {
     fn is_cut_off_at(&self, now: Instant) -> bool {
         let group = self.group.borrow();
         let timeout = match (group.source.is_empty(), group.heard) {
+            (true, _) if (self.request_outage)() >= CONTACT_TIMEOUT => return true,
             (true, _) => CONTACT_TIMEOUT,
             (false, _) if (self.request_outage)() >= REQUEST_OUTAGE_TIMEOUT => return true,
             (false, Some(_)) => SUBSCRIBED_CONTACT_TIMEOUT,

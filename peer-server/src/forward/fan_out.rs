@@ -13,7 +13,7 @@ use annals_transport::client::{ServerCall, is_same_server};
 use annals_transport::{Caller, Channel};
 use annals_wire::v1::activity_service_client::ActivityServiceClient;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
-use annals_wire::{from_status, is_broken, may_have_acted, v1};
+use annals_wire::{from_status, v1};
 use futures_util::future::{join, join_all};
 use tonic::{Request, Response, Status};
 
@@ -183,24 +183,6 @@ impl Forward {
             within(STATUS_TIMEOUT, self.transactors.to_each_address(endpoint)).await.unwrap_or_default();
         let responses = join_all(channels.into_iter().map(|channel| status(channel, false))).await;
         responses.into_iter().flatten().flat_map(|response| response.peers).collect()
-    }
-
-    /// Whether another host at `endpoint` responds at all, if only by refusing the connection.
-    pub(crate) async fn reaches(&self, endpoint: &str, is_self: impl Fn(&v1::ProcessStatus) -> bool) -> bool {
-        let is_self = &is_self;
-        let reach = |channel| async move {
-            let request =
-                v1::StatusRequest { whole_group: false, detail: v1::StatusDetail::NoDatabases.into() };
-            let response =
-                tokio::time::timeout(STATUS_TIMEOUT, AdminServiceClient::new(channel).status(request)).await;
-            response.is_ok_and(|response| match response {
-                Ok(response) => !response.get_ref().peers.iter().any(is_self),
-                Err(status) => !(is_broken(&status) && may_have_acted(&status)),
-            })
-        };
-        let channels =
-            within(STATUS_TIMEOUT, self.transactors.to_each_address(endpoint)).await.unwrap_or_default();
-        join_all(channels.into_iter().map(reach)).await.contains(&true)
     }
 
     /// Identifies the server at each IP address of `endpoint`.

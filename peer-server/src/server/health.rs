@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_peer::internal::Observations;
-use annals_transport::internal::{CERTIFICATE, Condition, Conditions, ProgressWatch};
+use annals_transport::internal::{CERTIFICATE, Condition, Conditions, ProgressWatch, reaches_another_host};
 use annals_transport::{Backoff, Readiness, State};
 use annals_wire::v1;
 use futures_util::future::join_all;
@@ -116,7 +116,11 @@ impl HealthMonitor {
                 continue;
             }
             let started = Instant::now();
-            let has_better = self.has_better(&addresses).await;
+            // With an expired certificate, it cannot open a connection to ask. It may already know that none is better.
+            let has_better = self.has_better(&addresses).await.unwrap_or_else(|| {
+                let has_expired = Conditions::of(self.readiness.clone()).expired_certificate().is_some();
+                has_expired && self.comparison.borrow().is_none_or(|(has_better, _)| has_better)
+            });
             self.comparison.send_modify(|last| {
                 *last = last.filter(|(known, _)| *known == has_better).or(Some((has_better, started)));
             });
@@ -124,36 +128,37 @@ impl HealthMonitor {
         }
     }
 
-    async fn has_better(&self, addresses: &[String]) -> bool {
-        let is_cut_off = self.api.forward.is_cut_off();
-        if !is_cut_off && let Some(listed) = self.api.forward.listed_peer_servers().await {
-            return self.includes_better(&listed);
+    /// Whether another server is healthy. `None` if that is unknown.
+    async fn has_better(&self, addresses: &[String]) -> Option<bool> {
+        let forward = &self.api.forward;
+        let is_better = |servers: Vec<_>| self.includes_better(&servers);
+        if !forward.is_cut_off() {
+            return forward.listed_peer_servers().await.map(is_better);
         }
-        // With an expired certificate, it cannot open a connection to ask.
-        Conditions::of(self.readiness.clone()).expired_certificate().is_some()
-            || (is_cut_off && self.finds_better(addresses).await)
+        // Small requests may still reach a transactor, and the other servers may respond directly.
+        let others = join_all(addresses.iter().map(|address| forward.peer_servers_at(address)));
+        let transactors = self.api.peer.by_likelihood();
+        let reached =
+            join_all(addresses.iter().chain(&transactors).map(|it| reaches_another_host(it, STALL_TIMEOUT)));
+        let (listed, others, reached) = tokio::join!(forward.listed_peer_servers(), others, reached);
+        let mut known = others.into_iter().chain(listed).flatten().filter(|it| !self.is_self(it)).peekable();
+        if known.peek().is_some() {
+            return Some(is_better(known.collect()));
+        }
+        // If no host responds at all, the fault is local.
+        (!addresses.is_empty() && !reached.contains(&true)).then_some(true)
     }
 
-    /// The addresses of some other peer servers, or `None` if no transactor lists them.
+    /// The addresses of some peer servers on other hosts, or `None` if no transactor lists them.
     async fn reachable_addresses(&self) -> Option<Vec<String>> {
         let listed = self.api.forward.listed_peer_servers().await?.into_iter().filter(|it| !self.is_self(it));
         let mut reachable = Vec::new();
         for address in BTreeSet::from_iter(listed.take(MAX_ADDRESSES).map(|server| server.endpoint)) {
-            if self.api.forward.peer_servers_at(&address).await.iter().any(|it| !self.is_self(it)) {
+            if reaches_another_host(&address, STALL_TIMEOUT).await {
                 reachable.push(address);
             }
         }
         Some(reachable)
-    }
-
-    /// Asks the servers at `addresses` directly. If neither they nor any transactor can be reached, the fault is local.
-    async fn finds_better(&self, addresses: &[String]) -> bool {
-        let (forward, transactors) = (&self.api.forward, self.api.peer.by_likelihood());
-        let others = join_all(addresses.iter().map(|address| forward.peer_servers_at(address)));
-        let reaches = |address| forward.reaches(address, |server| self.is_self(server));
-        let reached = join_all(addresses.iter().chain(&transactors).map(String::as_str).map(reaches));
-        let (others, reached) = tokio::join!(others, reached);
-        self.includes_better(&others.concat()) || (!addresses.is_empty() && !reached.contains(&true))
     }
 
     fn includes_better(&self, servers: &[v1::ProcessStatus]) -> bool {

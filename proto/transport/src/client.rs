@@ -9,6 +9,8 @@ mod backoff;
 mod bearer;
 pub mod connect;
 mod connections;
+#[cfg(feature = "listener")]
+pub(crate) mod padding;
 pub(crate) mod pipe;
 pub mod segments;
 mod server_call;

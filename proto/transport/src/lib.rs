@@ -77,6 +77,9 @@ pub use tonic::transport::Channel;
 #[cfg(feature = "listener")]
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::client::connect::reaches_another_host;
+    pub use crate::client::padding::Padding;
+    pub use crate::client::segments::abandon_fetches_if;
     pub use crate::process::progress::{Operation, ProgressWatch, Stall};
     pub use crate::server::health::conditions::{CERTIFICATE, Condition, Conditions, hide_conditions};
     pub use crate::server::startup::Startup;

@@ -38,6 +38,7 @@ pub(crate) struct HealthBoard {
     /// Signals that a connection with the leader has closed.
     pub(crate) leader_disconnected: Notify,
     reports: Mutex<BTreeMap<NodeId, MemberReport>>,
+    unanswered_probes: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 /// The latest response of another member.
@@ -73,6 +74,7 @@ impl HealthBoard {
             received_bytes: AtomicU64::new(0),
             leader_disconnected: Notify::new(),
             reports: Mutex::default(),
+            unanswered_probes: Mutex::default(),
         }
     }
 
@@ -95,6 +97,16 @@ impl HealthBoard {
 
     pub(crate) fn reports(&self) -> MutexGuard<'_, BTreeMap<NodeId, MemberReport>> {
         self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Since when each member has not responded to a probe that is larger than a packet.
+    pub(super) fn unanswered_probes(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
+        self.unanswered_probes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the link to a member carries full packets.
+    pub(crate) fn carries_packets(&self, id: NodeId) -> bool {
+        self.unanswered_probes().get(&id).is_none_or(|since| since.elapsed() < self.response_timeout)
     }
 
     /// Whether a member reports that it is impaired, or has stopped reporting.

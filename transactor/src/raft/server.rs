@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_transport::Principal;
 use annals_transport::auth::CLUSTER_VERSION;
+use annals_transport::internal::Padding;
 use annals_wire::v1::raft_service_server::RaftService;
 use annals_wire::{to_status, v1};
 use futures_util::StreamExt;
@@ -193,11 +194,11 @@ impl RaftService for RaftServer {
     }
 
     async fn greet(&self, request: Request<v1::GreetRequest>) -> Result<Response<v1::GreetResponse>, Status> {
-        let caller = caller(&request);
+        let (caller, padding) = (caller(&request), Padding::of(&request));
         let request = request.into_inner();
         self.know(caller.as_deref(), request.envelope.as_ref())?;
         let (standing, addr) = self.handle.check_member(&request);
-        Ok(Response::new(v1::GreetResponse {
+        Ok(padding.response(v1::GreetResponse {
             node_id: self.handle.node_id(),
             group: self.handle.group().unwrap_or_default(),
             outside: !self.handle.has_begun(),

@@ -6,7 +6,7 @@ use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_transport::auth::CLUSTER_VERSION;
 use annals_transport::context::note_database;
-use annals_transport::internal::{Conditions, hide_conditions};
+use annals_transport::internal::{Conditions, Padding, hide_conditions};
 use annals_transport::server::log_level;
 use annals_wire::db::incarnation_to_wire;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
@@ -160,7 +160,7 @@ impl<E: Engine> AdminService for Service<E> {
         &self,
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
-        let caller = caller(&request)?;
+        let (caller, padding) = (caller(&request)?, Padding::of(&request));
         let call = request.into_inner();
         let with_databases = match call.detail() {
             v1::StatusDetail::Unspecified => true,
@@ -173,7 +173,7 @@ impl<E: Engine> AdminService for Service<E> {
             process.databases.retain(|database| with_databases && caller.scope().includes(&database.name));
             hide_conditions(process, &caller);
         }
-        Ok(Response::new(status))
+        Ok(padding.response(status))
     }
 
     async fn log_level(

@@ -116,6 +116,22 @@ pub(crate) async fn connect_to_each_address(
     Ok(addresses.map(|address| channel(Traffic::Calls, uri.clone(), address, identity, options)).collect())
 }
 
+/// Whether a host other than this one accepts or refuses a TCP connection to `endpoint` within `timeout`.
+#[cfg(feature = "listener")]
+pub async fn reaches_another_host(endpoint: &str, timeout: Duration) -> bool {
+    let Ok((_, Address { host, port, .. })) = parse(endpoint) else { return false };
+    let Ok(Ok(addresses)) = tokio::time::timeout(timeout, dial::addresses(&host, port)).await else {
+        return false;
+    };
+    let reaches = async |address: std::net::SocketAddr| {
+        let is_local = std::net::UdpSocket::bind((address.ip(), 0)).is_ok();
+        let responds =
+            |result: io::Result<_>| !result.is_err_and(|it| it.kind() != io::ErrorKind::ConnectionRefused);
+        !is_local && tokio::time::timeout(timeout, TcpStream::connect(address)).await.is_ok_and(responds)
+    };
+    futures_util::future::join_all(addresses.into_iter().map(reaches)).await.contains(&true)
+}
+
 fn channel(
     traffic: Traffic,
     uri: Uri,

@@ -7,9 +7,10 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::io;
+use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
@@ -66,6 +67,7 @@ struct Fetcher {
     last: AtomicUsize,
     /// When the fetcher last moved away from the leader.
     leader_skipped: Mutex<Option<Instant>>,
+    is_cut_off: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 /// The state of one fetch, which its requests to several nodes share.
@@ -114,6 +116,7 @@ impl SegmentSource {
             nodes,
             last: AtomicUsize::new(0),
             leader_skipped: Mutex::default(),
+            is_cut_off: OnceLock::new(),
         });
         Ok(SegmentSource { fetcher, runtime })
     }
@@ -129,11 +132,17 @@ impl SegmentSource {
         for some in names.chunks(MAX_NAMES) {
             let (fetcher, wanted, (send, receive)) =
                 (self.fetcher.clone(), some.iter().copied().collect(), sync_channel(1));
-            self.runtime.spawn(async move { send.send(fetcher.fetch(wanted).await) });
+            self.runtime.spawn(async move { send.send(fetcher.fetch_unless_cut_off(wanted).await) });
             found.extend(blocking(|| receive.recv()).map_err(|_| ended())??);
         }
         Ok(found)
     }
+}
+
+/// Makes a fetch from `source` fail once it has had no segment for a second while `is_cut_off` is true.
+#[cfg(feature = "listener")]
+pub fn abandon_fetches_if(source: &SegmentSource, is_cut_off: impl Fn() -> bool + Send + Sync + 'static) {
+    source.fetcher.is_cut_off.get_or_init(|| Box::new(is_cut_off));
 }
 
 /// Waits without holding up a worker of the main runtime, which may have to serve the very request that is waited for.
@@ -149,40 +158,57 @@ fn blocking<T>(wait: impl FnOnce() -> T) -> T {
 }
 
 impl Fetcher {
-    async fn fetch(&self, wanted: HashSet<Name>) -> Result<Vec<(Name, Bytes)>, Error> {
+    async fn fetch_unless_cut_off(&self, wanted: HashSet<Name>) -> Result<Vec<(Name, Bytes)>, Error> {
+        let transfer =
+            Mutex::new(Transfer { wanted, found: Vec::new(), progressed: Instant::now(), sender: None });
+        let mut fetch = pin!(self.fetch(&transfer));
+        loop {
+            let found = lock(&transfer).found.len();
+            if let Ok(result) = tokio::time::timeout(HEDGE_DELAY, &mut fetch).await {
+                return result;
+            }
+            if lock(&transfer).found.len() == found && self.is_cut_off.get().is_some_and(|check| check()) {
+                return Err(Error::new(
+                    Code::SegmentUnavailable,
+                    "this peer has lost contact with the transactors",
+                ));
+            }
+        }
+    }
+
+    async fn fetch(&self, transfer: &Mutex<Transfer>) -> Result<Vec<(Name, Bytes)>, Error> {
         let (nodes, first, begun) =
             (self.nodes.borrow().clone(), self.last.load(Ordering::Relaxed), Instant::now());
-        let transfer = Mutex::new(Transfer { wanted, found: Vec::new(), progressed: begun, sender: None });
         let request = async |at: usize, pause| {
             if let Some(pause) = pause {
                 tokio::time::sleep(pause).await;
             }
-            (at, self.fetch_from(&nodes[at], at, &transfer).await)
+            (at, self.fetch_from(&nodes[at], at, transfer).await)
         };
         let mut untried: VecDeque<usize> = (first..first + nodes.len()).map(|at| at % nodes.len()).collect();
         let (mut requests, mut backoffs) = (FuturesUnordered::new(), vec![BACKOFF; nodes.len()]);
         let (mut failure, mut denial, mut starts_next) = (None, None, true);
         loop {
             if let Some(at) = untried.pop_front_if(|_| starts_next) {
-                lock(&transfer).progressed = Instant::now();
+                lock(transfer).progressed = Instant::now();
                 requests.push(request(at, None));
             }
-            let hedge_at = lock(&transfer).progressed + HEDGE_DELAY;
+            let hedge_at = lock(transfer).progressed + HEDGE_DELAY;
             let ended = tokio::select! {
                 ended = requests.next() => ended,
                 () = tokio::time::sleep_until(hedge_at.into()), if !untried.is_empty() => {
-                    starts_next = lock(&transfer).progressed.elapsed() >= HEDGE_DELAY;
+                    starts_next = lock(transfer).progressed.elapsed() >= HEDGE_DELAY;
                     continue;
                 }
             };
             let Some((at, leads)) = ended else { break };
-            if let Some(sender) = lock(&transfer).sender.take() {
+            if let Some(sender) = lock(transfer).sender.take() {
                 let moves_on = sender == at && matches!(leads, Ok(true)) && self.should_skip_leader();
                 self.last.store(sender + usize::from(moves_on), Ordering::Relaxed);
             }
             match leads {
-                _ if lock(&transfer).wanted.is_empty() => {
-                    return Ok(std::mem::take(&mut lock(&transfer).found));
+                _ if lock(transfer).wanted.is_empty() => {
+                    return Ok(std::mem::take(&mut lock(transfer).found));
                 }
                 Err(error) if self.is_denial(&error) => denial = Some(error),
                 Err(_) if begun.elapsed() < RETRY_TIMEOUT => {
@@ -197,9 +223,7 @@ impl Fetcher {
             let message = format!("no reachable node has a required segment: {}", error.message());
             Error::new(Code::SegmentUnavailable, message)
         };
-        denial
-            .or(failure.map(unavailable))
-            .map_or_else(|| Ok(std::mem::take(&mut lock(&transfer).found)), Err)
+        denial.or(failure.map(unavailable)).map_or_else(|| Ok(std::mem::take(&mut lock(transfer).found)), Err)
     }
 
     fn is_denial(&self, error: &Error) -> bool {

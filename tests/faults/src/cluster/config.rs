@@ -71,8 +71,9 @@ impl Cluster {
         }
         if machine >= FIRST_PEER {
             return format!(
-                "{common}id = {:?}\ntransactors = {:?}\n",
+                "{common}id = {:?}\nadvertise = {:?}\ntransactors = {:?}\n",
                 id(machine),
+                endpoint(machine),
                 self.endpoints(&self.founders)
             );
         }
