@@ -146,7 +146,11 @@ impl Journal {
         (id, t): (&Incarnation, u64),
     ) -> bool {
         let covers_t = adopted.get(id).map_or(0, |root| root.covers_t);
-        let has_copy = |run: &Copies| run.start > position && run.first_t <= covers_t + 1 && t <= run.last_t;
+        // Copies do not replace the transactions from which a lost root can be rebuilt, unless the base has omitted some.
+        let has_gap = || self.base.databases.get(id).is_some_and(|database| database.t > covers_t);
+        let has_copy = |run: &Copies| {
+            run.start > position && t <= run.last_t && (run.first_t <= covers_t + 1 || has_gap())
+        };
         t > covers_t && !self.copies.get(id).is_some_and(has_copy)
     }
 
