@@ -109,7 +109,10 @@ impl Runner {
                 self.open.push(Cursor { results, count: 0, sum: 0 });
                 Value::Null
             }
-            "start" => self.start(db, request).into(),
+            "start" => {
+                self.start(db, request);
+                Value::Null
+            }
             "finish" => self.finish().await,
             "take" => self.take(request["count"].as_u64().expect("a count")).await?,
             _ => self.live.execute(client, op, request, self.timeout()).await?,

@@ -117,7 +117,9 @@ async fn every_metric_moves() {
     if !has_proc {
         skip_test("annals_resident_memory_bytes is read from /proc; the other metrics are checked");
     }
-    let is_expected = |name: &&str| has_proc || *name != "annals_resident_memory_bytes";
+    // A healthy server has no series of `annals_condition`. The tests of conditions check that metric.
+    let is_expected =
+        |name: &&str| *name != "annals_condition" && (has_proc || *name != "annals_resident_memory_bytes");
     let mut samples = BTreeMap::new();
     // While members elect, some tell less.
     let unmoved = async || {
