@@ -29,6 +29,9 @@ use crate::telemetry::secrets::shown;
 use crate::tls::{BULK_PROTOCOL, TlsIdentity};
 use opening::Opening;
 
+/// A connection attempt that ends this long after its timeout was suspended.
+const SUSPENSION_MARGIN: Duration = Duration::from_millis(100);
+
 /// The timeouts and flow control settings of a channel.
 #[derive(Clone, Debug)]
 pub struct ConnectOptions {
@@ -153,10 +156,18 @@ fn channel(
     settings.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let (identity, address) = (identity.clone(), address.clone());
         async move {
-            tokio::time::timeout(timeout, open(&address, &identity, traffic))
-                .await
-                .unwrap_or_else(|_| Err(named(&address, io::ErrorKind::TimedOut, "connection timed out")))
-                .map(TokioIo::new)
+            let attempt = || async {
+                let opened = tokio::time::timeout(timeout, open(&address, &identity, traffic)).await;
+                opened
+                    .unwrap_or_else(|_| Err(named(&address, io::ErrorKind::TimedOut, "connection timed out")))
+                    .map(TokioIo::new)
+            };
+            let started = tokio::time::Instant::now();
+            match attempt().await {
+                // An attempt is suspended once its caller gives up. Its outdated failure must not fail the next call.
+                Err(_) if started.elapsed() > timeout.saturating_add(SUSPENSION_MARGIN) => attempt().await,
+                result => result,
+            }
         }
     }))
 }

@@ -1,4 +1,4 @@
-//! Connecting to servers whose handshake differs from that of Annals.
+//! Connecting to servers whose handshake differs from that of Annals, or stalls.
 
 use std::convert::Infallible;
 use std::io::Cursor;
@@ -11,7 +11,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 use crate::stand::{CLUSTER, Stand, pull, server_config};
@@ -54,4 +54,26 @@ async fn a_server_that_lets_the_client_speak_first_is_reached() {
     let channel = connect(&format!("localhost:{port}"), &identity, &ConnectOptions::client()).unwrap();
     let status = pull(channel, "x").await.expect_err("it has no services");
     assert_eq!(status.code(), tonic::Code::Unimplemented, "{status:?}");
+}
+
+#[tokio::test]
+async fn an_abandoned_connection_attempt_does_not_fail_a_later_call() {
+    let stand = Stand::start().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("localhost:{}", listener.local_addr().unwrap().port());
+    let (identity, options) = (TlsIdentity::anonymous(stand.ca()).unwrap(), ConnectOptions::node());
+    let channel = connect(&endpoint, &identity, &options).unwrap();
+    let _silent = tokio::select! {
+        result = pull(channel.clone(), "x") => panic!("{result:?}"),
+        accepted = listener.accept() => accepted.unwrap(),
+    };
+    tokio::time::sleep(options.connect_timeout * 3 / 2).await;
+    let server = stand.handle.local_addr();
+    tokio::spawn(async move {
+        let (mut client, _) = listener.accept().await.unwrap();
+        let _ =
+            tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(server).await.unwrap()).await;
+    });
+    let status = pull(channel, "x").await.expect_err("the caller has no credential");
+    assert_eq!(status.code(), tonic::Code::Unauthenticated, "{status:?}");
 }
