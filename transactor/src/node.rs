@@ -150,7 +150,8 @@ impl<E: Engine> Node<E> {
             Ok(error) = expelled.wait_for(Option::is_some) => {
                 error.clone().expect("waited for")
             }
-            Ok(_) = status.wait_for(|status| status.fault.is_some()) => {
+            // The result of `wait_for` locks the status, so it must not live during the pause.
+            true = async { status.wait_for(|status| status.fault.is_some()).await.is_ok() } => {
                 tokio::time::sleep(FAULT_REPORT_PERIOD).await;
                 self.group.sound().err().unwrap_or_else(|| Error::new(Code::Storage, "the raft log has failed"))
             }
