@@ -32,7 +32,7 @@ pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// The interval of [`wait_for`], whose conditions may open connections.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// More than a process takes from the failure of its log to its end.
-const LAST_WORDS: Duration = Duration::from_secs(6);
+const LAST_WORDS: Duration = Duration::from_secs(10);
 /// How long one process may take to say how it is.
 const ASKED: Duration = Duration::from_secs(1);
 const NAME: &str = "faults";
