@@ -139,7 +139,7 @@ async fn send(client: Client, request: Request) -> Result<()> {
     Ok(())
 }
 
-/// One update in four retracts a text that the row does not have, which the leader must read a large leaf to find out.
+/// Every fourth update retracts a nonexistent value. Checking for that value makes the leader read a large leaf.
 fn update(key: usize) -> String {
     let retraction = format!("[:db/retract [:row/key {key}] :row/text \"absent\"]");
     let retraction = if key.is_multiple_of(4) { &retraction } else { "" };
