@@ -239,11 +239,13 @@ impl<E: Engine> HealthMonitor<E> {
 
     fn check_network(&mut self, reports: &Reports) -> Option<Handover> {
         const CAUSE: &str = "network";
-        let (board, others_needed) = (self.group.parts().raft.health(), self.raft().voters().len() / 2);
-        let responds =
-            |it: &MemberReport| it.health.is_some() && it.requested.elapsed() <= board.response_timeout;
+        let (board, mut others) = (self.group.parts().raft.health(), self.raft().voters());
+        let others_needed = others.len() / 2;
+        others.remove(&self.raft().node_id());
+        let responds = |it: &MemberReport| it.health.is_some() && it.requested >= self.checked;
         let responding = Vec::from_iter(reports.iter().filter(|(_, it)| responds(it)).map(|(id, _)| *id));
-        let working = responding.iter().filter(|id| board.carries_packets(**id)).count();
+        // A member of release 0.1.0 sends no reports, but responds to probes.
+        let working = others.iter().filter(|id| board.carries_packets(**id)).count();
         let drops_packets = responding.len() >= others_needed && working < others_needed;
         self.drops_packets = drops_packets.then(|| self.drops_packets.unwrap_or_else(Instant::now));
         let duration = self.drops_packets.map(|since| since.elapsed()).unwrap_or_default();

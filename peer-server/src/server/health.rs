@@ -133,20 +133,28 @@ impl HealthMonitor {
         let forward = &self.api.forward;
         let is_better = |servers: Vec<_>| self.includes_better(&servers);
         if !forward.is_cut_off() {
-            return forward.listed_peer_servers().await.map(is_better);
+            return self.reporting_servers().await.map(is_better);
         }
         // Small requests may still reach a transactor, and the other servers may respond directly.
         let others = join_all(addresses.iter().map(|address| forward.peer_servers_at(address)));
         let transactors = self.api.peer.by_likelihood();
         let reached =
             join_all(addresses.iter().chain(&transactors).map(|it| reaches_another_host(it, STALL_TIMEOUT)));
-        let (listed, others, reached) = tokio::join!(forward.listed_peer_servers(), others, reached);
-        let mut known = others.into_iter().chain(listed).flatten().filter(|it| !self.is_self(it)).peekable();
-        if known.peek().is_some() {
-            return Some(is_better(known.collect()));
+        let (listed, others, reached) = tokio::join!(self.reporting_servers(), others, reached);
+        // A direct response is more recent than what a transactor has heard.
+        let mut sources = [others.concat(), listed.unwrap_or_default()].into_iter();
+        if let Some(known) = sources.find(|servers: &Vec<_>| servers.iter().any(|it| !self.is_self(it))) {
+            return Some(is_better(known));
         }
         // If no host responds at all, the fault is local.
         (!addresses.is_empty() && !reached.contains(&true)).then_some(true)
+    }
+
+    /// The peer servers that a transactor lists, except those that have not reported their conditions yet.
+    async fn reporting_servers(&self) -> Option<Vec<v1::ProcessStatus>> {
+        let mut servers = self.api.forward.listed_peer_servers().await?;
+        servers.retain(|server| server.term != 0);
+        Some(servers)
     }
 
     /// The addresses of some peer servers on other hosts, or `None` if no transactor lists them.

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
+use annals_wire::error::RECONNECT;
 use annals_wire::v1;
 use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use bytes::Bytes;
@@ -65,6 +66,8 @@ struct Fetcher {
     nodes: watch::Receiver<Vec<String>>,
     /// The index of the node that last returned data.
     last: AtomicUsize,
+    /// The number of segments that all fetches have received.
+    received: AtomicUsize,
     /// When the fetcher last moved away from the leader.
     leader_skipped: Mutex<Option<Instant>>,
     is_cut_off: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
@@ -115,6 +118,7 @@ impl SegmentSource {
             is_client,
             nodes,
             last: AtomicUsize::new(0),
+            received: AtomicUsize::new(0),
             leader_skipped: Mutex::default(),
             is_cut_off: OnceLock::new(),
         });
@@ -139,7 +143,7 @@ impl SegmentSource {
     }
 }
 
-/// Makes a fetch from `source` fail once it has had no segment for a second while `is_cut_off` is true.
+/// Makes a fetch from `source` fail once no fetch has received a segment for a second while `is_cut_off` is true.
 #[cfg(feature = "listener")]
 pub fn abandon_fetches_if(source: &SegmentSource, is_cut_off: impl Fn() -> bool + Send + Sync + 'static) {
     source.fetcher.is_cut_off.get_or_init(|| Box::new(is_cut_off));
@@ -163,15 +167,14 @@ impl Fetcher {
             Mutex::new(Transfer { wanted, found: Vec::new(), progressed: Instant::now(), sender: None });
         let mut fetch = pin!(self.fetch(&transfer));
         loop {
-            let found = lock(&transfer).found.len();
+            let received = self.received.load(Ordering::Relaxed);
             if let Ok(result) = tokio::time::timeout(HEDGE_DELAY, &mut fetch).await {
                 return result;
             }
-            if lock(&transfer).found.len() == found && self.is_cut_off.get().is_some_and(|check| check()) {
-                return Err(Error::new(
-                    Code::SegmentUnavailable,
-                    "this peer has lost contact with the transactors",
-                ));
+            let is_stalled = self.received.load(Ordering::Relaxed) == received;
+            if is_stalled && self.is_cut_off.get().is_some_and(|check| check()) {
+                let message = "this peer has lost contact with the transactors";
+                return Err(Error::new(Code::SegmentUnavailable, message).with(RECONNECT, true));
             }
         }
     }
@@ -263,6 +266,7 @@ impl Fetcher {
             let mut transfer = lock(transfer);
             if !segment.missing && segment.hash == name[..] && transfer.wanted.remove(&name) {
                 transfer.found.push((name, segment.data));
+                self.received.fetch_add(1, Ordering::Relaxed);
                 (transfer.progressed, transfer.sender) = (Instant::now(), Some(at));
             }
             // Another node has sent the rest. A complete response is read to its end, so that the call succeeds.

@@ -87,7 +87,7 @@ impl Progress {
     /// Ends a call that has no response body, with `error` if it has failed.
     pub(super) fn finish(mut self, error: Option<&Status>) {
         self.has_responded = true;
-        if error.is_some_and(suits_another_server) {
+        if error.is_some_and(|status| asks_to_reconnect(&annals_wire::from_status(status))) {
             self.call.usage.reconnect.notify_one();
         }
     }
@@ -144,13 +144,8 @@ where
 /// Whether the headers contain an error that asks the client to reconnect. Only UNAVAILABLE is decoded.
 fn is_reconnect(headers: &HeaderMap) -> bool {
     headers.get("grpc-status").is_some_and(|status| status == "14")
-        && Status::from_header_map(headers).is_some_and(|status| suits_another_server(&status))
-}
-
-/// Whether another server behind the same balancer may not have this error.
-fn suits_another_server(status: &Status) -> bool {
-    let error = annals_wire::from_status(status);
-    asks_to_reconnect(&error) || error.code() == annals_edn::Code::SegmentUnavailable
+        && Status::from_header_map(headers)
+            .is_some_and(|status| asks_to_reconnect(&annals_wire::from_status(&status)))
 }
 
 impl ResponseBody {
