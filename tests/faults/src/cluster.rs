@@ -133,11 +133,15 @@ impl Cluster {
     }
 
     /// Gives a running process a short-lived certificate, and waits until that has expired.
-    pub(crate) async fn expire_certificate(&self, machine: Machine) -> Result<()> {
-        self.issue_certificate(machine, SHORT_CERTIFICATE_LIFE)?;
+    pub(crate) async fn expire_certificates(&self, machines: &[Machine]) -> Result<()> {
+        for machine in machines {
+            self.issue_certificate(*machine, SHORT_CERTIFICATE_LIFE)?;
+        }
         // A certificate is valid through its last second.
         tokio::time::sleep(SHORT_CERTIFICATE_LIFE + Duration::from_secs(1)).await;
-        ensure!(self.basis(machine).await.is_none(), "machine {machine} still accepts connections");
+        for machine in machines {
+            ensure!(self.basis(*machine).await.is_none(), "machine {machine} still accepts connections");
+        }
         Ok(())
     }
 

@@ -61,8 +61,8 @@ pub enum Fault {
     SmallPackets(Machine),
     /// The name servers misbehave.
     Names(Lookups),
-    /// The certificate of the running process expires. Its connections stay open.
-    CertificateExpired(Machine),
+    /// The certificates of the running processes expire at once. Their connections stay open.
+    CertificatesExpired(Vec<Machine>),
 
     /// These calls block, on the machine's disk and on its store.
     DiskHangs(Machine, Io),
@@ -146,7 +146,7 @@ impl Fault {
             Fault::Narrow(machine, megabits) => narrow(*machine, *megabits),
             Fault::SmallPackets(machine) => packets(*machine, 1_280),
             Fault::Names(lookups) => set_lookups(cluster, *lookups),
-            Fault::CertificateExpired(machine) => cluster.expire_certificate(*machine).await,
+            Fault::CertificatesExpired(machines) => cluster.expire_certificates(machines).await,
             Fault::DiskHangs(machine, io) => disk::impair(cluster, *machine, Dial::Hung, *io as i64),
             Fault::ReadsFail(machine) => disk::impair(cluster, *machine, Dial::ReadError, EIO),
             Fault::StoreHangs => disk::impair_store(cluster, Dial::Hung, Io::All as i64),
@@ -219,7 +219,9 @@ impl Fault {
             }
             Fault::SmallPackets(machine) => packets(*machine, 1_500),
             Fault::Names(_) => set_lookups(cluster, Lookups::Normal),
-            Fault::CertificateExpired(machine) => cluster.renew_certificate(*machine),
+            Fault::CertificatesExpired(machines) => {
+                machines.iter().try_for_each(|machine| cluster.renew_certificate(*machine))
+            }
             Fault::StoreHangs | Fault::StoreFails => {
                 cluster.machines().into_iter().try_for_each(|machine| cluster.dials(machine)?.reset())
             }

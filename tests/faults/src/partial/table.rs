@@ -131,7 +131,13 @@ const ROWS: &[Row] = &[
     row("cut_link", cut_link).with_etcd(&[Follower]),
     row("clock_ahead", |_, target| vec![Fault::Clock(target, CLOCK_ERROR_SECONDS)]),
     row("clock_behind", |_, target| vec![Fault::Clock(target, -CLOCK_ERROR_SECONDS)]),
-    row("certificate_expired", |_, target| vec![Fault::CertificateExpired(target), Fault::Reset(target)]),
+    row("certificate_expired", |_, target| {
+        vec![Fault::CertificatesExpired(vec![target]), Fault::Reset(target)]
+    }),
+    Row {
+        expected: Expected::Stability(Duration::from_secs(30)),
+        ..row("certificate_expired", |roles, _| vec![Fault::CertificatesExpired(roles.servers())]).on(&[All])
+    },
     row("corrupt_root", |_, target| damaged_root(Damage::CorruptRoot, &[target])).with_intact_copies(false),
     row("missing_root", |_, target| damaged_root(Damage::MissingRoot, &[target])).with_intact_copies(false),
     row("corrupt_segments", corrupt_leaves).with_intact_copies(true),

@@ -251,6 +251,22 @@ async fn a_lost_root_is_replaced_while_the_log_has_its_transactions() {
     wait_until("it is readable", || printed(&folder.output(&["query", "south", COUNT])).trim() == "1");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_root_is_replaced_if_the_only_member_with_a_copy_stays_down() {
+    let (folder, dev) = start_with_own_stores("");
+    folder.create("pins-the-log", SCHEMA);
+    create_indexed(&folder, "south").await;
+    let roots = segments_of_members(&folder, "south", Kind::Root);
+    let profile = folder.read("profile.toml");
+    dev.kill();
+    folder.write("profile.toml", profile);
+    roots[..2].iter().for_each(|root| inject(root, Fault::Missing));
+    let _servers =
+        ["node-1", "node-2", "peer-1"].map(|name| folder.shell().launch(&folder.server_arguments(name, &[])));
+    await_recovery(&folder, "south", 2);
+    assert!(!roots[0].are_back() && !roots[1].are_back());
+}
+
 /// A string that does not compress.
 fn random_text(seed: u64) -> String {
     let mut random = fastrand::Rng::with_seed(seed);
