@@ -48,7 +48,7 @@ pub(super) struct Op {
     pub(super) added: bool,
     /// resolves tempids: the attribute is a unique identity
     pub(super) identity: bool,
-    /// on a composite attribute: used only to resolve tempids, then dropped
+    /// on a composite attribute: used only to resolve tempids and to derive members, then dropped
     pub(super) composite: bool,
     /// its position in the tx-data
     pub(super) place: Place,

@@ -2,6 +2,7 @@
 //! entity (upsert), and tempids that share an identity value are unified. Both rules run to a fixpoint, because a value
 //! may itself be a tempid. The remaining tempids get new ids.
 
+mod members;
 mod upsert;
 
 use std::sync::Arc;
@@ -50,7 +51,7 @@ pub(super) fn resolve(db: &Db, mut expanded: Expanded, context: &Context<'_>) ->
     let known = KnownTempids { ids: &ids };
     let Expanded { ops, ensures, replaced, paths, .. } = expanded;
     let mut instants = StatedInstants::new(db, context, &paths);
-    let mut facts = facts(ops, &known, &mut instants)?;
+    let mut facts = facts(db, ops, &known, &mut instants)?;
     keep_reasserted(&mut facts, &replaced);
     let ensures = ensures.into_iter().map(|ensure| known.ensure(ensure)).collect();
     let instant = instants.finish()?;
@@ -291,23 +292,27 @@ impl KnownTempids<'_> {
 }
 
 fn facts(
+    db: &Db,
     ops: Vec<Op>,
     known: &KnownTempids<'_>,
     instants: &mut StatedInstants<'_>,
 ) -> Result<Vec<ResolvedFact>> {
-    let mut facts = Vec::with_capacity(ops.len());
+    let (mut facts, mut identities) = (Vec::with_capacity(ops.len()), Vec::new());
     for op in ops {
-        if op.composite {
+        if op.composite && !(op.identity && op.added) {
             continue;
         }
         let e = known.subject(op.e);
         let fact = ResolvedFact { e, a: op.a, v: known.value(op.v), added: op.added, place: op.place };
-        if op.a == attr::TX_INSTANT && e.partition() == Partition::TX {
+        if op.composite {
+            identities.push(fact);
+        } else if op.a == attr::TX_INSTANT && e.partition() == Partition::TX {
             instants.take(&fact)?;
         } else {
             facts.push(fact);
         }
     }
+    members::derive(db, &identities, &mut facts)?;
     Ok(facts)
 }
 

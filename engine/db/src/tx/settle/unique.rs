@@ -73,11 +73,18 @@ fn is_retracted(datoms: &[Datom], holder: EntityId, datom: &Datom) -> bool {
 fn conflict(db: &Db, datom: &Datom, holder: EntityId) -> Error {
     let (attribute, value) = (attribute_name(db, datom.a), show_value(&datom.v));
     let message = format!("unique conflict: {attribute} value {value} already belongs to entity {holder}");
-    Error::new(Code::UniqueConflict, message)
+    let error = Error::new(Code::UniqueConflict, message)
         .with("attribute", attribute)
         .with("value", value)
         .with("entity", datom.e)
-        .with("holder", holder)
+        .with("holder", holder);
+    match &datom.v {
+        Value::Tuple(slots) if slots.contains(&None) && !members(db.schema(), datom.a).is_empty() => error.hint(
+            "missing members of a composite are equal; to delete an entity that is part of a key, also delete the \
+             entities that have that key",
+        ),
+        _ => error,
+    }
 }
 
 /// A conflict that names neither the holder nor the value of a composite, whose other members may be hidden.
