@@ -10,6 +10,7 @@ pub(crate) mod budget;
 pub(crate) mod closure;
 pub(crate) mod context;
 pub(crate) mod exists;
+mod failures;
 pub(crate) mod fixpoint;
 pub(crate) mod intersection;
 pub(crate) mod join;

@@ -36,7 +36,7 @@ pub(crate) struct DataFrame {
     pub rows: usize,
     /// by variable number
     pub cols: Vec<FrameColumn>,
-    /// for each row, the lowest number of a failed call, or [`SOUND`]; empty if no row failed
+    /// for each row, the lowest mark of a failed call, or [`SOUND`]; empty if no row failed
     pub marks: Vec<u32>,
 }
 
@@ -142,12 +142,12 @@ impl DataFrame {
         self.gather(rows, keep)
     }
 
-    /// Marks `row` with the number of a failed call. The lowest number is kept.
-    pub(crate) fn mark(&mut self, row: usize, call: u32) {
+    /// Gives `row` the mark of a failed call. The lowest mark is kept.
+    pub(crate) fn mark(&mut self, row: usize, mark: u32) {
         if self.marks.is_empty() {
             self.marks = vec![SOUND; self.rows];
         }
-        self.marks[row] = self.marks[row].min(call);
+        self.marks[row] = self.marks[row].min(mark);
     }
 
     /// True if a call failed in `row`.

@@ -17,6 +17,8 @@ pub(crate) const ENTITY: usize = 0;
 pub(crate) const TEXT: usize = 1;
 pub(crate) const TX: usize = 2;
 pub(crate) const SCORE: usize = 3;
+/// The columns that hold ids, and so accept idents and lookup refs like the positions of a pattern.
+pub(crate) const IDS: [usize; 2] = [ENTITY, TX];
 
 /// A search reports its progress for every text, which is more often than limits need to be checked.
 const REPORTS_PER_CHECK: u32 = 16;

@@ -391,6 +391,11 @@ impl Call {
         }
     }
 
+    /// The columns of its result that accept any identifier of an entity.
+    pub(crate) fn id_columns(&self) -> &'static [usize] {
+        if self.function == Function::Fulltext { &crate::functions::search::IDS } else { &[] }
+    }
+
     /// Its variables.
     pub(crate) fn vars(&self) -> impl Iterator<Item = VarId> + '_ {
         self.args.iter().filter_map(|arg| match arg {

@@ -2,16 +2,16 @@
 //! results.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use annals_edn::{Code, Error};
+use annals_edn::Error;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use crate::batches::frame::{DataFrame, SOUND};
 use crate::run::budget::Budget;
 use crate::run::exists::extremum::FarthestSolutions;
+use crate::run::failures::RowFailures;
 use crate::run::fixpoint::RuleTables;
 use crate::run::nested::NestedQueries;
 use crate::run::resources::Resources;
@@ -53,8 +53,8 @@ pub(crate) struct RunContext<'a> {
     pub constants: DataFrame,
     /// by input number
     pub inputs: InputList,
-    /// the first error of each call that failed on a row
-    pub errors: RefCell<BTreeMap<u32, Error>>,
+    /// the errors of the rows on which a call failed
+    pub errors: RefCell<RowFailures>,
     /// created on first use
     pub tables: OnceCell<Arc<SharedTables>>,
     /// shared cores and spill space, if the caller provided them
@@ -118,9 +118,9 @@ impl<'a> RunContext<'a> {
         self.tables.get_or_init(Arc::default)
     }
 
-    /// Records the error of call number `call`, unless it already has one.
-    pub(crate) fn fail(&self, call: u32, error: Error) {
-        self.errors.borrow_mut().entry(call).or_insert(error);
+    /// Records that call number `call` failed on a row, and returns the mark for that row.
+    pub(crate) fn fail(&self, call: u32, error: Error) -> u32 {
+        self.errors.borrow_mut().add(call, error)
     }
 
     /// Fails if any of `marks` records a failed call.
@@ -129,7 +129,6 @@ impl<'a> RunContext<'a> {
     /// The error of the lowest-numbered failed call.
     pub(crate) fn refuse_failed(&self, marks: &[u32]) -> Result<(), Error> {
         let Some(mark) = marks.iter().copied().min().filter(|mark| *mark != SOUND) else { return Ok(()) };
-        let error = self.errors.borrow().get(&mark).cloned();
-        Err(error.unwrap_or_else(|| Error::new(Code::FunctionFailed, "a function failed on a row")))
+        Err(self.errors.borrow().error(mark))
     }
 }

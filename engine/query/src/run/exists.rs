@@ -22,7 +22,7 @@ const KEPT: usize = 1 << 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SolutionFound {
     Nothing,
-    /// a solution in which the call with this number failed
+    /// a solution in which a call failed, with its mark
     Failed(u32),
     Something,
 }

@@ -156,8 +156,7 @@ fn fail(
     {
         return Err(error);
     }
-    run.context.fail(call.number, error);
-    frame.mark(row as usize, call.number);
+    frame.mark(row as usize, run.context.fail(call.number, error));
     Ok(())
 }
 
@@ -328,8 +327,7 @@ impl BindResults {
                     run.budget.check()?;
                     run.budget.check_size(spread.rows.len(), binding.vars().count())?;
                     if let Err(error) = spread.take(row as u32, &results.get(row)) {
-                        run.context.fail(call.number, error.at(call.at));
-                        frame.mark(row, call.number);
+                        frame.mark(row, run.context.fail(call.number, error.at(call.at)));
                         spread.failed(row as u32);
                     }
                 }

@@ -38,6 +38,25 @@ fn a_row_beyond_the_limit_may_fail_by_every_plan() {
 }
 
 #[test]
+fn an_error_describes_a_delivered_row_by_every_plan() {
+    let db = people(3);
+    let args = arguments(&db, "");
+    for excluded in ["first", "second"] {
+        let query = format!(
+            r#"[:find ?n :where [(ground [["first" 1] ["second" 2]]) [[?text ?k]]] [?e :p/size ?s] [(inc ?text) ?n]
+                (not-join [?text ?s] [(str ?text) ?t] [(= ?t "{excluded}")] [(>= ?s 0)])]"#
+        );
+        let prepared = prepared(&query, &args);
+        for seed in 0..25 {
+            let rows = prepared.run_any_plan(&args, QueryCtx::default(), seed).expect("it starts");
+            let error = all(rows).expect_err("a row failed");
+            let named = ["first", "second"].map(|text| error.message().contains(text));
+            assert_eq!(named, [excluded != "first", excluded != "second"], "seed {seed}: {error}");
+        }
+    }
+}
+
+#[test]
 fn a_delivered_row_that_failed_fails_the_query_by_every_plan() {
     let db = people(40);
     let args = arguments(&db, "");

@@ -295,7 +295,7 @@ impl Lowering<'_> {
             }
             Clause::Function(call, binding) => {
                 let call = self.call(call, scope);
-                let binding = self.binding(binding, scope);
+                let binding = self.binding(&call, binding, scope);
                 out.push(Node::Bind(call, binding));
                 Ok(())
             }
@@ -430,19 +430,24 @@ impl Lowering<'_> {
         }
     }
 
-    fn binding(&mut self, binding: &Binding, scope: &mut Scope) -> Binding {
-        let mut rename = |var: VarId| {
+    fn binding(&mut self, call: &Call, binding: &Binding, scope: &mut Scope) -> Binding {
+        let mut rename = |var: VarId, takes_id: bool| {
             let var = self.var(var, &mut scope.names, scope.open);
-            self.plain(var)
+            if takes_id { var } else { self.plain(var) }
+        };
+        let mut columns = |slots: &[Option<VarId>], ids: &[usize]| {
+            slots
+                .iter()
+                .enumerate()
+                .map(|(at, slot)| slot.map(|var| rename(var, ids.contains(&at))))
+                .collect()
         };
         match binding {
             Binding::Blank => Binding::Blank,
-            Binding::Scalar(var) => Binding::Scalar(rename(*var)),
-            Binding::Collection(var) => Binding::Collection(var.map(rename)),
-            Binding::Tuple(slots) => Binding::Tuple(slots.iter().map(|slot| slot.map(&mut rename)).collect()),
-            Binding::Relation(slots) => {
-                Binding::Relation(slots.iter().map(|slot| slot.map(&mut rename)).collect())
-            }
+            Binding::Scalar(var) => Binding::Scalar(rename(*var, false)),
+            Binding::Collection(var) => Binding::Collection(var.map(|var| rename(var, false))),
+            Binding::Tuple(slots) => Binding::Tuple(columns(slots, &[])),
+            Binding::Relation(slots) => Binding::Relation(columns(slots, call.id_columns())),
         }
     }
 

@@ -8,7 +8,10 @@ use annals_edn::Node;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Given, Identifier, InputShape, Role};
-use crate::syntax::ast::{Clause, Input, Pattern, Query, SourceId, Term, Var, VarId, visit_vars};
+use crate::functions::{Function, search};
+use crate::syntax::ast::{
+    Arg, Binding, Call, Clause, Input, Pattern, Query, SourceId, Term, Var, VarId, visit_vars,
+};
 
 /// Splits each input variable whose resolved value can differ from its original one.
 pub(crate) fn split(query: &mut Query, databases: &[bool], inputs: &[InputShape]) -> Vec<Given> {
@@ -116,17 +119,26 @@ impl RoleFinder<'_> {
                         }
                     }
                 }
+                Clause::Function(call, Binding::Relation(slots))
+                    if search::IDS.iter().any(|at| slots.get(*at) == Some(&Some(var))) =>
+                {
+                    if let Some(source) = searched(call).and_then(|source| self.database(source, caller)) {
+                        self.offer(source, Role::Entity);
+                    }
+                }
                 Clause::Predicate(_) | Clause::Function(..) => {}
             }
         }
     }
 
+    /// The source that a clause reads, if it is a database.
+    fn database(&self, source: SourceId, caller: Option<SourceId>) -> Option<SourceId> {
+        let source = if source == SourceId::CALLER { caller } else { Some(source) };
+        source.filter(|source| self.databases.get(source.0 as usize) == Some(&true))
+    }
+
     fn pattern(&mut self, pattern: &Pattern, var: VarId, caller: Option<SourceId>) {
-        let source = if pattern.source == SourceId::CALLER { caller } else { Some(pattern.source) };
-        let Some(source) = source.filter(|source| self.databases.get(source.0 as usize) == Some(&true))
-        else {
-            return;
-        };
+        let Some(source) = self.database(pattern.source, caller) else { return };
         let is = |term: Term| term == Term::Var(var);
         let role = if is(pattern.e()) || is(pattern.tx()) {
             Some(Role::Entity)
@@ -137,16 +149,26 @@ impl RoleFinder<'_> {
         } else {
             None
         };
+        role.into_iter().for_each(|role| self.offer(source, role));
+    }
+
+    fn offer(&mut self, source: SourceId, role: Role) {
         let rank = |role: &Role| match role {
             Role::Entity => 0,
             Role::Attribute => 1,
             Role::ValueOf(_) => 2,
         };
-        if let Some(role) = role
-            && self.best.as_ref().is_none_or(|(_, best)| rank(&role) < rank(best))
-        {
+        if self.best.as_ref().is_none_or(|(_, best)| rank(&role) < rank(best)) {
             self.best = Some((source, role));
         }
+    }
+}
+
+/// The source of a full-text search.
+fn searched(call: &Call) -> Option<SourceId> {
+    match (call.function, call.args.first()) {
+        (Function::Fulltext, Some(Arg::Source(source))) => Some(*source),
+        _ => None,
     }
 }
 
@@ -194,6 +216,10 @@ fn substitute(
                 let takes = takes(pattern);
                 let places = pattern.terms.iter_mut().enumerate().take(4);
                 places.filter(|(at, _)| *at != 2 || takes).for_each(|(_, term)| replace(term));
+            }
+            Clause::Function(call, Binding::Relation(slots)) if searched(call).is_some() => {
+                let ids = slots.iter_mut().enumerate().filter(|(at, _)| search::IDS.contains(at));
+                ids.flat_map(|(_, slot)| slot).for_each(|var| *var = *resolved.get(var).unwrap_or(var));
             }
             Clause::Rule(call) => call.args.iter_mut().for_each(replace),
             Clause::Not(not) => {

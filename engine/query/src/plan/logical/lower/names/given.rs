@@ -233,10 +233,11 @@ fn results(call: &Call, binding: &Binding, bigints: bool) -> GivenByNode {
     let bound = slots.into_iter().enumerate().filter_map(|(slot, var)| Some((var?, slot)));
     // A call does not bind its own arguments.
     let own: VarSet = call.vars().collect();
-    bound
-        .filter(|(var, _)| !own.has(*var))
-        .map(|(var, slot)| (var, PossibleValues::firm(kinds(slot))))
-        .collect()
+    let values = |slot: usize| match binding {
+        Binding::Relation(_) if call.id_columns().contains(&slot) => PossibleValues::ID,
+        _ => PossibleValues::firm(kinds(slot)),
+    };
+    bound.filter(|(var, _)| !own.has(*var)).map(|(var, slot)| (var, values(slot))).collect()
 }
 
 /// Whether a constant is or contains a bigint.

@@ -1,10 +1,11 @@
-//! The positions in patterns and rules that accept only certain values.
+//! The positions in patterns, searches and rules that accept only certain values.
 
 use annals_db::ValueType;
 use smallvec::SmallVec;
 
 use super::given::{BIGINTS, INTEGERS, NAMES};
 use crate::plan::logical::{AttributeTerm, DataPattern, Node, RestrictedPlace, RuleParam};
+use crate::syntax::ast::Binding;
 use crate::values::identify::Role;
 use crate::values::variable::VarId;
 
@@ -16,6 +17,8 @@ pub(super) enum NodePosition {
     Value,
     Transaction,
     Argument(usize),
+    /// of the matches of a search
+    Column(usize),
     /// one side of an equality whose other side is in a restricted position
     Side(bool),
 }
@@ -60,6 +63,11 @@ impl RestrictedVariables {
         };
         match node {
             Node::Data(pattern) => within_pattern(pattern),
+            Node::Bind(call, Binding::Relation(slots)) if let Some((source, ..)) = call.search() => {
+                let place = RestrictedPlace { source, role: Role::Entity, converts: NAMES | BIGINTS };
+                let column = |at: &usize| Some((NodePosition::Column(*at), (*slots.get(*at)?)?, place));
+                call.id_columns().iter().filter_map(column).collect()
+            }
             Node::Rule(rule) => args(&rule.args, &rule.program.preds[rule.goal].params),
             Node::Table(table) => args(&table.args, &params[table.pred]),
             Node::Same(x, y) => {
@@ -105,6 +113,7 @@ pub(super) fn put(node: &mut Node, slot: NodePosition, var: VarId) {
         (Node::Data(pattern), NodePosition::Attribute) => pattern.a = AttributeTerm::Var(var),
         (Node::Data(pattern), NodePosition::Value) => pattern.v = Some(var),
         (Node::Data(pattern), NodePosition::Transaction) => pattern.tx = Some(var),
+        (Node::Bind(_, Binding::Relation(slots)), NodePosition::Column(at)) => slots[at] = Some(var),
         (Node::Rule(rule), NodePosition::Argument(at)) => rule.args[at] = var,
         (Node::Table(table), NodePosition::Argument(at)) => table.args[at] = var,
         (Node::Same(x, _), NodePosition::Side(true)) => *x = var,
