@@ -46,6 +46,7 @@ class Shop:
         cluster.annals("db", "create", "shop")
         self.pod = client(cluster, "shop", image)
         self.written: list[int] = []
+        self.stale = 0
         transact(self.pod, "shop", SCHEMA)
         self.write()
 
@@ -58,6 +59,7 @@ class Shop:
         deadline = time.monotonic() + DEADLINE
         while (said := self.pod.execute("query", database, NUMBERS)).startswith(STALE):
             print(said.partition("\n")[0])
+            self.stale += 1
             assert time.monotonic() < deadline, said
         return numbers(said)
 
@@ -80,7 +82,7 @@ class Shop:
                         failures.append(f"{time.strftime('%T')} {error}")
                     seconds.append(time.monotonic() - began)
 
-        thread = threading.Thread(target=work)
+        thread, stale_before = threading.Thread(target=work), self.stale
         thread.start()
         try:
             yield
@@ -90,4 +92,5 @@ class Shop:
             print(f"{len(seconds)} calls, {len(failures)} failed, the longest {max(seconds, default=0):.2f} s")
             print(*failures[:10], sep="\n")
         assert seconds and not failures
+        assert self.stale - stale_before <= max(1, len(seconds) // 20), "stale reads are the exception"
         self.expect_all()

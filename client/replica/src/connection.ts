@@ -6,7 +6,7 @@ import { LiveResponseSchema } from "annalsdb/internal/annals/v1/live_pb.js";
 export interface ConnectionEvents {
   opened(): void;
   /** An update is complete. If this returns a promise, the update and all later events wait for it. */
-  approve(): Promise<void> | undefined;
+  approve(): Promise<unknown> | undefined;
   /** An encoded response. The engine decodes the parts of a large update while the rest is still arriving. */
   received(response: Uint8Array): void;
   /** The connection has ended, with the encoded status of the server if it sent one. */
@@ -93,7 +93,7 @@ export class Connection {
     this.carrier.connect(link).catch((error: unknown) => link.failed(error));
   }
 
-  #inOrder(deliver: () => void, approval?: Promise<void>): void {
+  #inOrder(deliver: () => void, approval?: Promise<unknown>): void {
     if (!approval && !this.#waiting.length) return deliver();
     const event = { deliver, isApproved: !approval };
     this.#waiting.push(event);

@@ -164,9 +164,12 @@ export class Driver {
   /**
    * Finds out whether another tab has taken over, which ends the connection. That tab may have sent the pending
    * transactions, or those that a running read has found, so an update could have their effects without their outcomes.
+   * The lock shows it even if the store fails, and the store if there are no locks.
    */
-  confirmOwnership(): Promise<void> | undefined {
-    return this.role.tabs && (this.state.pending || this.persistence.isReading) ? this.persistence.checkEpoch() : undefined;
+  confirmOwnership(): Promise<unknown> | undefined {
+    const { tabs } = this.role;
+    if (!tabs || !(this.state.pending || this.persistence.isReading)) return undefined;
+    return Promise.all([tabs.confirmLock(), this.persistence.checkEpoch()]);
   }
 
   withdraw(ids: string[]): void {

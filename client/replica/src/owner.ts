@@ -9,7 +9,7 @@ export interface Host {
   /** Runs an input whose error is only to be reported. */
   feed(command: Command): Output | undefined;
   publish(): void;
-  confirmOwnership(): Promise<void> | undefined;
+  confirmOwnership(): Promise<unknown> | undefined;
 }
 
 export class Owner {

@@ -7,7 +7,7 @@
  */
 import { Deferred, within } from "./promises.js";
 import type { ScopeKey } from "./scopes.js";
-import { heldWith, hold } from "./tabs/locks.js";
+import { haveDifferentHolders, heldWith, hold } from "./tabs/locks.js";
 import { plainStatus, revivedStatus, type Message, type SharedStatus } from "./tabs/messages.js";
 
 export interface TabEvents {
@@ -117,6 +117,13 @@ export class Tabs {
     if (!this.#isOwner || isSame) return;
     this.status = { connection, error, storageError, isLasting };
     this.#postStatus();
+  }
+
+  /** Resigns if another tab has stolen the lock. The notice of that can arrive after an update. */
+  async confirmLock(): Promise<void> {
+    const candidacy = this.#candidacy;
+    const isStolen = await haveDifferentHolders(this.#locks, this.name, `${this.name} ${this.id}`);
+    if (isStolen && candidacy === this.#candidacy) this.resign();
   }
 
   /** Gives up the ownership, and queues for it again. */

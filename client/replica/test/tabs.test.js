@@ -131,6 +131,27 @@ test("a former owner does not show a transaction twice that the new owner has co
   assert.deepEqual([shown, first.query(TASKS).rows.length], [1, 1]);
 });
 
+test("a former owner whose store fails learns of the takeover from the lock", async (t) => {
+  let isFailing = false;
+  const [db, [options, network]] = [await database(), browser()];
+  const failReads = (name) => name === "read" && isFailing && Promise.reject(new Error("the store has failed"));
+  const first = await loaded(t, db, { ...options, store: intercepted(options.store, failReads) });
+  const arrival = arrivalOf(network, "only once").then(() => first.query(TASKS).rows.length);
+  isFailing = true;
+  const { stored, committed } = first.transact([{ "task/title": "only once" }]);
+  await stored;
+  // Another tab has the owner's lock, and the notice of that has not arrived.
+  const { held } = await navigator.locks.query();
+  const query = t.mock.method(navigator.locks, "query", async () => ({ held: held.map(({ name }) => ({ name, clientId: name })) }));
+  const unshared = async (name) => ({ ...(await intercepted(options.store, () => {}).open(name)), sharedAs: undefined });
+  const second = await loaded(t, db, { ...options, store: { open: unshared } });
+  const closed = until(second, () => !second.status.pending).then(() => second.close());
+  const [shown] = await Promise.all([arrival, closed]).finally(() => (isFailing = false));
+  query.mock.restore();
+  await committed;
+  assert.deepEqual([shown, first.query(TASKS).rows.length], [1, 1]);
+});
+
 test("an update that waits for a hanging store is applied, also if the connection has ended since", async (t) => {
   let thaw, frozen;
   const [db, [options, network]] = [await database([task("a")]), browser()];

@@ -14,3 +14,10 @@ export async function heldWith(locks: LockManager | undefined, prefix: string): 
   const { held = [] } = (await locks?.query().catch(() => undefined)) ?? {};
   return held.flatMap(({ name }) => (name?.startsWith(prefix) ? [name.slice(prefix.length)] : []));
 }
+
+/** Whether the locks `one` and `other` are known to be held by different tabs. */
+export async function haveDifferentHolders(locks: LockManager | undefined, one: string, other: string): Promise<boolean> {
+  const { held = [] } = (await locks?.query().catch(() => undefined)) ?? {};
+  const [first, second] = [one, other].map((name) => held.find((lock) => lock.name === name && lock.mode !== "shared")?.clientId);
+  return first !== undefined && second !== undefined && first !== second;
+}

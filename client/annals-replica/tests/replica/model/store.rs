@@ -93,6 +93,18 @@ impl Store {
         self.records_contain(text) || self.0.borrow().entries.iter().any(|it| contains(&it.2, text))
     }
 
+    /// The same, apart from the checks that the replica has added to pending entries.
+    pub fn contains_outside_checks(&self, text: &str) -> bool {
+        let without_checks = |bytes: &Bytes| {
+            let mut entry = QueueEntry::decode(bytes.clone()).expect("the entry is readable");
+            let forms = &mut entry.forms.get_or_insert_default().values;
+            forms.truncate(forms.len() - entry.checks as usize);
+            entry.encode_to_vec()
+        };
+        self.records_contain(text)
+            || self.0.borrow().entries.iter().any(|it| contains(&without_checks(&it.2), text))
+    }
+
     pub fn records_contain(&self, text: &str) -> bool {
         self.0.borrow().records.iter().any(|it| contains(&it.1, text))
     }

@@ -85,7 +85,7 @@ fn the_basis_never_goes_back(observed: &mut Observed) {
 /// A pending entry keeps its checks, because it must be resent with the same bytes. The queue is empty after healing.
 fn excised_values_are_not_stored(device: &Device, excised: &[(String, (u128, u64))]) {
     for (secret, _) in excised.iter().filter(|(_, basis)| *basis <= device.stored_basis) {
-        assert!(!device.store.records_contain(secret), "{secret}");
+        assert!(!device.store.contains_outside_checks(secret), "{secret}");
     }
 }
 
