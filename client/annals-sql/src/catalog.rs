@@ -2,6 +2,7 @@
 
 use annals_edn::Error;
 
+use crate::options::Options;
 use crate::value::{Cell, Form};
 
 /// Receives the rows of a query. An error ends the query.
@@ -9,8 +10,8 @@ pub(crate) type Rows<'a> = &'a mut dyn FnMut(&[Cell<'_>]) -> Result<(), Error>;
 
 /// One snapshot of a SQL database.
 pub(crate) trait Source: Send {
-    /// Reads the catalog.
-    fn catalog(&mut self) -> Result<Catalog, Error>;
+    /// Starts the snapshot, and reads the catalog. Only what `options` selects may be read afterward.
+    fn catalog(&mut self, options: &Options) -> Result<Catalog, Error>;
 
     /// Runs a query, and streams its rows.
     fn scan(&mut self, query: &str, rows: Rows<'_>) -> Result<(), Error>;
@@ -19,6 +20,11 @@ pub(crate) trait Source: Send {
     /// Returns them as an item of a `FROM` clause.
     fn joinable(&mut self, query: &str, _collations: &[&str]) -> Result<String, Error> {
         Ok(format!("({query})"))
+    }
+
+    /// The maximum number of tables that a query can join to another.
+    fn max_joins(&self) -> usize {
+        usize::MAX
     }
 
     /// Runs a query with a small result. NULL is the empty string.
@@ -35,16 +41,38 @@ pub(crate) trait Source: Send {
 #[derive(Default)]
 pub(crate) struct Catalog {
     pub tables: Vec<Table>,
-    /// The views and other relations that are not imported.
-    pub skipped: Vec<String>,
+    /// What the database has outside its tables.
+    pub omitted: Vec<Omitted>,
 }
+
+impl Catalog {
+    /// Lists `name` as omitted, after those with the same `heading`.
+    pub fn omit(&mut self, heading: &'static str, name: String) {
+        match self.omitted.iter_mut().find(|omitted| omitted.heading == heading) {
+            Some(omitted) => omitted.names.push(name),
+            None => self.omitted.push(Omitted { heading, names: vec![name] }),
+        }
+    }
+}
+
+/// Things that are not imported for the same reason.
+pub(crate) struct Omitted {
+    /// The start of their warning.
+    pub heading: &'static str,
+    pub names: Vec<String>,
+}
+
+/// The heading for views and other relations.
+pub(crate) const NOT_TABLES: &str = "not imported, because they are not tables";
+/// The heading for sequences.
+pub(crate) const SEQUENCES: &str = "not imported, so the application must choose new keys itself";
 
 #[derive(Default)]
 pub(crate) struct Table {
     /// The schema, unless it is the default one.
     pub schema: Option<String>,
     pub name: String,
-    /// The table in a `FROM` clause.
+    /// The table in a `FROM` clause, under the alias `t`.
     pub from: String,
     /// The terms of a total order of its rows, each of which starts with a column.
     pub order: Vec<String>,
@@ -54,6 +82,8 @@ pub(crate) struct Table {
     pub comment: String,
     /// Its constraints, indexes and triggers that have no equivalent.
     pub omitted: Vec<String>,
+    /// The columns whose data cannot be imported, each with the reason.
+    pub omitted_data: Vec<(String, String)>,
 }
 
 impl Table {
@@ -62,9 +92,21 @@ impl Table {
         label(self.schema.as_deref(), &self.name)
     }
 
+    /// The names under which an option selects it: its own, and that of all tables of its schema.
+    pub fn names(&self) -> [String; 2] {
+        [self.label(), label(Some(self.schema.as_deref().unwrap_or("public")), "*")]
+    }
+
     /// The positions of columns, or `None` if one of them is missing.
     pub fn positions(&self, names: &[String]) -> Option<Vec<usize>> {
         names.iter().map(|name| self.columns.iter().position(|column| column.name == *name)).collect()
+    }
+
+    /// Names this table in an error of the source.
+    pub fn failed(&self, error: Error) -> Error {
+        let named =
+            Error::new(error.code(), format!("cannot read the table {}: {}", self.label(), error.message()));
+        error.hint_text().into_iter().fold(named, Error::hint)
     }
 
     pub fn primary_key(&self) -> Option<&[String]> {
@@ -77,15 +119,19 @@ pub(crate) struct Column {
     pub name: String,
     /// Its SQL type.
     pub declared: String,
-    /// What follows the column in a query.
-    pub cast: &'static str,
+    /// What precedes and follows the column in a query.
+    pub wrapper: [&'static str; 2],
     /// The first of these that fits all values is used.
     pub forms: Vec<Form>,
     pub is_required: bool,
     pub has_default: bool,
+    /// The source enforces a maximum length or precision.
+    pub is_limited: bool,
+    /// It has the type `oid` of PostgreSQL.
+    pub may_name_large_objects: bool,
     pub comment: String,
     /// What its attribute does not preserve, whatever the values.
-    pub caveat: Option<&'static str>,
+    pub caveats: Vec<String>,
 }
 
 /// From the strongest to the weakest.

@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use annals_edn::{Code, Edn, Error};
 use tokio::runtime::Handle;
 
-use crate::catalog::Source;
+use crate::catalog::{Catalog, Source};
 use crate::mapping::{self, Origin, Plan, TablePlan};
+use crate::options::Options;
 use crate::postgres::Postgres;
-use crate::selection::{Options, Selected, select};
+use crate::selection::{Selected, select};
 use crate::sqlite::Sqlite;
 use crate::survey::Survey;
 use crate::value::{Cell, canonical};
@@ -85,18 +86,19 @@ impl Import {
                 (Box::new(source), name)
             }
         };
-        let mut catalog = source.catalog()?;
-        let skipped = Some(std::mem::take(&mut catalog.skipped)).filter(|_| options.tables.is_empty());
-        let (selection, mut digest) = (select(&mut *source, catalog, options)?, blake3::Hasher::new());
-        // This checks the permissions, and takes the locks that keep a table from being truncated or altered.
-        selection.iter().try_for_each(|it| source.strings(&format!("{} LIMIT 0", it.query)).map(drop))?;
+        let Catalog { tables, omitted } = source.catalog(options)?;
+        let (selection, mut digest) = (select(&mut *source, tables, options)?, blake3::Hasher::new());
+        // This checks the permissions before any table is read.
+        for Selected { table, query, .. } in &selection {
+            source.strings(&format!("{query} LIMIT 0")).map_err(|error| table.failed(error))?;
+        }
         let surveys =
             selection.iter().map(|selected| Survey::of(&mut *source, selected, &mut digest, counted));
         let surveys = surveys.collect::<Result<Vec<_>, _>>()?;
         if !options.has_raised_limits {
             selection.iter().zip(&surveys).try_for_each(|(selected, survey)| check_size(selected, survey))?;
         }
-        let plan = mapping::plan(&selection, &surveys, &skipped.unwrap_or_default());
+        let plan = mapping::plan(&selection, &surveys, &omitted, options);
         for attribute in plan.tables.iter().flat_map(|table| &table.attributes) {
             digest.update(format!("{} {}\0", attribute.ident, attribute.summary()).as_bytes());
         }

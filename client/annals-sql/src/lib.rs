@@ -10,7 +10,8 @@
 //!
 //! | Modules | Role |
 //! |---|---|
-//! | [`value`], [`catalog`] | Cells and their conversion; the tables of a source, and the interface to it |
+//! | [`value`], [`options`] | Cells and their conversion; what the user selects |
+//! | [`catalog`] | The tables of a source, and the interface to it |
 //! | [`sqlite`], [`postgres`] | The sources |
 //! | [`selection`], [`survey`] | The tables to import, with their queries; the first pass |
 //! | [`mapping`] | Attributes, keys and references, and the plan that the user sees |
@@ -19,6 +20,7 @@
 mod catalog;
 mod import;
 mod mapping;
+mod options;
 mod postgres;
 mod selection;
 mod sqlite;
@@ -27,4 +29,9 @@ mod value;
 
 pub use import::{Batch, Checksum, Import, Location};
 pub use mapping::{Attribute, Plan, TablePlan, counted};
-pub use selection::Options;
+pub use options::Options;
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::mapping::differences::exceptions;
+}

@@ -1,5 +1,6 @@
 //! Maps tables to attributes: columns, references, keys, indexes and join tables.
 
+pub(crate) mod differences;
 mod table;
 mod warnings;
 
@@ -8,10 +9,12 @@ use std::collections::HashSet;
 use annals_edn::{Edn, Keyword};
 use annals_files::{Type, Unique, slug};
 
-use crate::catalog::{IndexKind, Table};
+use crate::catalog::{IndexKind, Omitted, Table};
+use crate::options::Options;
 use crate::selection::Selected;
 use crate::survey::Survey;
 use crate::value::Form;
+use differences::Differences;
 use table::Mapper;
 
 /// What an import does.
@@ -22,6 +25,7 @@ pub struct Plan {
     pub tables: Vec<TablePlan>,
     /// What is not carried over exactly, one sentence each.
     pub warnings: Vec<String>,
+    differences: Differences,
 }
 
 /// What one table becomes.
@@ -180,8 +184,12 @@ fn reference_name(column: &str, target: &Table) -> String {
     }
 }
 
-/// `skipped` are the relations that are not tables.
-pub(crate) fn plan(selection: &[Selected], surveys: &[Survey], skipped: &[String]) -> Plan {
+pub(crate) fn plan(
+    selection: &[Selected],
+    surveys: &[Survey],
+    omitted: &[Omitted],
+    options: &Options,
+) -> Plan {
     let (mut plan, mut names) = (Plan::default(), Names::default());
     let namespaces: Vec<String> = selection.iter().map(|selected| names.namespace(&selected.table)).collect();
     let referenced: HashSet<usize> =
@@ -193,11 +201,11 @@ pub(crate) fn plan(selection: &[Selected], surveys: &[Survey], skipped: &[String
         if !referenced.contains(&at) && is_join_table(selected, survey) {
             joins.push(at);
         } else {
-            let (names, warnings) = (&mut names, &mut plan.warnings);
+            let (names, differences) = (&mut names, &mut plan.differences);
             let namespace = &namespaces[at];
-            Mapper { selection, selected, survey, namespace, names, warnings, plan: &mut table }.map();
+            Mapper { selection, selected, survey, namespace, names, differences, plan: &mut table }.map();
         }
-        warnings::of_table(selected, survey, &table, &mut plan.warnings);
+        warnings::of_table(selected, survey, &table, &mut plan.differences);
         plan.tables.push(table);
     }
     // They come last, so that columns keep their names.
@@ -214,7 +222,8 @@ pub(crate) fn plan(selection: &[Selected], surveys: &[Survey], skipped: &[String
         plan.tables[at].attributes.push(Attribute { is_many: true, doc: table.comment.clone(), ..attribute });
         plan.tables[at].owner = Some(owner);
     }
-    plan.warnings.extend(warnings::of_database(selection, skipped));
+    warnings::of_database(selection, omitted, options, &mut plan.differences);
+    plan.warnings = std::mem::take(&mut plan.differences.warnings);
     plan
 }
 

@@ -2,6 +2,12 @@
 
 mod catalog;
 mod connection;
+mod large_objects;
+mod parameters;
+mod passwords;
+mod snapshot;
+mod tls;
+mod types;
 
 use std::borrow::Cow;
 use std::error::Error as _;
@@ -12,14 +18,9 @@ use tokio::runtime::Handle;
 use tokio_postgres::Client;
 
 use crate::catalog::{Catalog, Rows, Source};
+use crate::options::Options;
 use crate::value::Cell;
 
-/// Starts the snapshot, and fixes the text formats. A row security policy fails a query instead of hiding rows.
-const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY;
-    SET LOCAL search_path = pg_catalog, public; SET LOCAL row_security = off;
-    SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO'; SET LOCAL IntervalStyle = 'iso_8601';
-    SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = 'hex';
-    SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0; SET LOCAL work_mem = '64MB'";
 /// The amount of text that is received before its rows are processed.
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -27,20 +28,28 @@ const CHUNK_BYTES: usize = 256 << 10;
 pub(crate) struct Postgres {
     client: Client,
     runtime: Handle,
+    /// The statement that releases the locks of a query, once the snapshot has begun.
+    unlock: Option<&'static str>,
 }
 
 impl Postgres {
     /// Returns the source, and its name without credentials. The calling thread must not be one of `runtime`'s workers.
     pub fn open(url: &str, runtime: Handle) -> Result<(Postgres, String), Error> {
         let (client, name) = runtime.block_on(connection::open(url))?;
-        runtime.block_on(client.batch_execute(BEGIN)).map_err(failed)?;
-        Ok((Postgres { client, runtime }, name))
+        Ok((Postgres { client, runtime, unlock: None }, name))
+    }
+
+    fn execute(&self, script: &str) -> Result<(), tokio_postgres::Error> {
+        self.runtime.block_on(self.client.batch_execute(script))
     }
 }
 
 impl Source for Postgres {
-    fn catalog(&mut self) -> Result<Catalog, Error> {
-        catalog::read(self)
+    fn catalog(&mut self, options: &Options) -> Result<Catalog, Error> {
+        let relations = snapshot::begin(self, options)?;
+        let mut catalog = catalog::read(self, relations, options)?;
+        large_objects::attach(self, &mut catalog, options)?;
+        Ok(catalog)
     }
 
     fn scan(&mut self, query: &str, each: Rows<'_>) -> Result<(), Error> {
@@ -62,7 +71,7 @@ impl Source for Postgres {
             })?;
             rows(text, each)?;
             if !has_more {
-                return Ok(());
+                return self.unlock.map_or(Ok(()), |unlock| self.execute(unlock)).map_err(failed);
             }
         }
     }
@@ -115,9 +124,9 @@ fn failed(error: tokio_postgres::Error) -> Error {
             return Error::new(Code::Config, format!("PostgreSQL: {error}{cause}")).hint(hint);
         }
         return match cause.contains("password missing") {
-            true => {
-                Error::new(Code::Unauthenticated, "PostgreSQL requires a password").hint("set PGPASSWORD")
-            }
+            true => Error::new(Code::Unauthenticated, "PostgreSQL requires a password").hint(
+                "set PGPASSWORD, or add it to ~/.pgpass, which only you may be able to read (chmod 600)",
+            ),
             false => Error::new(Code::Unreachable, format!("PostgreSQL: {error}{cause}")),
         };
     };
@@ -126,7 +135,12 @@ fn failed(error: tokio_postgres::Error) -> Error {
         "42501" => Error::new(Code::RoleMissing, message)
             .hint("connect as a user who can read all rows, or omit the table with --exclude"),
         state if state.starts_with("28") => Error::new(Code::Unauthenticated, message)
-            .hint("check the user, and the password in the URL or in PGPASSWORD"),
+            .hint("check the user, and the password in the URL, in PGPASSWORD or in ~/.pgpass"),
+        "22021" | "22P05" => Error::new(Code::InvalidArgument, message)
+            .hint("correct the text in PostgreSQL, or omit the table or its column with --exclude"),
+        "53200" => Error::new(Code::InvalidArgument, message).hint(
+            "raise max_locks_per_transaction on the server, or import fewer tables at a time with --table",
+        ),
         state if ["08", "40", "53", "57"].contains(&&state[..2]) => Error::new(Code::Unreachable, message),
         _ => Error::new(Code::InvalidArgument, message),
     }

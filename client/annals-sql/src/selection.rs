@@ -4,24 +4,10 @@ use std::collections::{HashMap, HashSet};
 
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Error};
-use annals_files::Type;
 
-use crate::catalog::{Catalog, Comparison, ForeignKey, Source, Table, quoted};
+use crate::catalog::{Comparison, ForeignKey, Source, Table, quoted};
+use crate::options::Options;
 use crate::value::{Form, Scalar};
-
-/// What the user selects.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Options {
-    /// The tables to import; all if empty.
-    pub tables: Vec<String>,
-    /// The tables, and the columns as `table.column`, to omit.
-    pub excluded: Vec<String>,
-    /// The type for a `table.column`.
-    pub types: Vec<(String, Type)>,
-    /// The server accepts larger values and transactions than by default.
-    pub has_raised_limits: bool,
-}
 
 /// A table to import.
 pub(crate) struct Selected {
@@ -43,15 +29,11 @@ pub(crate) struct Link {
 /// `INVALID_ARGUMENT` if an option names nothing, or no table is left.
 pub(crate) fn select(
     source: &mut dyn Source,
-    catalog: Catalog,
+    mut tables: Vec<Table>,
     options: &Options,
 ) -> Result<Vec<Selected>, Error> {
-    check_names(&catalog.tables, options)?;
-    let is_selected = |table: &Table| {
-        let label = table.label();
-        (options.tables.is_empty() || options.tables.contains(&label)) && !options.excluded.contains(&label)
-    };
-    let mut tables: Vec<Table> = catalog.tables.into_iter().filter(is_selected).collect();
+    check_names(&tables, options)?;
+    tables.retain(|table| options.selects(&table.names()));
     tables.iter_mut().try_for_each(|table| apply_to_columns(table, options))?;
     tables.retain(|table| !table.columns.is_empty());
     if tables.is_empty() {
@@ -68,7 +50,7 @@ pub(crate) fn select(
 }
 
 fn check_names(tables: &[Table], options: &Options) -> Result<(), Error> {
-    let labels: Vec<String> = tables.iter().map(Table::label).collect();
+    let labels: Vec<String> = tables.iter().flat_map(Table::names).collect();
     let columns = tables
         .iter()
         .flat_map(|table| table.columns.iter().map(|column| format!("{}.{}", table.label(), column.name)));
@@ -94,13 +76,14 @@ fn apply_to_columns(table: &mut Table, options: &Options) -> Result<(), Error> {
     table.columns.retain(|column| !options.excluded.contains(&format!("{label}.{}", column.name)));
     for column in &mut table.columns {
         let name = format!("{label}.{}", column.name);
-        let Some((_, chosen)) = options.types.iter().find(|(column, _)| *column == name) else { continue };
+        let Some(chosen) = options.type_of(&name) else { continue };
         let scalar = Scalar::of(chosen).ok_or_else(|| {
             Error::new(Code::InvalidArgument, format!("--type {name}: a SQL column cannot become a {chosen}"))
                 .hint("use string, boolean, long, double, bigdec, instant, uuid or bytes")
         })?;
         let is_array = column.forms[0].is_array && scalar != Scalar::Any;
-        let counts = [Scalar::Seconds, Scalar::Millis].into_iter().filter(|_| scalar == Scalar::Instant);
+        let counts = [Scalar::JulianDays, Scalar::Seconds, Scalar::Millis];
+        let counts = counts.into_iter().filter(|_| scalar == Scalar::Instant);
         let form = |scalar| Form { scalar, is_array, parses_text: true, is_chosen: true };
         column.forms = [scalar].into_iter().chain(counts).map(form).collect();
     }
@@ -117,7 +100,7 @@ fn join(
     let (mut links, mut omitted, mut joins, mut seen) =
         (Vec::new(), Vec::new(), String::new(), HashSet::new());
     let mut outputs: Vec<String> =
-        table.columns.iter().map(|it| format!("t.{}{}", quoted(&it.name), it.cast)).collect();
+        table.columns.iter().map(|it| it.wrapper.join(&format!("t.{}", quoted(&it.name)))).collect();
     for key in
         table.foreign_keys.iter().filter(|key| seen.insert((&key.columns, &key.target, &key.target_columns)))
     {
@@ -135,27 +118,30 @@ fn join(
             ));
             continue;
         };
-        let (output, join) = position(source, key, &tables[target], &format!("r{}", links.len()))?;
-        outputs.push(output);
-        joins.push_str(&join);
+        let [output, keys, equal] = position(source, key, &tables[target], &format!("r{}", links.len()))?;
+        if links.len() < source.max_joins() {
+            outputs.push(output);
+            joins.push_str(&format!(" LEFT JOIN {keys} ON {equal}"));
+        } else {
+            outputs.push(format!("(SELECT {output} FROM {keys} WHERE {equal})"));
+        }
         links.push(Link { columns, target });
     }
-    let query =
-        format!("SELECT {} FROM {} AS t{joins} ORDER BY {}", outputs.join(", "), table.from, order(table));
+    let query = format!("SELECT {} FROM {}{joins} ORDER BY {}", outputs.join(", "), table.from, order(table));
     Ok((links, query, omitted))
 }
 
-/// The expression for the position of the row that `key` refers to, and the join that it needs.
+/// The expression for the position of the row that `key` refers to, the table that it reads, and the join condition.
 fn position(
     source: &mut dyn Source,
     key: &ForeignKey,
     target: &Table,
     alias: &str,
-) -> Result<(String, String), Error> {
+) -> Result<[String; 3], Error> {
     let keys =
         key.target_columns.iter().enumerate().map(|(at, name)| format!(", t.{} AS k{at}", quoted(name)));
     let numbered = format!(
-        "SELECT row_number() OVER (ORDER BY {}) AS n{} FROM {} AS t",
+        "SELECT row_number() OVER (ORDER BY {}) AS n{} FROM {}",
         order(target),
         keys.collect::<String>(),
         target.from
@@ -176,7 +162,7 @@ fn position(
         ),
         None => format!("{alias}.n"),
     };
-    Ok((output, format!(" LEFT JOIN {numbered} AS {alias} ON {equal}")))
+    Ok([output, format!("{numbered} AS {alias}"), equal])
 }
 
 fn order(table: &Table) -> String {

@@ -1,20 +1,24 @@
 //! A SQLite file. A column can have values of any storage class, so its declared type only suggests a form.
 
+mod file;
+
 use std::collections::HashMap;
 use std::path::Path;
-use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, ErrorCode, OpenFlags};
+use rusqlite::{Connection, ErrorCode};
 
 use crate::catalog::{
-    Catalog, Column, Comparison, ForeignKey, Index, IndexKind, Rows, Source, Table, quoted,
+    Catalog, Column, Comparison, ForeignKey, Index, IndexKind, NOT_TABLES, Rows, SEQUENCES, Source, Table,
+    quoted,
 };
+use crate::options::Options;
 use crate::value::{Cell, Form, Scalar};
 
-/// How long to wait for a writer of the file.
-const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
+/// SQLite joins at most 64 tables.
+const MAX_JOINS: usize = 63;
+const VIRTUAL_TABLES: &str = "not imported, because they are virtual tables";
 
 /// A read transaction on a file.
 pub(crate) struct Sqlite {
@@ -25,37 +29,34 @@ pub(crate) struct Sqlite {
 
 impl Sqlite {
     pub fn open(path: &Path) -> Result<Sqlite, Error> {
-        // A relative name could be taken for a URI.
-        let path = Path::new(".").join(path);
-        let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        let connection = Connection::open_with_flags(path, flags).map_err(failed)?;
-        connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
-        connection.execute_batch("PRAGMA trusted_schema = OFF; BEGIN").map_err(failed)?;
-        Ok(Sqlite { connection, temporary: HashMap::new() })
+        Ok(Sqlite { connection: file::open(path)?, temporary: HashMap::new() })
     }
 
     fn table(&mut self, name: &str, has_rowid: bool) -> Result<Table, Error> {
-        let mut table =
-            Table { name: name.to_owned(), from: format!("main.{}", quoted(name)), ..Table::default() };
+        // An index can be sorted by a collation that only the application has.
+        let from = format!("main.{} AS t NOT INDEXED", quoted(name));
+        let mut table = Table { name: name.to_owned(), from, ..Table::default() };
         let (literal, mut key) = (literal(name), Vec::new());
         let query = format!(
-            "SELECT name, type, \"notnull\", dflt_value IS NOT NULL OR hidden > 0, pk FROM pragma_table_xinfo({literal})"
+            "SELECT name, type, \"notnull\", dflt_value IS NOT NULL, hidden, pk FROM pragma_table_xinfo({literal})"
         );
         for row in self.strings(&query)? {
-            key.extend(row[4].parse::<u32>().ok().filter(|at| *at > 0).map(|at| (at, row[0].clone())));
-            let (is_required, has_default) = (row[2] == "1", row[3] == "1");
-            let (name, declared) = (row[0].clone(), row[1].clone());
-            let caveat = declared.to_uppercase().contains("JSON").then_some("JSON is stored as a string");
-            let forms = forms(&declared);
-            table.columns.push(Column {
-                name,
-                declared,
-                forms,
-                is_required,
-                has_default,
-                caveat,
-                ..Column::default()
-            });
+            key.extend(row[5].parse::<u32>().ok().filter(|at| *at > 0).map(|at| (at, row[0].clone())));
+            let (is_generated, select) =
+                (row[4] != "0", format!("SELECT {} FROM {}", quoted(&row[0]), table.from));
+            if is_generated && let Err(error) = self.connection.prepare(&select) {
+                let reason =
+                    format!("not imported, because only its application can compute it ({})", cause(&error));
+                table.omitted_data.push((row[0].clone(), reason));
+                continue;
+            }
+            let mut column = column(&row[0], &row[1]);
+            (column.is_required, column.has_default) = (row[2] == "1", row[3] == "1" || is_generated);
+            let collation = self.collation(name, &row[0]).filter(|it| !it.eq_ignore_ascii_case("binary"));
+            column
+                .caveats
+                .extend(collation.map(|it| format!("comparisons become exact, without the collation {it}")));
+            table.columns.push(column);
         }
         key.sort();
         let key: Vec<String> = key.into_iter().map(|(_, name)| name).collect();
@@ -70,6 +71,31 @@ impl Sqlite {
         self.add_indexes(&mut table)?;
         self.add_omitted(&mut table)?;
         Ok(table)
+    }
+
+    /// The rows that the full-text table `name` stores in the table `content`, which can be read without its tokenizer.
+    fn full_text_table(&mut self, name: &str, content: &str) -> Result<Table, Error> {
+        let columns = |table: &str| format!("SELECT name FROM pragma_table_info({})", literal(table));
+        let names = self.strings(&columns(name)).unwrap_or_default().concat();
+        let (mut table, mut outputs) = (Table { name: name.to_owned(), ..Table::default() }, Vec::new());
+        for (at, stored) in self.strings(&columns(content))?.concat().iter().enumerate() {
+            let is_stored =
+                |(at, name): &(usize, &String)| [format!("c{at}"), format!("c{at}{name}")].contains(stored);
+            let name = names.iter().enumerate().find(is_stored).map_or(stored, |(_, name)| name);
+            let column = if at == 0 { column("rowid", "INTEGER") } else { column(name, "") };
+            outputs.push(format!("{} AS {}", quoted(stored), quoted(&column.name)));
+            table.columns.push(column);
+        }
+        table.from = format!("(SELECT {} FROM main.{}) AS t", outputs.join(", "), quoted(content));
+        table.order = vec!["rowid".to_owned()];
+        table.indexes.push(Index { kind: IndexKind::Primary, columns: table.order.clone() });
+        table.omitted.push("its full-text index, which :db/fulltext can replace".to_owned());
+        Ok(table)
+    }
+
+    fn collation(&self, table: &str, column: &str) -> Option<String> {
+        let metadata = self.connection.column_metadata(Some("main"), table, column).ok()?;
+        metadata.1.map(|name| name.to_string_lossy().into_owned())
     }
 
     fn add_indexes(&mut self, table: &mut Table) -> Result<(), Error> {
@@ -148,45 +174,58 @@ impl Sqlite {
             let comparisons = target
                 .into_iter()
                 .flat_map(|target| target_columns.iter().map(|name| self.comparison(target, name)));
-            let comparisons = comparisons.collect::<Result<_, _>>()?;
+            let comparisons = comparisons.collect();
             let target = target.map_or_else(|| parts[0][1].clone(), Table::label);
-            Ok(ForeignKey { columns, target, target_columns, comparisons, partitions: None })
+            ForeignKey { columns, target, target_columns, comparisons, partitions: None }
         };
-        rows.chunk_by(|one, other| one[0] == other[0]).map(key).collect()
+        Ok(rows.chunk_by(|one, other| one[0] == other[0]).map(key).collect())
     }
 
     /// A unary plus removes the affinity of a column. That of the referenced one then applies, as in the constraint.
-    fn comparison(&self, target: &Table, column: &str) -> Result<Comparison, Error> {
-        let metadata =
-            self.connection.column_metadata(Some("main"), target.name.as_str(), column).map_err(failed)?;
-        let collation = metadata.1.map(|name| format!("COLLATE {}", quoted(&name.to_string_lossy())));
-        let identity = Some(["+", " COLLATE BINARY = +", ""]);
-        Ok(Comparison {
+    fn comparison(&self, target: &Table, column: &str) -> Comparison {
+        let collation = self.collation(&target.name, column).map(|name| format!("COLLATE {}", quoted(&name)));
+        Comparison {
             casts: Default::default(),
             collation: collation.unwrap_or_default(),
             operator: "= +".to_owned(),
-            identity,
-        })
+            identity: Some(["+", " COLLATE BINARY = +", ""]),
+        }
     }
 }
 
 impl Source for Sqlite {
-    fn catalog(&mut self) -> Result<Catalog, Error> {
+    fn catalog(&mut self, options: &Options) -> Result<Catalog, Error> {
         let mut catalog = Catalog::default();
-        // The first read of a table starts the snapshot.
-        self.strings("SELECT count(*) FROM sqlite_schema")?;
-        let query = "SELECT name, type, wr FROM pragma_table_list
-                     WHERE schema = 'main' AND type <> 'shadow' AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY name";
-        for row in self.strings(query)? {
+        let listed =
+            self.strings("SELECT name, type, wr FROM pragma_table_list WHERE schema = 'main' ORDER BY name")?;
+        let is_selected =
+            |name: &str| options.selects(&Table { name: name.to_owned(), ..Table::default() }.names());
+        for row in listed.iter().filter(|row| !row[0].starts_with("sqlite_")) {
+            let (name, content) = (&row[0], format!("{}_content", row[0]));
             match row[1].as_str() {
-                "table" => catalog.tables.push(self.table(&row[0], row[2] == "0")?),
-                _ => catalog.skipped.push(row[0].clone()),
+                "table" => catalog.tables.push(self.table(name, row[2] == "0")?),
+                "virtual" if listed.iter().any(|other| other[0] == content && other[1] == "shadow") => {
+                    catalog.tables.push(self.full_text_table(name, &content)?);
+                }
+                "virtual" if is_selected(name) => catalog.omit(VIRTUAL_TABLES, name.clone()),
+                "view" if is_selected(name) => catalog.omit(NOT_TABLES, name.clone()),
+                _ => {}
+            }
+        }
+        if listed.iter().any(|row| row[0] == "sqlite_sequence") {
+            let sequences = self.strings("SELECT name, seq FROM sqlite_sequence ORDER BY name")?;
+            for row in sequences.iter().filter(|row| is_selected(&row[0])) {
+                catalog.omit(SEQUENCES, format!("the sequence of {} (at {})", row[0], row[1]));
             }
         }
         for at in 0..catalog.tables.len() {
             catalog.tables[at].foreign_keys = self.foreign_keys(&catalog.tables[at], &catalog.tables)?;
         }
         Ok(catalog)
+    }
+
+    fn max_joins(&self) -> usize {
+        MAX_JOINS
     }
 
     /// With outdated statistics, SQLite would scan a subquery once for each row.
@@ -226,6 +265,12 @@ fn cell(value: ValueRef<'_>) -> Cell<'_> {
     }
 }
 
+fn column(name: &str, declared: &str) -> Column {
+    let caveat = declared.to_uppercase().contains("JSON").then(|| "JSON is stored as a string".to_owned());
+    let (forms, caveats) = (forms(declared), Vec::from_iter(caveat));
+    Column { name: name.to_owned(), declared: declared.to_owned(), forms, caveats, ..Column::default() }
+}
+
 /// The form that the declared type suggests, followed by those of the storage classes.
 fn forms(declared: &str) -> Vec<Form> {
     let declared = declared.to_uppercase();
@@ -253,20 +298,27 @@ fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
+/// The message of an error, without the statement.
+fn cause(error: &rusqlite::Error) -> String {
+    match error {
+        rusqlite::Error::SqlInputError { msg, .. } => msg.clone(),
+        other => other.to_string(),
+    }
+}
+
 fn failed(error: rusqlite::Error) -> Error {
     let (code, hint) = match error.sqlite_error_code() {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => (
             Code::Overloaded,
             "stop the program that writes to it, or import a copy made with sqlite3's .backup",
         ),
-        Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly) => (
-            Code::FileNotFound,
-            "SQLite may need to create a -shm file next to it; copy it to a writable directory",
-        ),
         Some(ErrorCode::DiskFull) => {
             (Code::DiskFull, "set SQLITE_TMPDIR to a directory with room for the largest key")
         }
+        None | Some(ErrorCode::Unknown) => {
+            (Code::InvalidArgument, "omit the table or the column with --exclude")
+        }
         _ => (Code::InvalidArgument, "check the file with: sqlite3 FILE 'PRAGMA integrity_check'"),
     };
-    Error::new(code, format!("SQLite: {error}")).hint(hint)
+    Error::new(code, format!("SQLite: {}", cause(&error))).hint(hint)
 }

@@ -15,6 +15,8 @@ const DATOM_BYTES: usize = 24;
 const LONG_ROW_BYTES: usize = 128 << 10;
 /// The amount of input that is hashed at a time, which is much faster than hashing each cell.
 const HASHED_BYTES: usize = 64 << 10;
+/// From 2001 to 2033.
+const RECENT_SECONDS: std::ops::Range<i64> = 1_000_000_000..2_000_000_000;
 /// The maximum length of a value in a message.
 const SHOWN_CHARS: usize = 40;
 
@@ -41,6 +43,9 @@ pub(crate) struct Values {
     /// The first value that does not have the form which the SQL type suggests.
     pub misfit: Option<String>,
     pub nulls: u64,
+    pub empty_arrays: u64,
+    /// The whole numbers that are read as milliseconds, but would be a recent time as seconds.
+    pub possible_seconds: u64,
     /// The spelling of the first text, as long as a time or UUID may have several.
     spelling: Option<Vec<u8>>,
     has_spellings: bool,
@@ -69,7 +74,15 @@ impl Values {
 
     fn of(column: &Column) -> Values {
         let forms = column.forms.iter().map(|form| (*form, 0)).collect();
-        Values { forms, misfit: None, nulls: 0, spelling: None, has_spellings: false }
+        Values {
+            forms,
+            misfit: None,
+            nulls: 0,
+            empty_arrays: 0,
+            possible_seconds: 0,
+            spelling: None,
+            has_spellings: false,
+        }
     }
 
     /// Returns false if no form is left.
@@ -77,6 +90,10 @@ impl Values {
         let first = self.form();
         match cell {
             Cell::Null => self.nulls += 1,
+            Cell::Text("{}") if first.is_array => self.empty_arrays += 1,
+            _ if first.is_chosen && cell.integer().is_some_and(|n| RECENT_SECONDS.contains(&n)) => {
+                self.possible_seconds += 1;
+            }
             Cell::Text(text)
                 if matches!(first.scalar, Scalar::Instant | Scalar::Uuid) && !first.parses_text =>
             {
@@ -114,8 +131,8 @@ impl Values {
     /// Two texts with the same spelling are the same time or UUID only if they are equal.
     fn add_spelling(&mut self, text: &str) {
         let is_uuid = self.form().scalar == Scalar::Uuid;
-        let offset =
-            text.rfind(['+', '-']).filter(|at| *at > "2026-12-31".len() && !is_uuid).unwrap_or(text.len());
+        let mut signs = text.match_indices(['+', '-']).map(|(at, _)| at);
+        let offset = signs.find(|at| *at > "2026-12-31".len() && !is_uuid).unwrap_or(text.len());
         let masked = |(at, byte): (usize, u8)| match byte {
             b'0'..=b'9' | b'a'..=b'f' if at < offset => b'0',
             other => other,
@@ -149,15 +166,17 @@ impl Survey {
             oversized: None,
             keys_with_duplicates: Vec::new(),
         };
-        source.scan(query, &mut |cells| {
+        let mut is_misfit = false;
+        let scanned = source.scan(query, &mut |cells| {
             cells.iter().for_each(|cell| encode(*cell, &mut input));
             if input.len() >= HASHED_BYTES {
                 digest.update(&input);
                 input.clear();
             }
             counted();
-            survey.add(selected, cells)
-        })?;
+            survey.add(selected, cells).inspect_err(|_| is_misfit = true)
+        });
+        scanned.map_err(|error| if is_misfit { error } else { table.failed(error) })?;
         digest.update(&input).update(&survey.rows.to_le_bytes());
         if !links.is_empty()
             && source.strings(&format!("SELECT count(*) FROM {}", table.from))?[0][0]

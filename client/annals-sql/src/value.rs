@@ -12,6 +12,11 @@ use base64::prelude::BASE64_STANDARD;
 const MAX_DIGITS: usize = 1024;
 /// As seconds, a larger number is after the year 5000. As milliseconds, a smaller one is before 1974.
 const MAX_SECONDS: u64 = 100_000_000_000;
+/// The Julian days from the year 763 to the year 3501. As seconds, they would be in early 1970.
+const JULIAN_DAYS: std::ops::Range<f64> = 2e6..3e6;
+/// The start of 1970 as a Julian day.
+const JULIAN_EPOCH: f64 = 2_440_587.5;
+const DAY_MS: f64 = 86_400_000.0;
 /// The length of `2026-12-31`.
 const DATE_BYTES: usize = 10;
 
@@ -57,6 +62,15 @@ impl<'a> Cell<'a> {
             _ => None,
         }
     }
+
+    fn real(self) -> Option<f64> {
+        match self {
+            Cell::Integer(n) => Some(n as f64),
+            Cell::Real(x) => Some(x),
+            Cell::Text(text) => text.parse().ok(),
+            _ => None,
+        }
+    }
 }
 
 /// The type that a single value becomes.
@@ -67,9 +81,11 @@ pub(crate) enum Scalar {
     Double,
     Bigdec,
     Instant,
-    /// An instant, from a number of seconds since 1970.
+    /// An instant, from a text or from a Julian day number.
+    JulianDays,
+    /// The same from seconds since 1970.
     Seconds,
-    /// The same in milliseconds.
+    /// The same from milliseconds since 1970.
     Millis,
     Uuid,
     Bytes,
@@ -92,7 +108,7 @@ impl Scalar {
             Scalar::Long => Type::Long,
             Scalar::Double => Type::Double,
             Scalar::Bigdec => Type::Bigdec,
-            Scalar::Instant | Scalar::Seconds | Scalar::Millis => Type::Instant,
+            Scalar::Instant | Scalar::JulianDays | Scalar::Seconds | Scalar::Millis => Type::Instant,
             Scalar::Uuid => Type::Uuid,
             Scalar::Bytes => Type::Bytes,
             Scalar::Text | Scalar::Any => Type::String,
@@ -133,12 +149,17 @@ impl Form {
             (Scalar::Uuid, Cell::Text(text)) => Edn::uuid(annals_edn::reader::parse_uuid(text)?),
             (Scalar::Boolean, Cell::Integer(1) | Cell::Text("t" | "true")) => Edn::bool(true),
             (Scalar::Boolean, Cell::Integer(0) | Cell::Text("f" | "false")) => Edn::bool(false),
-            (Scalar::Seconds, _) => {
-                Edn::instant(cell.integer().filter(|n| n.unsigned_abs() < MAX_SECONDS)? * 1000)
+            (Scalar::JulianDays | Scalar::Seconds | Scalar::Millis, Cell::Text(text))
+                if cell.real().is_none() =>
+            {
+                return instant(text);
             }
-            (Scalar::Millis, _) => {
-                Edn::instant(cell.integer().filter(|n| n.unsigned_abs() < MAX_SECONDS * 1000)?)
+            (Scalar::JulianDays, _) => {
+                let days = cell.real().filter(|days| JULIAN_DAYS.contains(days))?;
+                Edn::instant(((days - JULIAN_EPOCH) * DAY_MS).round() as i64)
             }
+            (Scalar::Seconds, _) => return since_1970(cell.real()?, 1000),
+            (Scalar::Millis, _) => return since_1970(cell.real()?, 1),
             (Scalar::Double, Cell::Text(text)) if self.is_chosen => return double(text),
             (Scalar::Long, Cell::Integer(n)) => Edn::long(n),
             (Scalar::Double, Cell::Real(x)) => Edn::double(x),
@@ -214,17 +235,39 @@ fn bytes(blob: &[u8]) -> Edn {
     Edn::tagged("bytes", Edn::string(BASE64_STANDARD.encode(blob)))
 }
 
+/// The instant that is `count` units of `unit_ms` after the start of 1970.
+fn since_1970(count: f64, unit_ms: i64) -> Option<Converted> {
+    let whole =
+        Some(count.floor()).filter(|whole| whole.abs() * (unit_ms as f64) < MAX_SECONDS as f64 * 1000.0)?;
+    let micros = ((count - whole) * unit_ms as f64 * 1000.0).round() as i64;
+    Some(Converted {
+        value: Edn::instant(whole as i64 * unit_ms + micros / 1000),
+        is_exact: micros % 1000 == 0,
+    })
+}
+
+/// The offset of `zone`, as in RFC 3339. Go follows `+0100` with the name of the zone and a reading of its clock.
+fn offset(zone: &str) -> Option<String> {
+    let (number, name) = zone.split_once(' ').unwrap_or((zone, ""));
+    match (number, number.len()) {
+        (_, 5) => number.split_at_checked("+01".len()).map(|(hours, minutes)| format!("{hours}:{minutes}")),
+        _ if !name.is_empty() => None,
+        ("UTC" | "GMT", _) => Some("Z".to_owned()),
+        (_, 3) => Some(format!("{number}:00")),
+        _ => Some(number.to_owned()),
+    }
+}
+
 /// Reads `2026-12-31`, optionally followed by a time and an offset. Without an offset, it is in UTC.
 fn instant(text: &str) -> Option<Converted> {
     let (date, rest) = text.split_at_checked(DATE_BYTES).filter(|(date, _)| date.as_bytes()[7] == b'-')?;
-    let (time, offset) = rest.split_at(rest.find(['+', '-', 'Z']).unwrap_or(rest.len()));
-    let time = if rest.is_empty() { "00:00" } else { time.strip_prefix([' ', 'T'])? };
+    let (time, zone) = rest.split_at(rest.find(['+', '-', 'Z', 'U', 'G']).unwrap_or(rest.len()));
+    let time = if rest.is_empty() { "00:00" } else { time.strip_prefix([' ', 'T'])?.trim_end() };
     // A leap second would become the second after it.
     if time.get(.."23:59:60".len()).is_some_and(|time| time.ends_with("60")) {
         return None;
     }
-    let minutes = if offset.len() == "+00".len() { ":00" } else { "" };
-    let millis = annals_edn::instant::parse(&[date, "T", time, offset, minutes].concat()).ok()?;
+    let millis = annals_edn::instant::parse(&[date, "T", time, &offset(zone)?].concat()).ok()?;
     let is_exact =
         time.split_once('.').is_none_or(|(_, fraction)| fraction.bytes().skip(3).all(|digit| digit == b'0'));
     Some(Converted { value: Edn::instant(millis), is_exact })
@@ -238,6 +281,32 @@ mod tests {
         let converted =
             Form { scalar, is_array, parses_text: true, is_chosen: true }.convert(Cell::Text(text))?;
         Some((converted.value.to_string(), converted.is_exact))
+    }
+
+    #[test]
+    fn times_are_read_as_applications_write_them() {
+        let cases = [
+            (Scalar::Instant, "2026-03-01 11:30:00.250 +02:00", true),
+            (Scalar::Instant, "2026-03-01 09:30:00.250000", true),
+            (Scalar::Instant, "2026-03-01 09:30:00.2500001", false),
+            (Scalar::Instant, "2026-03-01 09:30:00.25 UTC", true),
+            (Scalar::Instant, "2026-03-01T04:00:00.250-0530", true),
+            (Scalar::Instant, "2026-03-01 10:30:00.250000001 +0100 CET m=+0.001", false),
+            (Scalar::Millis, "1772357400250", true),
+            (Scalar::Millis, "2026-03-01 09:30:00.250", true),
+            (Scalar::Seconds, "1772357400.25", true),
+            (Scalar::Seconds, "1772357400.250123", false),
+            (Scalar::JulianDays, "2461100.895836227", true),
+        ];
+        for (scalar, text, is_exact) in cases {
+            let expected = ("#inst \"2026-03-01T09:30:00.250-00:00\"".to_owned(), is_exact);
+            assert_eq!(convert(scalar, false, text), Some(expected), "{text}");
+        }
+        for text in
+            ["0044-03-15 12:00:00+00 BC", "2026-03-01 09:30:00 CET", "2026-03-01 09:30:00 GMT+1", "NaN"]
+        {
+            assert_eq!(convert(Scalar::Seconds, false, text), None, "{text}");
+        }
     }
 
     #[test]

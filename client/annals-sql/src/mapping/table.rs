@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use annals_edn::Edn;
 use annals_files::Unique;
 
+use super::differences::Differences;
 use super::{Attribute, Names, Origin, TablePlan, reference_name, word};
 use crate::catalog::{Index, IndexKind};
 use crate::selection::{Link, Selected};
@@ -20,7 +21,7 @@ pub(super) struct Mapper<'a> {
     pub survey: &'a Survey,
     pub namespace: &'a str,
     pub names: &'a mut Names,
-    pub warnings: &'a mut Vec<String>,
+    pub differences: &'a mut Differences,
     pub plan: &'a mut TablePlan,
 }
 
@@ -104,7 +105,7 @@ impl Mapper<'_> {
                 "{table}.{}: its key uses {}, which has the text of each value",
                 exact.columns, exact.ident
             );
-            self.warnings.push(warning);
+            self.differences.warnings.push(warning);
             self.plan.attributes.len() - 1
         })
     }
@@ -112,7 +113,8 @@ impl Mapper<'_> {
     fn add_index(&mut self, index: &Index) {
         let label = format!("{} ({})", self.plan.name, index.columns.join(", "));
         let Some(mut columns) = self.selected.table.positions(&index.columns) else {
-            return self.warnings.push(format!("{label}: this key or index has an excluded column"));
+            let warning = format!("{label}: this key or index has an excluded column");
+            return self.differences.add_rule(&self.plan.name, warning);
         };
         let mut unique = match index.kind {
             IndexKind::Primary => Some(Unique::Identity),
@@ -133,7 +135,9 @@ impl Mapper<'_> {
             }
             () => None,
         };
-        self.warnings.extend(warning.map(|warning| format!("{label}: this key {warning}")));
+        if let Some(warning) = warning {
+            self.differences.add_rule(&self.plan.name, format!("{label}: this key {warning}"));
+        }
         let members: Vec<usize> = if unique.is_some() {
             columns.iter().map(|at| self.key_attribute_of(*at)).collect()
         } else {

@@ -1,73 +1,124 @@
 //! Describes the values and constraints that an import does not carry over exactly.
 
+use annals_files::Type;
+
+use super::differences::Difference::{Changed, OmittedData, OmittedRule};
+use super::differences::Differences;
 use super::{Origin, TablePlan, counted};
-use crate::catalog::Column;
+use crate::catalog::{Column, Omitted, SEQUENCES};
+use crate::options::Options;
 use crate::selection::Selected;
 use crate::survey::{Survey, Values};
 use crate::value::Scalar;
 
-pub(super) fn of_table(selected: &Selected, survey: &Survey, plan: &TablePlan, warnings: &mut Vec<String>) {
+pub(super) fn of_table(
+    selected: &Selected,
+    survey: &Survey,
+    plan: &TablePlan,
+    differences: &mut Differences,
+) {
     let (table, name) = (&selected.table, &plan.name);
+    for (column, reason) in &table.omitted_data {
+        differences.add(OmittedData, &format!("{name}.{column}"), reason);
+    }
     for attribute in &plan.attributes {
         let label = format!("{name}.{}", attribute.columns);
         match attribute.origin {
             Origin::Column(at, _) => {
                 let losses = of_column(&label, &table.columns[at], &survey.columns[at]);
-                warnings.extend(losses.into_iter().map(|loss| format!("{label}: {loss}")));
+                losses.iter().for_each(|loss| differences.add(Changed, &label, loss));
             }
-            Origin::Link(at, ref target) if survey.orphans[at] > 0 => warnings.push(format!(
-                "{label}: orphan keys in {}, for which no constraint finds a row of {target}; they keep the key, and get no {}",
+            Origin::Link(at, ref target) if survey.orphans[at] > 0 => differences.add(Changed, &label, &format!(
+                "orphan keys in {}, for which no constraint finds a row of {target}; they keep the key, and get no {}",
                 counted(survey.orphans[at], "row"), attribute.ident
             )),
             _ => {}
         }
     }
     if survey.empty_rows > 0 {
-        warnings.push(format!(
-            "{name}: no entity is created for {} with only NULLs",
-            counted(survey.empty_rows, "row")
-        ));
+        let rows = counted(survey.empty_rows, "row");
+        differences.warnings.push(format!("{name}: no entity is created for {rows} with only NULLs"));
+        differences.name(OmittedData, format!("{rows} of {name}"));
     }
-    warnings.extend(table.omitted.iter().map(|what| format!("{name}: not carried over: {what}")));
+    table
+        .omitted
+        .iter()
+        .for_each(|what| differences.add_rule(name, format!("{name}: not carried over: {what}")));
 }
 
 fn of_column(label: &str, column: &Column, values: &Values) -> Vec<String> {
     let (form, inexact) = (values.form(), values.inexact());
-    let rows = counted(inexact, "row");
+    let (value_type, rows) = (form.scalar.value_type(), counted(inexact, "row"));
     let keep = format!("--type {label}=string keeps them");
-    let mut losses = Vec::from_iter(column.caveat.map(str::to_owned));
+    let mut losses = column.caveats.clone();
     if let Some(misfit) = values.misfit.as_ref().filter(|_| !column.declared.is_empty() && !form.is_chosen) {
-        let value_type = form.scalar.value_type();
+        let may_count = column.forms[0].scalar == Scalar::Instant && misfit.parse::<f64>().is_ok();
+        let hint = if may_count {
+            format!("; --type {label}=instant reads numbers as times")
+        } else {
+            String::new()
+        };
+        let declared = &column.declared;
         losses.push(format!(
-            "declared as {}, but imported as {value_type} because of the value {misfit}",
-            column.declared
+            "declared as {declared}, but imported as {value_type} because of the value {misfit}{hint}"
         ));
     }
     losses.extend(match form.scalar {
+        Scalar::JulianDays => Some("numbers are read as Julian days".to_owned()),
         Scalar::Seconds => Some("numbers are read as seconds since 1970".to_owned()),
+        Scalar::Millis if values.possible_seconds > 0 => Some(format!(
+            "numbers are read as milliseconds since 1970, also in {} where they may be seconds",
+            counted(values.possible_seconds, "row")
+        )),
         Scalar::Millis => Some("numbers are read as milliseconds since 1970".to_owned()),
+        _ => None,
+    });
+    losses.extend(match value_type {
         _ if inexact == 0 => None,
-        Scalar::Instant if form.is_array => {
+        Type::Instant if form.is_array => {
             Some(format!("order, repeated values or microseconds are lost in {rows}; {keep}"))
         }
         _ if form.is_array => Some(format!("order and repeated values are lost in {rows}; {keep}")),
-        Scalar::Instant => Some(format!("microseconds are lost in {rows}; {keep}")),
-        Scalar::Double => Some(format!("the number is rounded in {rows}")),
+        Type::Instant => Some(format!("microseconds are lost in {rows}; {keep}")),
+        Type::Double => Some(format!("the number is rounded in {rows}")),
         _ => Some(format!("a number or blob becomes a string in {rows}")),
     });
+    if form.is_array && values.empty_arrays > 0 {
+        losses.push(format!(
+            "an empty array is no value, like NULL, in {}",
+            counted(values.empty_arrays, "row")
+        ));
+    }
     losses
 }
 
-pub(super) fn of_database(selection: &[Selected], skipped: &[String]) -> Vec<String> {
+pub(super) fn of_database(
+    selection: &[Selected],
+    omitted: &[Omitted],
+    options: &Options,
+    differences: &mut Differences,
+) {
     let any = |test: fn(&Column) -> bool| selection.iter().flat_map(|it| &it.table.columns).any(test);
     let rules = [
         (any(|column| column.is_required), "NOT NULL"),
+        (any(|column| column.is_limited), "limits of length and precision"),
         (any(|column| column.has_default), "defaults, sequences and generated columns"),
-        (selection.iter().any(|selected| !selected.links.is_empty()), "ON DELETE"),
+        (selection.iter().any(|selected| !selected.links.is_empty()), "foreign key checks and ON DELETE"),
     ];
     let rules: Vec<&str> = rules.into_iter().filter(|(is_used, _)| *is_used).map(|(_, rule)| rule).collect();
-    let rules = (!rules.is_empty()).then(|| format!("not applied to later writes: {}", rules.join("; ")));
-    let skipped = (!skipped.is_empty())
-        .then(|| format!("not imported, because they are not tables: {}", skipped.join(", ")));
-    rules.into_iter().chain(skipped).collect()
+    if !rules.is_empty() {
+        differences.warnings.push(format!("not applied to later writes: {}", rules.join("; ")));
+    }
+    rules.into_iter().for_each(|rule| differences.name(OmittedRule, rule.to_owned()));
+    for Omitted { heading, names } in omitted {
+        differences.warnings.push(format!("{heading}: {}", names.join(", ")));
+        match *heading {
+            SEQUENCES => differences.name(OmittedRule, "the positions of sequences".to_owned()),
+            _ => names.iter().for_each(|name| differences.name(OmittedData, name.clone())),
+        }
+    }
+    options.excluded.iter().for_each(|name| differences.name(OmittedData, name.clone()));
+    if !options.tables.is_empty() {
+        differences.name(OmittedData, "what --table does not select".to_owned());
+    }
 }

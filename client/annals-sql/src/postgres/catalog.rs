@@ -5,29 +5,35 @@ use std::collections::HashMap;
 use annals_edn::Error;
 use annals_files::spelling::array::elements;
 
+use super::types;
 use crate::catalog::{
-    Catalog, Column, Comparison, ForeignKey, Index, IndexKind, Source, Table, label, quoted,
+    Catalog, Column, Comparison, ForeignKey, Index, IndexKind, NOT_TABLES, SEQUENCES, Source, Table, label,
+    quoted,
 };
-use crate::value::{Form, Scalar};
+use crate::options::Options;
 
-/// A partitioned table stands for its partitions. The tables of extensions are not the user's data.
+/// A partitioned table stands for its partitions.
 const RELATIONS: &str = "
-    SELECT c.oid, n.nspname, c.relname, c.relkind, obj_description(c.oid, 'pg_class')
+    SELECT c.oid, n.nspname, c.relname, c.relkind, obj_description(c.oid, 'pg_class'), has_table_privilege(c.oid, 'SELECT'),
+           c.oid IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-    WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f') AND NOT c.relispartition
+    WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND NOT c.relispartition
       AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
-      AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')
     ORDER BY n.nspname <> 'public', n.nspname, c.relname";
 
 /// A domain has the type that it is based on, and an array the type of its elements.
 const COLUMNS: &str = "
-    WITH RECURSIVE base (oid, base) AS (
-        SELECT oid, oid FROM pg_type WHERE typtype <> 'd'
-        UNION ALL SELECT t.oid, b.base FROM pg_type t JOIN base b ON t.typbasetype = b.oid)
-    SELECT a.attrelid, a.attname, format_type(a.atttypid, a.atttypmod), coalesce(e.typname, t.typname), e.oid IS NOT NULL,
-           a.attnotnull, a.atthasdef OR a.attidentity <> '', col_description(a.attrelid, a.attnum)
+    WITH RECURSIVE base (oid, base, required) AS (
+        SELECT oid, oid, false FROM pg_type WHERE typtype <> 'd'
+        UNION ALL SELECT t.oid, b.base, b.required OR t.typnotnull FROM pg_type t JOIN base b ON t.typbasetype = b.oid)
+    SELECT a.attrelid, a.attname, format_type(a.atttypid, a.atttypmod),
+           CASE WHEN s.typtype = 'e' THEN 'enum'
+                WHEN s.typnamespace = 'pg_catalog'::regnamespace OR s.typname = 'citext' THEN s.typname END,
+           eb.oid IS NOT NULL, a.attnotnull OR b.required, a.atthasdef OR a.attidentity <> '',
+           col_description(a.attrelid, a.attnum), CASE WHEN NOT l.collisdeterministic THEN l.collname END
     FROM pg_attribute a JOIN base b ON b.oid = a.atttypid JOIN pg_type t ON t.oid = b.base
-      LEFT JOIN base eb ON eb.oid = t.typelem AND t.typcategory = 'A' AND t.typdelim = ',' LEFT JOIN pg_type e ON e.oid = eb.base
+      LEFT JOIN base eb ON eb.oid = t.typelem AND t.typcategory = 'A' AND t.typdelim = ','
+      JOIN pg_type s ON s.oid = coalesce(eb.base, t.oid) LEFT JOIN pg_collation l ON l.oid = a.attcollation
     WHERE a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attrelid, a.attnum";
 
 /// An index that only a partition has is a partial one of its table.
@@ -56,34 +62,85 @@ const FOREIGN_KEYS: &str = "
       JOIN pg_operator o ON o.oid = k.operator LEFT JOIN pg_collation l ON l.oid = b.attcollation
     WHERE c.contype = 'f' AND c.conparentid = 0 ORDER BY c.conkey, c.conname, c.oid, k.at";
 
+/// A column has the constraints of its domain, of the domains that this is based on, and of the elements of an array.
 const OMITTED: &str = "
+    WITH RECURSIVE checked (type, constraint_id) AS (
+        SELECT contypid, oid FROM pg_constraint WHERE contype = 'c' AND contypid <> 0
+        UNION SELECT t.oid, c.constraint_id FROM checked c JOIN pg_type t ON c.type IN (t.typbasetype, t.typelem))
     SELECT DISTINCT coalesce(pg_partition_root(relation)::oid, relation), what FROM (
         SELECT conrelid, 'the constraint ' || pg_get_constraintdef(oid) FROM pg_constraint WHERE contype IN ('c', 'x') AND conrelid <> 0
-        UNION SELECT a.attrelid, 'the constraint ' || pg_get_constraintdef(c.oid) || ' of ' || a.attname
-              FROM pg_constraint c JOIN pg_attribute a ON a.atttypid = c.contypid WHERE c.contype = 'c' AND NOT a.attisdropped
+        UNION SELECT a.attrelid, 'the constraint ' || pg_get_constraintdef(c.constraint_id) || ' of ' || a.attname
+              FROM checked c JOIN pg_attribute a ON a.atttypid = c.type WHERE NOT a.attisdropped
+        UNION SELECT ev_class, 'the rule ' || rulename FROM pg_rewrite
         UNION SELECT tgrelid, 'the trigger ' || tgname FROM pg_trigger WHERE NOT tgisinternal
         UNION SELECT polrelid, 'the row security policy ' || polname FROM pg_policy
         UNION SELECT inhparent, 'its inheritance by ' || c.relname || ', whose rows get attributes of their own'
               FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid WHERE NOT c.relispartition
     ) o (relation, what) ORDER BY 2";
 
-pub(super) fn read(source: &mut dyn Source) -> Result<Catalog, Error> {
-    let (mut catalog, mut positions) = (Catalog::default(), HashMap::new());
-    for row in source.strings(RELATIONS)? {
+/// A table, a view or a sequence.
+pub(super) struct Relation {
+    oid: String,
+    /// Its `relkind`.
+    kind: String,
+    is_of_extension: bool,
+    /// Its name in a statement, which excludes the tables that inherit from it.
+    pub sql: String,
+    /// The user may read all of its columns.
+    pub is_readable: bool,
+    /// It has no columns yet.
+    pub table: Table,
+}
+
+impl Relation {
+    fn is_table(&self) -> bool {
+        matches!(self.kind.as_str(), "r" | "p")
+    }
+
+    /// The tables of extensions are usually not the user's data.
+    pub fn is_imported(&self) -> bool {
+        self.is_table() && !self.is_of_extension
+    }
+}
+
+pub(super) fn relations(source: &mut dyn Source) -> Result<Vec<Relation>, Error> {
+    let relation = |row: Vec<String>| {
         let only = if row[3] == "r" { "ONLY " } else { "" };
+        let sql = format!("{only}{}.{}", quoted(&row[1]), quoted(&row[2]));
         let table = Table {
             schema: Some(row[1].clone()).filter(|schema| schema != "public"),
             name: row[2].clone(),
-            from: format!("{only}{}.{}", quoted(&row[1]), quoted(&row[2])),
+            from: format!("{sql} AS t"),
             order: vec!["tableoid".to_owned(), "ctid".to_owned()],
             comment: row[4].clone(),
             ..Table::default()
         };
-        if matches!(row[3].as_str(), "r" | "p") {
-            positions.insert(row[0].clone(), catalog.tables.len());
-            catalog.tables.push(table);
-        } else {
-            catalog.skipped.push(table.label());
+        let (oid, kind) = (row[0].clone(), row[3].clone());
+        Relation { oid, kind, is_of_extension: row[6] == "t", sql, is_readable: row[5] == "t", table }
+    };
+    Ok(source.strings(RELATIONS)?.into_iter().map(relation).collect())
+}
+
+pub(super) fn read(
+    source: &mut dyn Source,
+    relations: Vec<Relation>,
+    options: &Options,
+) -> Result<Catalog, Error> {
+    let (mut catalog, mut positions) = (Catalog::default(), HashMap::new());
+    for relation in relations {
+        let label = relation.table.label();
+        match () {
+            () if relation.is_imported() => {
+                positions.insert(relation.oid, catalog.tables.len());
+                catalog.tables.push(relation.table);
+            }
+            () if !options.selects(&relation.table.names()) => {}
+            () if relation.is_table() => {
+                catalog.omit("not imported, because they belong to extensions", label)
+            }
+            () if relation.is_of_extension => {}
+            () if relation.kind == "S" => catalog.omit(SEQUENCES, format!("the sequence {label}")),
+            () => catalog.omit(NOT_TABLES, label),
         }
     }
     type Add = fn(&mut Table, &[String]);
@@ -101,6 +158,11 @@ pub(super) fn read(source: &mut dyn Source) -> Result<Catalog, Error> {
         }
     }
     catalog.tables.iter_mut().for_each(merge_partitions);
+    let empty =
+        catalog.tables.iter().filter(|table| table.columns.is_empty() && options.selects(&table.names()));
+    for label in Vec::from_iter(empty.map(Table::label)) {
+        catalog.omit("not imported, because they have no columns", label);
+    }
     Ok(catalog)
 }
 
@@ -122,39 +184,17 @@ fn merge_partitions(table: &mut Table) {
 }
 
 fn add_column(table: &mut Table, row: &[String]) {
-    let (base, is_array) = (row[3].as_str(), row[4] == "t");
-    let scalar = match base {
-        "bool" => Scalar::Boolean,
-        "int2" | "int4" | "int8" | "oid" => Scalar::Long,
-        "float4" | "float8" => Scalar::Double,
-        "numeric" | "money" => Scalar::Bigdec,
-        "date" | "timestamp" | "timestamptz" => Scalar::Instant,
-        "uuid" => Scalar::Uuid,
-        "bytea" => Scalar::Bytes,
-        _ => Scalar::Text,
-    };
-    let mut forms = vec![Form { scalar, is_array, parses_text: true, is_chosen: false }];
-    forms.push(Form { scalar: Scalar::Text, is_array: false, parses_text: true, is_chosen: false });
-    forms.dedup();
-    table.columns.push(Column {
+    let mut column = Column {
         name: row[1].clone(),
-        declared: row[2].clone(),
-        cast: match (base, is_array) {
-            ("money", false) => "::numeric",
-            ("money", true) => "::numeric[]",
-            _ => "",
-        },
-        forms,
         is_required: row[5] == "t",
         has_default: row[6] == "t",
         comment: row[7].clone(),
-        caveat: match base {
-            "json" | "jsonb" => Some("JSON is stored as a string"),
-            "timestamp" => Some("times without a time zone are read as UTC"),
-            "citext" => Some("comparisons become case-sensitive"),
-            _ => None,
-        },
-    });
+        ..types::column(&row[2], &row[3], row[4] == "t")
+    };
+    if !row[8].is_empty() {
+        column.caveats.push(format!("comparisons become exact, without the collation {}", row[8]));
+    }
+    table.columns.push(column);
 }
 
 fn add_index(table: &mut Table, row: &[String]) {

@@ -1,188 +1,188 @@
-//! Connects to the server of a `postgres://` URL, with libpq's defaults for TLS. No message quotes the URL.
+//! Connects to the first suitable server of a `postgres://` URL. No message quotes the URL.
 
-use std::sync::Arc;
+use std::path::Path;
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
-use percent_encoding::percent_decode_str;
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature_with_raw_key,
-};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
-use rustls_platform_verifier::BuilderVerifierExt;
-use tokio_postgres::config::{Host, SslMode};
-use tokio_postgres::{Client, Config};
+use tokio_postgres::config::SslMode;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
-use x509_cert::Certificate;
-use x509_cert::der::{Decode, Encode};
 
-use super::failed;
+use super::parameters::{Parameters, invalid};
+use super::tls::{self, Mode};
+use super::{failed, passwords};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_PORT: u16 = 5432;
+/// Where the builds of PostgreSQL put their sockets.
+const SOCKET_DIRECTORIES: [&str; 2] = ["/var/run/postgresql", "/tmp"];
+/// The parameters that the driver interprets.
+const OF_DRIVER: [&str; 9] = [
+    "options",
+    "application_name",
+    "channel_binding",
+    "sslnegotiation",
+    "keepalives",
+    "keepalives_idle",
+    "keepalives_interval",
+    "keepalives_retries",
+    "tcp_user_timeout",
+];
 
-/// The parameters of a URL that the driver does not know.
-#[derive(Default)]
-struct Tls {
-    mode: Option<String>,
-    root: Option<String>,
+/// One of the servers that a URL lists.
+#[derive(Clone)]
+struct Server {
+    /// A name, an IP address, or the directory of a socket.
+    host: String,
+    address: Option<std::net::IpAddr>,
+    port: u16,
 }
 
 /// Returns the client, and the name of the database with its host.
 pub(super) async fn open(url: &str) -> Result<(Client, String), Error> {
-    let (mut config, tls) = parse(url)?;
-    config.ssl_mode(match tls.mode.as_deref() {
-        Some("disable") => SslMode::Disable,
-        None | Some("allow" | "prefer") => SslMode::Prefer,
-        Some("require" | "verify-ca" | "verify-full") => SslMode::Require,
-        Some(_) => return Err(invalid("has an unknown sslmode")),
-    });
-    let host = match config.get_hosts().first() {
-        Some(Host::Tcp(name)) => name.clone(),
-        _ => "a local socket".to_owned(),
-    };
-    let name = format!("{} on {host}", config.get_dbname().or(config.get_user()).unwrap_or("PostgreSQL"));
-    let timeout = config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
-    let connected =
-        tokio::time::timeout(timeout, config.connect(MakeRustlsConnect::new(tls.config()?))).await;
-    let late = |_| {
+    let parameters = Parameters::of(url, |name| std::env::var(name).ok())?;
+    let (servers, config, mode) = (servers(&parameters)?, config(&parameters)?, Mode::of(&parameters)?);
+    let seconds =
+        parameters.get("connect_timeout").map_or(Ok(0), str::parse).map_err(|_| bad("connect_timeout"))?;
+    let timeout = if seconds == 0 { CONNECT_TIMEOUT } else { Duration::from_secs(seconds) };
+    let late = || {
         Error::new(Code::Unreachable, format!("PostgreSQL did not respond within {} s", timeout.as_secs()))
     };
-    let (client, connection) = connected.map_err(late)?.map_err(failed)?;
+    let mut failure: Option<Error> = None;
+    for condition in conditions(&parameters)? {
+        for server in &servers {
+            let attempt =
+                async { check(server.connect(&parameters, config.clone(), mode).await?, *condition).await };
+            match tokio::time::timeout(timeout, attempt).await.unwrap_or_else(|_| Err(late())) {
+                Ok(client) => {
+                    let host = if server.is_socket() { "a local socket" } else { &server.host };
+                    return Ok((client, format!("{} on {host}", config.get_dbname().unwrap_or_default())));
+                }
+                // The response of a server says more than the silence of another.
+                Err(error) => {
+                    failure = failure.filter(|first| first.code() != Code::Unreachable).or(Some(error))
+                }
+            }
+        }
+    }
+    Err(failure.unwrap_or_else(late))
+}
+
+/// What all servers have in common.
+fn config(parameters: &Parameters) -> Result<Config, Error> {
+    let (mut text, mut config) = (String::new(), Config::new());
+    for (name, value) in OF_DRIVER.into_iter().filter_map(|name| Some((name, parameters.get(name)?))) {
+        text += &format!(" {name}='{}'", value.replace('\\', "\\\\").replace('\'', "\\'"));
+        config = text.parse().map_err(|_| bad(name))?;
+    }
+    if config.get_application_name().is_none() {
+        config.application_name("annals import");
+    }
+    let user = parameters.get("user").map(str::to_owned).or_else(|| whoami::username().ok());
+    let user = user.ok_or_else(|| invalid("has no user"))?;
+    config.dbname(parameters.get("dbname").unwrap_or(&user)).user(user);
+    Ok(config)
+}
+
+fn servers(parameters: &Parameters) -> Result<Vec<Server>, Error> {
+    let list = |name: &str| parameters.get(name).map_or(Vec::new(), |list| list.split(',').collect());
+    let (hosts, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
+    let (count, mut servers) = (hosts.len().max(addresses.len()).max(1), Vec::new());
+    if [&hosts, &addresses].iter().any(|list| ![0, count].contains(&list.len()))
+        || ![0, 1, count].contains(&ports.len())
+    {
+        return Err(invalid("has different numbers of hosts, addresses and ports"));
+    }
+    for at in 0..count {
+        let [host, address, port] = [&hosts, &addresses, &ports]
+            .map(|list| list.get(at).or(list.first()).copied().filter(|item| !item.is_empty()));
+        let port = port.map_or(Ok(DEFAULT_PORT), str::parse).map_err(|_| bad("port"))?;
+        let socket =
+            SOCKET_DIRECTORIES.into_iter().find(|it| Path::new(it).join(format!(".s.PGSQL.{port}")).exists());
+        let hosts = host.or(address).map_or_else(|| [socket, Some("localhost")], |host| [Some(host), None]);
+        let address = address.map(str::parse).transpose().map_err(|_| bad("hostaddr"))?;
+        servers.extend(hosts.into_iter().flatten().map(|host| Server {
+            host: host.to_owned(),
+            address,
+            port,
+        }));
+    }
+    Ok(servers)
+}
+
+/// The SQL conditions that a server should satisfy, in order of preference.
+fn conditions(parameters: &Parameters) -> Result<&'static [Option<&'static str>], Error> {
+    Ok(match parameters.get("target_session_attrs") {
+        None | Some("any") => &[None],
+        Some("read-write") => &[Some("NOT current_setting('transaction_read_only')::boolean")],
+        Some("read-only") => &[Some("current_setting('transaction_read_only')::boolean")],
+        Some("primary") => &[Some("NOT pg_is_in_recovery()")],
+        Some("standby") => &[Some("pg_is_in_recovery()")],
+        Some("prefer-standby") => &[Some("pg_is_in_recovery()"), None],
+        Some(_) => return Err(bad("target_session_attrs")),
+    })
+}
+
+async fn check(client: Client, condition: Option<&str>) -> Result<Client, Error> {
+    let Some(condition) = condition else { return Ok(client) };
+    let messages = client.simple_query(&format!("SELECT WHERE {condition}")).await.map_err(failed)?;
+    match messages.iter().any(|message| matches!(message, SimpleQueryMessage::Row(_))) {
+        true => Ok(client),
+        false => Err(Error::new(Code::Config, "no PostgreSQL server matches target_session_attrs")),
+    }
+}
+
+impl Server {
+    fn is_socket(&self) -> bool {
+        self.host.starts_with('/') && self.address.is_none()
+    }
+
+    async fn connect(
+        &self,
+        parameters: &Parameters,
+        mut config: Config,
+        mode: Mode,
+    ) -> Result<Client, Error> {
+        config.host(&self.host).port(self.port);
+        self.address.into_iter().for_each(|address| _ = config.hostaddr(address));
+        self.password(parameters, &config).into_iter().for_each(|password| _ = config.password(password));
+        if self.is_socket() || mode == Mode::Disable {
+            return connect_in_plain_text(config).await.map_err(failed);
+        }
+        config.ssl_mode(if mode == Mode::Prefer { SslMode::Prefer } else { SslMode::Require });
+        match config.connect(MakeRustlsConnect::new(tls::config(parameters, mode)?)).await {
+            Ok((client, connection)) => {
+                tokio::spawn(connection);
+                Ok(client)
+            }
+            // The server may admit this user only without TLS.
+            Err(error)
+                if mode == Mode::Prefer
+                    && error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION) =>
+            {
+                connect_in_plain_text(config).await.map_err(|_| failed(error))
+            }
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    fn password(&self, parameters: &Parameters, config: &Config) -> Option<String> {
+        parameters.get("password").map(str::to_owned).or_else(|| {
+            let host =
+                if SOCKET_DIRECTORIES.contains(&self.host.as_str()) { "localhost" } else { &self.host };
+            let wanted = [host, &self.port.to_string(), config.get_dbname()?, config.get_user()?];
+            passwords::find(&parameters.file("passfile", ".pgpass")?, wanted)
+        })
+    }
+}
+
+async fn connect_in_plain_text(mut config: Config) -> Result<Client, tokio_postgres::Error> {
+    let (client, connection) = config.ssl_mode(SslMode::Disable).connect(NoTls).await?;
     tokio::spawn(connection);
-    Ok((client, name))
+    Ok(client)
 }
 
-/// Parses a URL, and completes it from the variables that psql reads.
-fn parse(url: &str) -> Result<(Config, Tls), Error> {
-    // With an unescaped '@', a part of the password would be taken for a name, and appear in messages.
-    let (credentials, rest) = url.split_at(url.find('@').unwrap_or(0));
-    if rest.matches('@').count() > 1 || credentials.contains("password=") {
-        return Err(invalid("has an '@' that is not escaped"));
-    }
-    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
-    if address.contains("password=") {
-        return Err(invalid("has parameters that do not start with '?'"));
-    }
-    let (mut tls, mut known) = (Tls::default(), Vec::new());
-    for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-        let decoded = |value| Some(percent_decode_str(value).decode_utf8_lossy().into_owned());
-        match parameter.split_once('=') {
-            Some(("sslmode", value)) => tls.mode = decoded(value),
-            Some(("sslrootcert", value)) => tls.root = decoded(value),
-            // These are Prisma's.
-            Some(("schema" | "pgbouncer" | "connection_limit", _)) => {}
-            _ => known.push(parameter),
-        }
-    }
-    let url = format!("{credentials}{address}?{}", known.join("&"));
-    let mut config: Config =
-        url.parse().map_err(|_| invalid("is not valid, or has an unsupported parameter"))?;
-    let variable = |name: &str, is_unset: bool| std::env::var(name).ok().filter(|_| is_unset);
-    if let Some(user) = variable("PGUSER", config.get_user().is_none()) {
-        config.user(user);
-    }
-    if let Some(password) = variable("PGPASSWORD", config.get_password().is_none()) {
-        config.password(password);
-    }
-    if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
-        config.host(variable("PGHOST", true).unwrap_or_else(|| "localhost".to_owned()));
-    }
-    if let Some(port) = variable("PGPORT", config.get_ports().is_empty()).and_then(|port| port.parse().ok()) {
-        config.port(port);
-    }
-    tls.mode = tls.mode.or_else(|| variable("PGSSLMODE", true));
-    tls.root = tls.root.or_else(|| variable("PGSSLROOTCERT", true));
-    config.application_name("annals import");
-    Ok((config, tls))
-}
-
-fn invalid(why: &str) -> Error {
-    Error::new(Code::InvalidArgument, format!("the PostgreSQL URL {why}")).hint(
-        "write postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full, and set PGPASSWORD or percent-encode the password",
-    )
-}
-
-impl Tls {
-    fn config(&self) -> Result<ClientConfig, Error> {
-        let unusable = |error: &dyn std::fmt::Display| {
-            Error::new(Code::Config, format!("the root certificates for PostgreSQL cannot be used: {error}"))
-        };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut verifier = Verifier { algorithms: provider.signature_verification_algorithms, roots: None };
-        let builder =
-            ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
-        let builder = builder.map_err(|error| unusable(&error))?;
-        match (self.root.as_deref(), self.mode.as_deref()) {
-            (_, Some("disable")) => {}
-            (Some("system"), _) | (None, Some("verify-ca" | "verify-full")) => {
-                return Ok(builder
-                    .with_platform_verifier()
-                    .map_err(|error| unusable(&error))?
-                    .with_no_client_auth());
-            }
-            (Some(path), _) => {
-                let listed =
-                    CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-                let (listed, mut roots) = (listed.map_err(|error| unusable(&error))?, RootCertStore::empty());
-                roots.add_parsable_certificates(listed.clone());
-                let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build();
-                verifier.roots = Some((listed, chains.map_err(|error| unusable(&error))?));
-            }
-            (None, _) => {}
-        }
-        Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
-    }
-}
-
-/// Without roots, it accepts any certificate, as libpq does. With roots, it also accepts one of those, which is self-signed.
-#[derive(Debug)]
-struct Verifier {
-    algorithms: WebPkiSupportedAlgorithms,
-    roots: Option<(Vec<CertificateDer<'static>>, Arc<WebPkiServerVerifier>)>,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        match self.roots.as_ref().filter(|(listed, _)| !listed.contains(certificate)) {
-            Some((_, chains)) => chains.verify_server_cert(certificate, intermediates, name, ocsp, now),
-            None => Ok(ServerCertVerified::assertion()),
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        // The parser of rustls rejects version 1 certificates, which the commands in PostgreSQL's manual can create.
-        let key = Certificate::from_der(certificate)
-            .and_then(|it| it.tbs_certificate.subject_public_key_info.to_der());
-        let key = key.map_err(|_| CertificateError::BadEncoding)?;
-        verify_tls13_signature_with_raw_key(message, &key.into(), signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+fn bad(parameter: &str) -> Error {
+    invalid(&format!("or its environment has an invalid {parameter}"))
 }

@@ -69,7 +69,7 @@ pub struct ImportArguments {
     /// Import only this table of a SQL database; may be repeated
     #[arg(long = "table", value_name = "TABLE")]
     pub tables: Vec<String>,
-    /// Omit this table, or this TABLE.COLUMN, of a SQL database; may be repeated
+    /// Omit this table, TABLE.COLUMN or SCHEMA.* of a SQL database; may be repeated
     #[arg(long = "exclude", value_name = "NAME")]
     pub excluded: Vec<String>,
     /// Send values of a SQL database that exceed the default limits, because the server's limits are higher

@@ -77,6 +77,7 @@ pub async fn run(client: &Client, arguments: &ImportArguments, source: Database)
     if !exists {
         client.create_database(database, v1::DatabaseOptions::default(), true).await?;
     }
+    let exceptions = annals_sql::internal::exceptions(import.plan());
     run.claim().await?;
     run.declare(import.plan()).await?;
     let committed = if is_resumed { run.committed_batches().await? } else { 0 };
@@ -84,7 +85,9 @@ pub async fn run(client: &Client, arguments: &ImportArguments, source: Database)
     run.verify(&import, &checksums).await?;
     client.transact_as(database, "[]", run.id("verified"), DEFAULT_TIMEOUT).await?;
     let seconds = started.elapsed().as_secs_f64();
-    report(format!("{rows} of {tables} in {seconds:.1} s; counts and checksums match the source"))?;
+    report(format!(
+        "{rows} of {tables} in {seconds:.1} s; counts and checksums match the source{exceptions}"
+    ))?;
     Ok(datoms)
 }
 

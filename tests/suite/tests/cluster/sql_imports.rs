@@ -1,7 +1,10 @@
 //! Imports of SQLite files and of a PostgreSQL server that the tests start.
 
+mod connections;
+mod postgres;
 mod random;
 mod source;
+mod sqlite;
 
 use std::time::Duration;
 
@@ -145,6 +148,10 @@ fn the_types_of_postgresql_are_converted_or_reported() {
         folder.fails(&wrong("postgres:", "mysql:"), "postgres://"),
         folder.fails(&["import", url, "other"], "first argument"),
         folder.fails(&["import", "other", "x", "--batch", url], "not shown"),
+        folder.fails(&["export", url], ":***@"),
+        folder.fails(&["export", "types", url, "--format", "edn"], ":***@"),
+        folder.fails(&["schema", "dump", url], ":***@"),
+        folder.fails(&["schema", "diff", "types", url], ":***@"),
     ];
     messages.iter().for_each(|message| assert!(!message.contains(password), "{message}"));
 }
@@ -236,18 +243,4 @@ fn foreign_keys_are_resolved_as_postgresql_does() {
     assert_eq!(folder.ok(&["query", "keys", query]), "[\"Ann\" 1]\n");
     assert_eq!(folder.ok("query keys '[:find [?day ...] :where [?p :pay/odd] [?p :pay/day ?day]]'"), "[1]\n");
     assert_eq!(folder.ok("query keys '[:find ?id . :where [_ :shoe/size ?s] [?s :size/id ?id]]'"), "0.1\n");
-}
-
-#[test]
-fn a_certificate_of_postgresql_is_checked_only_on_request() {
-    let Some(server) = Postgres::start() else { return };
-    let (folder, source) = (Folder::empty(), server.database("tls"));
-    let Some([own, other]) = server.enable_tls() else { return };
-    source.execute("CREATE TABLE t (n int)");
-    let store = folder.store(&folder.file("store"));
-    let command = |parameters: &str| format!("import t {}?{parameters} --dry-run", source.location);
-    wait_until("the server offers TLS", || store.output(&command("sslmode=require")).status.success());
-    store.ok(&command(&format!("sslmode=verify-full&sslrootcert={own}")));
-    store.ok(&command("sslmode=disable&sslrootcert=missing"));
-    store.fails(&command(&format!("sslmode=verify-full&sslrootcert={other}")), "invalid peer certificate");
 }

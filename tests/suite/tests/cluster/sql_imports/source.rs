@@ -1,7 +1,7 @@
 //! SQL databases for the tests.
 
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use annals_suite::harness::{Folder, ok, skip_test};
 
@@ -17,7 +17,7 @@ pub struct Sql {
 /// A private server, which stops when it is dropped.
 pub struct Postgres {
     folder: Folder,
-    port: String,
+    pub port: String,
     pub password: String,
     psql: String,
 }
@@ -25,6 +25,11 @@ pub struct Postgres {
 impl Postgres {
     /// Skips the test if PostgreSQL is not installed.
     pub fn start() -> Option<Postgres> {
+        Postgres::with(&[])
+    }
+
+    /// The same with `settings`, each as `NAME=VALUE`.
+    pub fn with(settings: &[&str]) -> Option<Postgres> {
         let programs = Command::new(LAUNCHER).arg("programs").output().expect("the script starts");
         if !programs.status.success() {
             skip_test("install the PostgreSQL server");
@@ -32,15 +37,20 @@ impl Postgres {
         }
         let (folder, psql) = (Folder::empty(), format!("{}/psql", ok(&programs).trim()));
         let arguments = ["serve", &folder.file("data"), &folder.file(""), "fsync=off", "shared_buffers=16MB"];
-        let started = ok(&Command::new(LAUNCHER).args(arguments).output().expect("the script starts"));
+        let started =
+            ok(&Command::new(LAUNCHER).args(arguments).args(settings).output().expect("the script starts"));
         let (port, password) = started.trim().split_once(' ').expect("a port and a password");
         Some(Postgres { folder, port: port.to_owned(), password: password.to_owned(), psql })
     }
 
-    /// Gives the server a self-signed certificate. Returns its path and that of another one, or skips the test.
-    pub fn enable_tls(&self) -> Option<[String; 2]> {
-        let script = "for name in server other; do openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
-                      -subj /CN=$name -keyout data/$name.key -out data/$name.crt || exit; done; chown --reference=data data/server.*";
+    /// Gives the server a certificate for `localhost` from the CA `ca.crt`, which has also issued `client.crt` to the user
+    /// `certified`. `own.crt` is self-signed. Returns the directory of these files, or skips the test.
+    pub fn enable_tls(&self) -> Option<String> {
+        let script = "issue() { name=$1 subject=$2; shift 2; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+                          -subj /CN=$subject -keyout $name.key -out $name.crt \"$@\"; }
+            signed='-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE'
+            cd data && issue ca ca && issue own localhost && issue server localhost $signed && issue client certified $signed &&
+            sed -i.old '1i\\\nhostssl all certified all cert' pg_hba.conf && chown --reference=. server.* own.* pg_hba.conf";
         if !self
             .folder
             .shell()
@@ -50,11 +60,14 @@ impl Postgres {
             .status
             .success()
         {
-            skip_test("install openssl");
+            skip_test("install openssl 3");
             return None;
         }
-        self.database("settings").execute("ALTER SYSTEM SET ssl = on; SELECT pg_reload_conf()");
-        Some(["server", "other"].map(|name| self.folder.file(&format!("data/{name}.crt"))))
+        self.database("settings").execute(
+            "CREATE USER certified SUPERUSER; ALTER SYSTEM SET ssl_ca_file = 'ca.crt'; ALTER SYSTEM SET ssl = on;
+             SELECT pg_reload_conf()",
+        );
+        Some(self.folder.file("data"))
     }
 
     /// Creates a database.
@@ -85,30 +98,39 @@ impl Sql {
 
     pub fn execute(&self, script: &str) {
         match &self.psql {
-            Some(psql) => drop(self.psql(psql, script)),
+            Some(_) => drop(self.psql(script)),
             None => self.open().execute_batch(&format!("PRAGMA foreign_keys = OFF; {script}")).expect(script),
         }
     }
 
     /// The rows of a query with one text column.
     pub fn strings(&self, query: &str) -> Vec<String> {
-        if let Some(psql) = &self.psql {
-            return self.psql(psql, query).lines().map(str::to_owned).collect();
+        if !self.is_sqlite() {
+            return self.psql(query).lines().map(str::to_owned).collect();
         }
         let connection = self.open();
         let mut statement = connection.prepare(query).expect(query);
         statement.query_map([], |row| row.get(0)).and_then(Iterator::collect).expect(query)
     }
 
-    fn open(&self) -> rusqlite::Connection {
+    /// Starts psql, which runs what is written to its input.
+    pub fn session(&self) -> Child {
+        let mut command = Command::new(self.psql.as_ref().expect("it is a database of PostgreSQL"));
+        command.args(["-XqAt", "-v", "ON_ERROR_STOP=1", &self.location]).env("PGCLIENTENCODING", "UTF8");
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("psql starts")
+    }
+
+    pub fn open(&self) -> rusqlite::Connection {
         rusqlite::Connection::open(&self.location).expect("the directory is writable")
     }
 
-    fn psql(&self, psql: &str, script: &str) -> String {
-        let mut command = Command::new(psql);
-        command.args(["-XqAt", "-v", "ON_ERROR_STOP=1", &self.location]).env("PGCLIENTENCODING", "UTF8");
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let mut child = child.expect("psql starts");
+    fn psql(&self, script: &str) -> String {
+        let mut child = self.session();
         child.stdin.take().expect("its input is a pipe").write_all(script.as_bytes()).expect("psql reads");
         ok(&child.wait_with_output().expect("it is a child"))
     }
