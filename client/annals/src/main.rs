@@ -10,6 +10,7 @@ mod import;
 mod inputs;
 mod interrupt;
 mod output;
+mod passwords;
 mod point;
 mod schema;
 
@@ -65,13 +66,27 @@ fn parse_arguments() -> Arguments {
     parse_or_exit()
 }
 
-/// As `Arguments::parse`, but a usage error does not quote an argument that may be a key or a password.
+/// As `Arguments::parse`, but only the source of an import keeps the password of a database.
 fn parse_or_exit() -> Arguments {
-    Arguments::try_parse().unwrap_or_else(|error| {
+    let given = Vec::from_iter(std::env::args_os());
+    let hidden = Vec::from_iter(given.iter().map(passwords::hidden));
+    let mut arguments = parse_quietly(&hidden);
+    if let args::Command::Import(import) = &mut arguments.command
+        && let [source] = &mut import.files[..]
+        && let Some(at) = hidden.iter().position(|argument| argument == source.as_os_str())
+    {
+        *source = given[at].clone().into();
+    }
+    arguments
+}
+
+/// A usage error does not quote an argument that may be a key or a password.
+fn parse_quietly(arguments: &[std::ffi::OsString]) -> Arguments {
+    Arguments::try_parse_from(arguments).unwrap_or_else(|error| {
         // Only help needs the groups of commands, so other runs do not spend time on them.
         let error = match error.kind() {
             DisplayHelp | DisplayHelpOnMissingArgumentOrSubcommand => {
-                args::help::grouped().try_get_matches().err().unwrap_or(error)
+                args::help::grouped().try_get_matches_from(arguments).err().unwrap_or(error)
             }
             _ => error,
         };
