@@ -39,3 +39,12 @@ pub use reading::{Format, Quotes, Reading};
 pub use record::{Datum, Record};
 pub use schema::{Attribute, Schema, Type, Unique};
 pub use source::Source;
+
+#[doc(hidden)]
+pub mod internal {
+    /// The declarations in the file of `plan` whose attributes the database has.
+    #[must_use]
+    pub fn redeclared(plan: &crate::Plan) -> &[annals_edn::Edn] {
+        &plan.redeclared
+    }
+}

@@ -57,6 +57,8 @@ pub struct Plan {
     composite: Option<Composite>,
     /// the values, as text, of the file's identities that its links refer to
     own_keys: HashSet<(Keyword, String)>,
+    /// the file's declarations of attributes that the database has
+    pub(crate) redeclared: Vec<Edn>,
 }
 
 impl Plan {
@@ -93,6 +95,7 @@ impl Plan {
             schema: schema.clone(),
             composite: None,
             own_keys: HashSet::new(),
+            redeclared: Vec::new(),
         };
         let mut in_file = HashSet::new();
         let found = plan.survey(source, &mut in_file)?;
@@ -189,8 +192,9 @@ impl Plan {
             Error::new(Code::InvalidInstallAttribute, format!("{form} is not a valid attribute declaration"))
                 .hint("specify db/ident, db/valueType and db/cardinality")
         })?;
-        if self.schema.get(attribute.ident.as_str()).is_none() {
-            self.declared.push(form);
+        match self.schema.get(attribute.ident.as_str()) {
+            None => self.declared.push(form),
+            Some(_) => self.redeclared.push(form),
         }
         let ident = attribute.ident.clone();
         self.schema.insert(attribute);

@@ -3,10 +3,11 @@
 //!
 //! A reference identifies its target independently of entity ids: by ident, by a unique identity, or else by a name that
 //! is local to the file. The database is streamed at one basis, entity by entity; only the set of referenced entities is
-//! held in memory. Former names that still resolve are written as aliases ([`idents`]).
+//! held in memory. Former names that still resolve are written as aliases ([`idents`]), and [`constraints`] come last.
 //!
 //! A Parquet export is for analysis instead, and keeps the entity ids: see [`snapshot`].
 
+pub mod constraints;
 pub mod draft;
 pub mod entities;
 pub mod format;

@@ -2,13 +2,13 @@
 //!
 //! The result is the same as one transaction per record, in order. Records are sent in batches whose ids are derived
 //! from the file's digest, the column mapping and the range of records, so a second run applies nothing twice. A batch
-//! is one transaction, unless that could change the result (see [`plan`]) or the batch is rejected. Its records are
+//! is one transaction, unless that could change the result (see [`plan`] and [`schema_records`]) or the batch is rejected. Its records are
 //! then sent individually, after an empty transaction that takes the id of the batch. A resumed run sends the batch
 //! again and learns from the response which of the two happened.
 //!
 //! Before anything is written, the records are compared with the database ([`survey`]), so that they neither refer to
-//! missing entities nor change those of another table ([`namespace`]). Then the former names of an export are restored
-//! ([`aliases`]).
+//! missing entities nor change those of another table ([`namespace`]). Then the attributes are declared
+//! ([`declarations`]), and the former names of an export are restored ([`aliases`]).
 //!
 //! A file is imported once, or repeatedly if that cannot create duplicates ([`runs`]).
 //!
@@ -20,6 +20,7 @@
 
 pub mod aliases;
 pub mod columns;
+pub mod declarations;
 pub mod describe;
 pub mod file;
 pub mod location;
@@ -29,6 +30,7 @@ pub mod prepare;
 pub mod rejections;
 pub mod rejects_file;
 pub mod runs;
+pub mod schema_records;
 pub mod send;
 #[cfg_attr(not(feature = "sql"), path = "import/without_sql.rs")]
 pub mod sql;

@@ -105,13 +105,18 @@ impl Export<'_> {
         bar: Option<&Progress>,
     ) -> Result<Vec<String>, Failure> {
         let (reader, arguments, attributes) = (&self.reader, self.arguments, &self.attributes);
-        let references = References::read(reader, all, |attribute| is_wanted(arguments, attribute)).await?;
+        let has_schema = !matches!(format, FileFormat::Csv | FileFormat::Tsv);
+        let references =
+            References::read(reader, all, |attribute| is_wanted(arguments, attribute), has_schema).await?;
         let mut omissions = Omissions::default();
         let aliases = self.aliases(idents, format, &mut omissions);
         let out = BufWriter::with_capacity(1 << 16, out);
         let mut writer = Writer::new(out, format, attributes, &references, !aliases.is_empty());
         writer.schema()?;
         aliases.into_iter().try_for_each(|alias| writer.entity(Entity::alias(alias)))?;
+        if !references.partitions.is_empty() {
+            writer.entity(Entity::partitions(&references.partitions))?;
+        }
         for with_ident in [true, false] {
             let mut entities =
                 Entities::read(reader, attributes, &references, with_ident, &mut omissions).await?;
@@ -130,6 +135,12 @@ impl Export<'_> {
                 }
             }
             deferred.into_iter().try_for_each(|entity| writer.entity(entity))?;
+        }
+        for constraint in &references.constraints {
+            match Entity::constraint(constraint, &references) {
+                Some(entity) => writer.entity(entity)?,
+                None => omissions.add(Omission::System, &constraint.attribute),
+            }
         }
         writer.end()?;
         let uncertain = idents.uncertain.iter().map(|composite| {
@@ -152,6 +163,9 @@ impl Export<'_> {
         let is_exported = |alias: &&Resolved| {
             let Some((attribute, _)) = self.attributes.iter().find(|(own, _)| own.ident == alias.current)
             else {
+                if !is_users(alias.entity) && self.arguments.only.is_empty() {
+                    omissions.add(Omission::Alias, &alias.current);
+                }
                 return is_users(alias.entity) && self.arguments.only.is_empty();
             };
             let is_declared = attribute.value_type != Type::Any && !(is_table && attribute.composite);

@@ -1,6 +1,6 @@
 //! `annals import`: reads each file, shows and confirms its plan, sends it, and reports what was not imported.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use crate::commands::{INDEX_WAIT, Outcome, is_standalone};
 use crate::export::schema;
 use crate::failure::prefixed;
 use crate::import::columns::Unmatched;
+use crate::import::declarations::Declarer;
 use crate::import::describe::{describe, effects, notes, question};
 use crate::import::file::ImportFile;
 use crate::import::prepare::{self, Part};
@@ -62,7 +63,7 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
         let (mut file, later) = (ImportFile::open(path, arguments)?, &arguments.files[at + 1..]);
         notes(&file).for_each(note);
         unmatched.check(&file, later)?;
-        examine(client, arguments, &mut file, later, &mut undeclared).await?;
+        total.tally.datoms += examine(client, arguments, &mut file, later, &mut undeclared).await?;
         total.bad += match arguments.dry_run {
             true => dry_run(&file)?,
             false => import(client, target, arguments, file, &mut total.tally).await.map_err(resumable)?,
@@ -87,14 +88,14 @@ async fn index(client: &Client, target: &[(&str, String)], database: &str, datom
 
 /// Plans the import of a file, checks it against the database, and shows it. Except in a dry run, it then asks for
 /// confirmation and prepares the schema. The `later` files follow it. A dry run collects in `undeclared` the attributes
-/// that it would have declared.
+/// that it would have declared. Returns the number of datoms that it has committed for the records of an EDN file.
 async fn examine(
     client: &Client,
     arguments: &ImportArguments,
     file: &mut ImportFile,
     later: &[PathBuf],
     undeclared: &mut Vec<Edn>,
-) -> Result<(), Error> {
+) -> Result<u64, Error> {
     let (database, reading) = (&arguments.database, arguments.reading());
     client.sync(database, None, DEFAULT_TIMEOUT).await?;
     let known = schema::known(client, database).await?;
@@ -125,10 +126,10 @@ async fn examine(
         checked => checked?,
     }
     effects(file, &survey).for_each(note);
-    (file.effects, file.firsts) = (survey.effects, survey.firsts);
+    (file.effects, file.firsts, file.schema) = (survey.effects, survey.firsts, survey.schema);
     if arguments.dry_run {
         undeclared.extend(file.plan().map_or(survey.undeclared, |plan| plan.declared.clone()));
-        return Ok(());
+        return Ok(0);
     }
     if let Some(what) = file.plan().and_then(question).filter(|_| !arguments.yes) {
         let hint = "specify --yes to confirm, --namespace for another namespace, or --dry-run to preview";
@@ -137,13 +138,13 @@ async fn examine(
     // An EDN file declares its attributes itself, but too late for their aliases.
     let early = if aliases.is_empty() { Vec::new() } else { survey.undeclared };
     let declared = file.plan().map_or(early, |plan| plan.declared.clone());
-    if !declared.is_empty() {
-        client.transact(database, &Edn::vector(declared).to_string()).await?;
-    }
+    let mut declarer = Declarer::new(client, database);
+    declarer.prepare(file, &declared).await?;
     for alias in &aliases {
         aliases::restore(client, database, alias).await?;
     }
-    namespace::record(client, arguments, file, &known).await
+    namespace::record(client, arguments, file, &known).await?;
+    Ok(if file.plan().is_some() { 0 } else { declarer.datoms })
 }
 
 /// Maps the columns of a file to attributes.
@@ -225,50 +226,70 @@ async fn send_all(
 ) -> Result<(Rejections, Names), Error> {
     let template = "{msg} {wide_bar} {pos}/{len} lines{pace}";
     let bar = Progress::start(Some(file.len() as u64), template, file.path.display().to_string());
-    let mut rejections = Rejections::default();
-    let mut names = Names::default();
+    let mut stages = Stages {
+        client,
+        arguments,
+        file,
+        tally,
+        bar: &bar,
+        rejections: Rejections::default(),
+        names: Names::default(),
+    };
     if file.has_names() {
-        let entities = send(client, arguments, file, &Stage::Entities, &mut rejections, tally, &bar).await?;
-        names = Names::new(entities);
-        let bare = Stage::Bare(names.clone());
-        let bare = send(client, arguments, file, &bare, &mut rejections, tally, &bar).await?;
-        names = Arc::new(names.iter().map(|(name, id)| (name.clone(), *id)).chain(bare).collect());
-        let references = Stage::References(names.clone());
-        send(client, arguments, file, &references, &mut rejections, tally, &bar).await?;
+        stages.send(Stage::Entities).await?;
+        if !stages.send(Stage::Bare(stages.names.clone())).await? {
+            stages.send(Stage::Reserved).await?;
+            stages.send(Stage::Linked(stages.names.clone())).await?;
+        }
+        stages.send(Stage::References(stages.names.clone())).await?;
     } else {
-        send(client, arguments, file, &Stage::Whole, &mut rejections, tally, &bar).await?;
+        stages.send(Stage::Whole).await?;
     }
-    Ok((rejections, names))
+    Ok((stages.rejections, stages.names))
 }
 
-/// Sends one stage of the file, and returns the entity ids of the local names that it resolved.
-async fn send(
-    client: &Client,
-    arguments: &ImportArguments,
-    file: &Arc<ImportFile>,
-    stage: &Stage,
-    rejections: &mut Rejections,
-    tally: &mut Tally,
-    bar: &ProgressBar,
-) -> Result<HashMap<String, u64>, Error> {
-    // Which lines may be sent together depends on the unique attributes.
-    let known = schema::known(client, &arguments.database).await?;
-    let unique = known.idents(|attribute| attribute.unique.is_some());
-    // Entities that consist only of references to each other must be created in one transaction.
-    let size = if matches!(stage, Stage::Bare(_)) { usize::MAX } else { arguments.batch as usize };
-    let mut parts = prepare::start(file, unique, size, stage);
-    let mut sender = Sender::new(client, &arguments.database, file, stage, rejections, bar);
-    while let Some(part) = parts.recv().await {
-        match part {
-            Part::Batch(batch) => sender.batch(batch).await?,
-            Part::Bad { at, error } => sender.rejected(at, error, false),
-            Part::Empty(records) => sender.skipped(records),
+/// The stages of one file.
+struct Stages<'a> {
+    client: &'a Client,
+    arguments: &'a ImportArguments,
+    file: &'a Arc<ImportFile>,
+    tally: &'a mut Tally,
+    bar: &'a ProgressBar,
+    rejections: Rejections,
+    /// The entity ids of the local names that have been resolved.
+    names: Names,
+}
+
+impl Stages<'_> {
+    /// Sends one stage. Returns false, having sent nothing, if it needs one transaction and is too large for that.
+    async fn send(&mut self, stage: Stage) -> Result<bool, Error> {
+        let Stages { client, arguments, file, bar, .. } = *self;
+        // Which lines may be sent together depends on the unique attributes.
+        let known = schema::known(client, &arguments.database).await?;
+        let unique = known.idents(|attribute| attribute.unique.is_some());
+        // Entities that consist only of references to each other must be created in one transaction.
+        let is_atomic = matches!(stage, Stage::Bare(_));
+        let size = if is_atomic { usize::MAX } else { arguments.batch as usize };
+        let mut parts = prepare::start(file, unique, size, &stage);
+        let mut sender = Sender::new(client, &arguments.database, file, &stage, &mut self.rejections, bar);
+        while let Some(part) = parts.recv().await {
+            match part {
+                Part::Batch(batch) if is_atomic && sender.is_oversized(&batch).await? => return Ok(false),
+                Part::Batch(batch) => sender.batch(batch).await?,
+                Part::Bad { at, error } => sender.rejected(at, error, false),
+                Part::Empty(records) => sender.skipped(records),
+            }
         }
+        sender.finish().await?;
+        sender.close().await;
+        self.tally.add(sender.tally());
+        let names = sender.into_names();
+        // A tempid of the last stage is a name that no record defines.
+        if !names.is_empty() && !matches!(stage, Stage::References(_)) {
+            Arc::make_mut(&mut self.names).extend(names);
+        }
+        Ok(true)
     }
-    sender.finish().await?;
-    sender.close().await;
-    tally.add(sender.tally());
-    Ok(sender.into_names())
 }
 
 fn summary(total: &Total, elapsed: Duration) -> String {

@@ -6,10 +6,13 @@ use annals_edn::{Edn, Error, Keyword};
 use annals_files::plan::ALIAS;
 use annals_files::{Attribute, Type};
 
+use super::constraints::{CONSTRAINTS, Constraint};
 use super::idents::Resolved;
 use super::omissions::{Omission, Omissions};
 use super::reader::{Facts, Reader};
-use super::references::{References, is_built_in, is_ref_slot, is_system, is_transaction, is_users, name_of};
+use super::references::{
+    PARTITIONS, References, is_built_in, is_ref_slot, is_system, is_transaction, is_users, name_of,
+};
 use super::schema::is_property;
 
 /// One entity: its local name, if it needs one, and its values by attribute.
@@ -25,6 +28,30 @@ impl Entity {
     pub fn alias(alias: &Resolved) -> Entity {
         let value = |(key, name): (&str, &Keyword)| (Keyword::new(key), vec![Edn::keyword(name.as_str())]);
         Entity { name: None, values: [("db/ident", &alias.current), (ALIAS, &alias.name)].map(value).into() }
+    }
+
+    /// The record that installs partitions.
+    pub fn partitions(idents: &[Keyword]) -> Entity {
+        let ident = |name: &str| (Keyword::new("db/ident"), vec![Edn::keyword(name)]);
+        let partition = |it: &Keyword| Edn::map(vec![(Edn::keyword("db/ident"), Edn::keyword(it.as_str()))]);
+        Entity {
+            name: None,
+            values: vec![
+                ident("db.part/db"),
+                (Keyword::new(PARTITIONS), idents.iter().map(partition).collect()),
+            ],
+        }
+    }
+
+    /// The record that adds a constraint; `None` if its entity has no other record.
+    pub fn constraint(constraint: &Constraint, references: &References) -> Option<Entity> {
+        let reference = references.to(constraint.entity, true, false)?;
+        let entries = reference.as_map().unwrap_or_default().iter();
+        let mut values = Vec::from_iter(
+            entries.filter_map(|(key, value)| Some((key.as_keyword()?.clone(), vec![value.clone()]))),
+        );
+        values.push((constraint.attribute.clone(), constraint.values.clone()));
+        Some(Entity { name: reference.as_tagged().is_some().then_some(reference), values })
     }
 
     /// True for a stored function.
@@ -68,22 +95,27 @@ impl<'a> Entities<'a> {
     /// # Errors
     /// A datoms request fails.
     pub async fn next(&mut self) -> Result<Option<Entity>, Error> {
-        let first = match self.next.take() {
-            Some(row) => Some(row),
-            None => self.row().await?,
-        };
-        let Some((id, attribute, value)) = first else { return Ok(None) };
-        let mut entity =
-            Entity { name: self.references.needs_name(id).then(|| name_of(id)), values: Vec::new() };
-        self.add(id, &mut entity, attribute, value);
-        while let Some((next, attribute, value)) = self.row().await? {
-            if next != id {
-                self.next = Some((next, attribute, value));
-                break;
-            }
+        loop {
+            let first = match self.next.take() {
+                Some(row) => Some(row),
+                None => self.row().await?,
+            };
+            let Some((id, attribute, value)) = first else { return Ok(None) };
+            let mut entity =
+                Entity { name: self.references.needs_name(id).then(|| name_of(id)), values: Vec::new() };
             self.add(id, &mut entity, attribute, value);
+            while let Some((next, attribute, value)) = self.row().await? {
+                if next != id {
+                    self.next = Some((next, attribute, value));
+                    break;
+                }
+                self.add(id, &mut entity, attribute, value);
+            }
+            // The ident of an attribute is in its declaration.
+            if is_users(id) || entity.values.len() > 1 {
+                return Ok(Some(entity));
+            }
         }
-        Ok(Some(entity))
     }
 
     fn add(&mut self, id: i64, entity: &mut Entity, attribute: Keyword, value: Edn) {
@@ -124,7 +156,10 @@ impl<'a> Entities<'a> {
             return None;
         }
         let name = attribute.as_str();
+        let is_constraint =
+            || CONSTRAINTS.contains(&name) && self.references.constraints.iter().any(|it| it.entity == id);
         match () {
+            () if self.is_wanted(id, attribute) || is_constraint() => None,
             () if is_users(id) => (declared.is_none() && !is_system(name)).then_some(Omission::System),
             // Imports use the documentation of their transactions for bookkeeping.
             () if is_transaction(id) => declared.map(|_| Omission::Transaction),
@@ -132,6 +167,16 @@ impl<'a> Entities<'a> {
             () if is_built_in(id) => None,
             () => (!self.references.is_attribute(id) || !is_property(name)).then_some(Omission::Schema),
         }
+    }
+
+    /// Whether a fact belongs in the record of its entity.
+    fn is_wanted(&self, id: i64, attribute: &Keyword) -> bool {
+        let name = attribute.as_str();
+        let is_in_declaration =
+            || self.references.is_attribute(id) && is_property(name) && name != "db/ident";
+        let is_written =
+            self.attributes.get(attribute).map_or_else(|| is_system(name), |attribute| !attribute.composite);
+        is_written && (is_users(id) || (self.references.is_annotated(id) && !is_in_declaration()))
     }
 
     /// The next fact to export.
@@ -143,11 +188,7 @@ impl<'a> Entities<'a> {
             {
                 self.omissions.add(reason, &attribute);
             }
-            let is_wanted = match self.attributes.get(&attribute) {
-                Some(attribute) => !attribute.composite,
-                None => is_system(attribute.as_str()),
-            };
-            if is_users(id) && is_wanted && self.references.has_ident(id) == self.with_ident {
+            if self.is_wanted(id, &attribute) && self.references.has_ident(id) == self.with_ident {
                 return Ok(Some((id, attribute, value)));
             }
         }

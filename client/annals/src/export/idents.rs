@@ -44,6 +44,8 @@ pub struct Idents {
     pub uncertain: BTreeSet<Keyword>,
     /// The current idents of the members of each composite, as a value of [`MEMBERS`].
     pub members: HashMap<i64, Edn>,
+    /// All names that each entity is known to have had, including those that others have taken since.
+    pub past: HashMap<i64, Vec<Keyword>>,
 }
 
 /// For each name, the transactions that assigned it, with the entities that received it.
@@ -72,6 +74,9 @@ impl Idents {
         let in_use: HashSet<&Keyword> = current.values().collect();
         let former: Vec<Keyword> = mentioned.into_iter().filter(|name| !in_use.contains(name)).collect();
         let mut idents = Idents { aliases: resolve(reader, &former).await?, ..Idents::default() };
+        for (name, holders) in &assignments {
+            holders.iter().for_each(|(_, entity)| idents.past.entry(*entity).or_default().push(name.clone()));
+        }
         for (composite, members, tx) in &composites {
             let mut updated = Vec::new();
             for name in names_in(members) {

@@ -32,7 +32,7 @@ pub enum Omission {
     System,
     /// They refer to an entity that has no record.
     Dangling,
-    /// They are former names of attributes whose declarations are not exported.
+    /// They are former names of partitions, or of attributes whose declarations are not exported.
     Alias,
 }
 
@@ -55,7 +55,9 @@ impl Omissions {
                 Omission::Schema => "facts about attributes and partitions",
                 Omission::System => "facts of built-in attributes",
                 Omission::Dangling => "references to entities that have no exported facts",
-                Omission::Alias => "former names of attributes whose declarations are not exported",
+                Omission::Alias => {
+                    "former names of partitions, and of attributes whose declarations are not exported"
+                }
             };
             warnings.extend(warning(what, counts.iter().map(|(ident, count)| format!("{ident} ({count})"))));
         }

@@ -6,6 +6,7 @@ use annals_edn::{Edn, Error, Keyword};
 use annals_files::plan::NAME_TAG;
 use annals_files::{Attribute, Type};
 
+use super::constraints::{self, Constraint};
 use super::reader::Reader;
 
 /// An identifier of an entity that is valid in any database.
@@ -15,7 +16,6 @@ enum Name {
 }
 
 /// The built-in attributes that are exported for users' entities, and whether they have cardinality many.
-/// `:db.entity/always` is not among them: it would reject entities that an import creates in several steps.
 pub const SYSTEM: [(&str, bool); 5] = [
     ("db/ident", false),
     ("db/doc", false),
@@ -23,6 +23,8 @@ pub const SYSTEM: [(&str, bool); 5] = [
     ("db.entity/attrs", true),
     ("db.entity/preds", true),
 ];
+/// The attribute of `:db.part/db` that lists the partitions.
+pub const PARTITIONS: &str = "db.install/partition";
 /// An id has its partition above this bit.
 const PARTITION_SHIFT: u32 = 42;
 /// The partition of attributes and of partitions.
@@ -66,6 +68,12 @@ pub struct References {
     /// The targets that have no record.
     absent: HashSet<i64>,
     attributes: HashSet<i64>,
+    /// The attributes and partitions whose own facts are exported.
+    annotated: HashSet<i64>,
+    /// The idents of the partitions that are exported.
+    pub partitions: Vec<Keyword>,
+    /// The predicates and enforced specs that are exported.
+    pub constraints: Vec<Constraint>,
     names: HashMap<i64, Name>,
     /// Some attributes are not exported.
     pub is_partial: bool,
@@ -74,7 +82,8 @@ pub struct References {
 }
 
 impl References {
-    /// Reads the targets of the attributes that are `written`, and the attributes among `all` that identify them.
+    /// Reads the targets of the attributes that are `written`, and the attributes among `all` that identify them. A
+    /// table cannot have the schema, and `has_schema` is false for it.
     ///
     /// # Errors
     /// A datoms request fails.
@@ -82,6 +91,7 @@ impl References {
         reader: &Reader<'_>,
         all: &[(Attribute, Edn)],
         written: impl Fn(&Attribute) -> bool,
+        has_schema: bool,
     ) -> Result<References, Error> {
         let mut found = References {
             is_partial: !all.iter().all(|(attribute, _)| written(attribute)),
@@ -110,6 +120,47 @@ impl References {
             }
             found.system.extend(is_used.then_some(system));
         }
+        let mut installed = reader.scan(Some(&Keyword::new("db.install/attribute"))).await?;
+        while let Some((_, _, attribute)) = installed.next().await? {
+            found.attributes.extend(attribute.as_long());
+        }
+        let written = all.iter().map(|(attribute, _)| attribute).filter(|attribute| written(attribute));
+        if has_schema {
+            found.find_schema(reader, written.clone()).await?;
+        }
+        found.find_identities(reader, all).await?;
+        found.find_absent(reader, written).await?;
+        Ok(found)
+    }
+
+    /// Finds the attributes, partitions and constraints that the export can recreate.
+    async fn find_schema(
+        &mut self,
+        reader: &Reader<'_>,
+        written: impl Iterator<Item = &Attribute>,
+    ) -> Result<(), Error> {
+        let declared: HashSet<&Keyword> =
+            written.filter(|it| it.value_type != Type::Any).map(|it| &it.ident).collect();
+        let is_declared =
+            |id: &i64| matches!(self.names.get(id), Some(Name::Ident(ident)) if declared.contains(ident));
+        self.annotated = self.attributes.iter().copied().filter(is_declared).collect();
+        let mut partitions = reader.scan(Some(&Keyword::new(PARTITIONS))).await?;
+        while let Some((_, _, partition)) = partitions.next().await? {
+            if let Some(id) = partition.as_long().filter(|id| !is_built_in(*id) && !self.is_partial)
+                && let Some(Name::Ident(ident)) = self.names.get(&id)
+            {
+                self.partitions.push(ident.clone());
+                self.annotated.insert(id);
+            }
+        }
+        self.constraints = constraints::read(reader).await?;
+        self.constraints
+            .retain(|it| self.annotated.contains(&it.entity) || (is_users(it.entity) && !self.is_partial));
+        self.targets.extend(self.constraints.iter().map(|constraint| constraint.entity));
+        Ok(())
+    }
+
+    async fn find_identities(&mut self, reader: &Reader<'_>, all: &[(Attribute, Edn)]) -> Result<(), Error> {
         let identities = all.iter().map(|(attribute, _)| attribute).filter(|attribute| {
             attribute.unique == Some(annals_files::Unique::Identity)
                 && !matches!(attribute.value_type, Type::Ref | Type::Tuple(_))
@@ -117,19 +168,12 @@ impl References {
         for attribute in identities {
             let mut facts = reader.scan(Some(&attribute.ident)).await?;
             while let Some((entity, _, value)) = facts.next().await? {
-                if found.targets.contains(&entity) {
-                    let name = Name::Identity(attribute.ident.clone(), value);
-                    found.names.entry(entity).or_insert(name);
+                if self.targets.contains(&entity) {
+                    self.names.entry(entity).or_insert(Name::Identity(attribute.ident.clone(), value));
                 }
             }
         }
-        let mut installed = reader.scan(Some(&Keyword::new("db.install/attribute"))).await?;
-        while let Some((_, _, attribute)) = installed.next().await? {
-            found.attributes.extend(attribute.as_long());
-        }
-        let written = all.iter().map(|(attribute, _)| attribute).filter(|attribute| written(attribute));
-        found.find_absent(reader, written).await?;
-        Ok(found)
+        Ok(())
     }
 
     /// Finds the targets that an import could not create or find.
@@ -138,7 +182,8 @@ impl References {
         reader: &Reader<'_>,
         written: impl Iterator<Item = &Attribute>,
     ) -> Result<(), Error> {
-        let is_schema = |id: &i64| is_built_in(*id) || self.attributes.contains(id);
+        let is_schema =
+            |id: &i64| is_built_in(*id) || self.attributes.contains(id) || self.annotated.contains(id);
         let unproven = |id: &i64| if is_users(*id) { self.needs_name(*id) } else { !is_schema(id) };
         let mut absent: HashSet<i64> = self.targets.iter().copied().filter(unproven).collect();
         let system = self.system.iter().filter(|_| !self.is_partial).map(|ident| Keyword::new(*ident));
@@ -162,6 +207,11 @@ impl References {
     /// True for the entity of an attribute.
     pub fn is_attribute(&self, entity: i64) -> bool {
         self.attributes.contains(&entity)
+    }
+
+    /// True for an attribute or a partition whose own facts are exported.
+    pub fn is_annotated(&self, entity: i64) -> bool {
+        self.annotated.contains(&entity)
     }
 
     /// True for an entity with a `:db/ident`.

@@ -8,8 +8,9 @@ use annals_files::plan::{ALIAS, ID, NAME_TAG};
 use annals_files::{Attribute, Type, Unique, cell};
 use annals_formats::csv::cell_text;
 
+use super::constraints::{CONSTRAINTS, PREDICATES};
 use super::entities::Entity;
-use super::references::{References, SYSTEM};
+use super::references::{PARTITIONS, References, SYSTEM};
 use crate::args::FileFormat;
 use crate::output::csv;
 use crate::output::json::to_json;
@@ -55,7 +56,12 @@ impl<'a, W: Write> Writer<'a, W> {
         }
         // A database without declared types creates such attributes on first use, and rejects their declarations.
         let mut typed = attributes.iter().filter(|(attribute, _)| attribute.value_type != Type::Any);
-        typed.try_for_each(|(_, declaration)| self.record(declaration.clone()))
+        let is_early = |(key, _): &&(Edn, Edn)| key.as_keyword().is_none_or(|key| key.as_str() != PREDICATES);
+        typed.try_for_each(|(_, declaration)| {
+            self.record(Edn::map(
+                declaration.as_map().unwrap_or_default().iter().filter(is_early).cloned().collect(),
+            ))
+        })
     }
 
     /// Writes one entity.
@@ -105,6 +111,8 @@ impl<'a, W: Write> Writer<'a, W> {
 
     fn is_many(&self, ident: &str) -> bool {
         SYSTEM.contains(&(ident, true))
+            || CONSTRAINTS.contains(&ident)
+            || ident == PARTITIONS
             || self
                 .attributes
                 .iter()

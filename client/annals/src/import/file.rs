@@ -14,7 +14,8 @@ use annals_files::{Plan, Quotes, Reading, Source};
 
 use super::plan::{self, Line};
 use super::rejects_file::original;
-use super::stages::{Stage, name_of};
+use super::schema_records::SchemaRecords;
+use super::stages::{KeyMembers, Stage, name_of};
 use super::survey::Effect;
 use super::unpack::unpack;
 use crate::args::ImportArguments;
@@ -43,7 +44,11 @@ pub struct ImportFile {
     pub effects: Vec<Effect>,
     /// For each record that repeats a key, the first record with that key.
     pub firsts: HashMap<usize, usize>,
-    /// The digest of its bytes.
+    /// The records that change the schema, once they are known.
+    pub schema: SchemaRecords,
+    /// The members of the unique composites, if the file has local names.
+    pub key_members: KeyMembers,
+    /// The digest of its bytes, and of the columns that its directories add.
     content: [u8; 32],
     /// The digest of its bytes and of the options that interpret them.
     digest: [u8; 32],
@@ -53,9 +58,14 @@ impl ImportFile {
     /// Reads the file; `-` is standard input.
     pub fn read(path: &Path, reading: &Reading) -> Result<ImportFile, Error> {
         let bytes = bytes_of(path)?;
-        let content = *blake3::hash(&bytes).as_bytes();
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&bytes);
         let in_file = |error| prefixed(path.display(), &error);
         let unpacked = unpack(path, bytes).map_err(in_file)?;
+        for (name, value) in &unpacked.partition {
+            hasher.update(format!("\0{name}\0{}", value.as_deref().unwrap_or("\0")).as_bytes());
+        }
+        let content = *hasher.finalize().as_bytes();
         let source = Source::read(&unpacked.path, unpacked.bytes, reading).map_err(in_file)?;
         source.check_has_records().map_err(in_file)?;
         Ok(ImportFile {
@@ -68,6 +78,8 @@ impl ImportFile {
             removes_guards: false,
             effects: Vec::new(),
             firsts: HashMap::new(),
+            schema: SchemaRecords::default(),
+            key_members: KeyMembers::default(),
             content,
             digest: content,
         })
@@ -245,7 +257,14 @@ impl Lines<'_> {
         }
         let name = name_of(&form).map(str::to_owned).filter(|_| !matches!(self.stage, Stage::Whole));
         let repeated = name.as_ref().is_some_and(|name| !self.names.insert(name.clone()));
-        let Some(form) = self.stage.part(form, repeated) else { return Ok(None) };
+        let part = match self.stage {
+            // A constraint would reject the entities that are still incomplete.
+            stage if name.is_none() && self.file.schema.trailing.contains_key(&at) => {
+                matches!(stage, Stage::Whole | Stage::References(_)).then_some(form)
+            }
+            stage => stage.part(form, repeated, &self.file.key_members),
+        };
+        let Some(form) = part else { return Ok(None) };
         let line = Line::new(at, &form, form.to_string(), self.unique);
         Ok(Some(match (self.stage, name) {
             (Stage::Whole, _) => line,
@@ -254,7 +273,7 @@ impl Lines<'_> {
             }
             // The entity already exists, and this adds its references.
             (Stage::References(_), Some(_)) => line.among_others(!repeated),
-            _ => line.among_others(false),
+            (stage, _) => line.among_others(matches!(stage, Stage::Reserved)),
         }))
     }
 }

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use annals_edn::Edn;
 use annals_files::Format;
 use annals_files::spelling::{DayOrder, Decimal};
 use clap::ValueEnum;
@@ -81,7 +82,10 @@ fn write(
 ) -> std::io::Result<()> {
     let source = &file.source;
     let pieces = rejected.iter().map(|(at, links_only)| {
-        let piece = source.remainder(*at, names, *links_only);
+        let is_deferred = |form: Edn| file.key_members.are_deferred(&form);
+        let links_only =
+            *links_only && !file.entity(&mut source.records(), *at).ok().flatten().is_some_and(is_deferred);
+        let piece = source.remainder(*at, names, links_only);
         match file.plan() {
             Some(plan) => plan.plain(source, piece),
             None => piece,

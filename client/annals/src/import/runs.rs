@@ -48,6 +48,14 @@ pub async fn is_unfinished(client: &Client, database: &str, file: &ImportFile) -
     Ok(client.transaction_status(database, begun).await?.is_some())
 }
 
+/// True if any run of this import has begun.
+///
+/// # Errors
+/// The request fails.
+pub async fn has_begun(client: &Client, database: &str, file: &ImportFile) -> Result<bool, Error> {
+    Ok(client.transaction_status(database, file.mark_id(database, 0, BEGUN)).await?.is_some())
+}
+
 /// Begins or resumes a run. After a finished run, a new one begins only with `--again` or if it cannot create
 /// duplicates. Otherwise the finished run is replayed, which retries its rejected records.
 ///

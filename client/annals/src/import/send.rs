@@ -25,6 +25,8 @@ use super::survey::Effect;
 
 /// How long to wait for the next outcome, retries included.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// A transaction of this size is within the default limits.
+const SAFE_BYTES: usize = 1 << 20;
 
 /// The counts of an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -153,7 +155,9 @@ impl<'a> Sender<'a> {
     pub async fn batch(&mut self, batch: Batch) -> Result<(), Error> {
         let batch = Arc::new(batch);
         let mut is_split = batch.is_split;
-        if !is_split && batch.may_differ() {
+        if !is_split && self.file.schema.splits(&batch) {
+            is_split = !self.committed(self.id_of(&batch)).await?;
+        } else if !is_split && batch.may_differ() {
             // Transactions that it depends on may be in flight.
             self.finish().await?;
             // The existing values may come from this batch in an earlier run.
@@ -165,6 +169,15 @@ impl<'a> Sender<'a> {
             self.todo.push_back(Work::Whole(batch));
         }
         self.send().await
+    }
+
+    /// Whether `batch` may exceed the limits of a transaction, unless an earlier run has sent it.
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn is_oversized(&self, batch: &Batch) -> Result<bool, Error> {
+        let bytes: usize = batch.lines.iter().map(|line| line.text.len()).sum();
+        Ok(bytes > SAFE_BYTES && !self.committed(self.id_of(batch)).await?)
     }
 
     /// Waits for the outcomes of all transactions.
@@ -434,7 +447,7 @@ fn hinted(error: Error, format: Format) -> Error {
 }
 
 /// True if the data caused the rejection, so that sending the lines individually may succeed.
-fn is_about_the_data(error: &Error) -> bool {
+pub fn is_about_the_data(error: &Error) -> bool {
     let data = matches!(error.kind(), Kind::Incorrect | Kind::Conflict | Kind::Unsupported);
     let size = matches!(error.code(), Code::TransactionTooLarge | Code::MessageTooLarge);
     (data || size) && !matches!(error.code(), Code::DbName | Code::Config | Code::TransactionIdReused)

@@ -4,11 +4,14 @@
 //! in three passes. The first creates the named entities without their references. The second creates those that have
 //! only references, in one transaction. The third adds the references and the remaining records. Transaction reports
 //! map each name to its entity, also when a run is resumed.
+//!
+//! If the second pass is too large for one transaction, it allocates the ids first. The members of a unique composite are
+//! sent together, because the incomplete keys of two entities could be equal.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use annals_edn::{Edn, Node};
+use annals_edn::{Edn, Keyword, Node};
 use annals_files::plan::{ID, NAME_TAG};
 
 /// The entity id of each local name.
@@ -23,8 +26,43 @@ pub enum Stage {
     Entities,
     /// Named records that consist only of references.
     Bare(Names),
+    /// Instead of that: the allocation of their ids, followed by [`Stage::Linked`].
+    Reserved,
+    /// The same records, once they have ids.
+    Linked(Names),
     /// The references to local names.
     References(Names),
+}
+
+/// The attributes that are members of a unique composite.
+#[derive(Default)]
+pub struct KeyMembers {
+    all: HashSet<Keyword>,
+    /// Those that are not unique themselves, and so are not needed to identify an entity.
+    deferrable: HashSet<Keyword>,
+}
+
+impl KeyMembers {
+    /// `declarations` has all attributes.
+    pub fn of(declarations: &HashMap<Keyword, Edn>) -> KeyMembers {
+        let is_unique = |declaration: &Edn| declaration.get("db/unique").is_some();
+        let keys = declarations
+            .values()
+            .filter(|it| is_unique(it))
+            .filter_map(|it| it.get("db/tupleAttrs")?.as_seq());
+        let all: HashSet<Keyword> = keys.flatten().filter_map(Edn::as_keyword).cloned().collect();
+        let deferrable =
+            all.iter().filter(|member| !declarations.get(*member).is_some_and(is_unique)).cloned().collect();
+        KeyMembers { all, deferrable }
+    }
+
+    /// Whether the members of a record wait for the last stage, because one of them refers to a local name.
+    pub fn are_deferred(&self, form: &Edn) -> bool {
+        let is_link = |(key, value): &(Edn, Edn)| {
+            key.as_keyword().is_some_and(|key| self.all.contains(key)) && has_name(value)
+        };
+        !self.all.is_empty() && form.as_map().unwrap_or_default().iter().any(is_link)
+    }
 }
 
 impl Stage {
@@ -34,37 +72,55 @@ impl Stage {
             Stage::Whole => b"",
             Stage::Entities => b"entities",
             Stage::Bare(_) => b"bare",
+            Stage::Reserved => b"reserved",
+            Stage::Linked(_) => b"linked",
             Stage::References(_) => b"references",
         }
     }
 
     /// The part of an entity map that is sent in this stage. A record is `repeated` if an earlier one has the same
     /// name. It waits until the entity has an id, because a tempid is local to one transaction.
-    pub fn part(&self, form: Edn, repeated: bool) -> Option<Edn> {
+    pub fn part(&self, form: Edn, repeated: bool, members: &KeyMembers) -> Option<Edn> {
         if matches!(self, Stage::Whole) {
             return Some(form);
         }
+        let defers = members.are_deferred(&form);
         let Node::Map(entries) = form.node else { return None };
         let (own, others): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(key, value)| {
             key.as_keyword().is_some_and(|key| key.as_str() == ID) && name_in(value).is_some()
         });
         let (links, plain): (Vec<_>, Vec<_>) = others.into_iter().partition(|(_, value)| has_name(value));
+        let is_deferred = |(key, _): &(Edn, Edn)| {
+            defers && key.as_keyword().is_some_and(|key| members.deferrable.contains(key))
+        };
         let none = Names::default();
         let (chosen, names) = match (self, own.is_empty(), plain.is_empty(), links.is_empty()) {
-            (Stage::Entities, false, ..) if repeated => return None,
+            (Stage::Entities | Stage::Reserved, false, ..) if repeated => return None,
             (Stage::References(names), false, false, _) if repeated => {
                 (plain.into_iter().chain(links).collect(), names)
             }
-            (Stage::Entities, true, false, true) | (Stage::Entities, false, false, _) => (plain, &none),
-            (Stage::Bare(names), false, true, false) | (Stage::References(names), false, false, false) => {
-                (links, names)
+            (Stage::Entities, true, false, true) | (Stage::Entities, false, false, _) => {
+                (plain.into_iter().filter(|entry| !is_deferred(entry)).collect(), &none)
+            }
+            (Stage::Reserved, false, true, false) => (Vec::new(), &none),
+            (Stage::Bare(names) | Stage::Linked(names), false, true, false) => (links, names),
+            (Stage::References(names), false, false, false) => {
+                (plain.into_iter().filter(is_deferred).chain(links).collect(), names)
             }
             (Stage::References(names), true, _, false) => (plain.into_iter().chain(links).collect(), names),
             _ => return None,
         };
+        if let ([(_, name)], []) = (&own[..], &chosen[..]) {
+            return name_in(name).map(reservation);
+        }
         let entries = own.into_iter().chain(chosen);
         Some(Edn::map(entries.map(|(key, value)| (key, resolved(value, names))).collect()))
     }
+}
+
+/// An operation that allocates an id for the tempid `name`, and has no other effect.
+fn reservation(name: &str) -> Edn {
+    Edn::vector(vec![Edn::keyword("db/retract"), Edn::string(name), Edn::keyword("db/doc"), Edn::string("")])
 }
 
 /// The name that a record gives its entity.
@@ -112,8 +168,11 @@ mod tests {
 
     fn parts(text: &str, repeated: bool) -> [Option<String>; 3] {
         let names = Names::new(HashMap::from([("a".to_owned(), 7), ("b".to_owned(), 8)]));
+        let key = read_one("{:db/unique :db.unique/value :db/tupleAttrs [:k/number :k/owner]}").unwrap();
+        let members = KeyMembers::of(&HashMap::from([(Keyword::new("k/key"), key)]));
         let stages = [Stage::Entities, Stage::Bare(names.clone()), Stage::References(names)];
-        stages.map(|stage| stage.part(read_one(text).unwrap(), repeated).map(|form| form.to_string()))
+        stages
+            .map(|stage| stage.part(read_one(text).unwrap(), repeated, &members).map(|form| form.to_string()))
     }
 
     #[test]
@@ -125,6 +184,10 @@ mod tests {
             (
                 "{:db/id #annals/name \"a\" :x 1 :y (#annals/name \"b\")}",
                 [some("{:db/id \"a\" :x 1}"), None, some("{:db/id 7 :y (8)}")],
+            ),
+            (
+                "{:db/id #annals/name \"a\" :k/number 1 :k/owner #annals/name \"b\"}",
+                [some("[:db/retract \"a\" :db/doc \"\"]"), None, some("{:db/id 7 :k/number 1 :k/owner 8}")],
             ),
             ("{:x 1 :y #annals/name \"b\"}", [None, None, some("{:x 1 :y 8}")]),
             ("{:db/id #annals/name \"c\" :y #annals/name \"b\"}", [None, some("{:db/id \"c\" :y 8}"), None]),

@@ -13,6 +13,7 @@ use annals_files::schema::Spelling;
 use annals_files::{Attribute, Format, Reading, Schema, Type, Unique};
 
 use super::file::{ImportFile, is_stream};
+use super::schema_records::{SchemaRecords, is_constraint};
 use super::stages::has_name;
 use crate::export::reader::Reader;
 use crate::export::references::is_ref_slot;
@@ -30,7 +31,7 @@ pub enum Effect {
     Updates,
     /// An earlier record has its key.
     Merges,
-    /// It declares an attribute.
+    /// It declares an attribute or a constraint.
     Declares,
 }
 
@@ -45,6 +46,8 @@ pub struct Survey {
     pub updated_by: HashSet<Keyword>,
     /// The declarations in an EDN file of attributes that the database does not have.
     pub undeclared: Vec<Edn>,
+    /// The records that change the schema.
+    pub schema: SchemaRecords,
     /// The ids that records refer to but that have no facts, each with its first record and attribute.
     missing: BTreeMap<i64, (usize, Keyword)>,
 }
@@ -82,6 +85,7 @@ impl Survey {
                 survey.updated_by.insert(attribute.clone());
             }
         }
+        survey.schema.add_redefinitions(|at| survey.effects[at] != Effect::Creates);
         survey.missing.retain(|id, _| !described.contains(id));
         let ids: Vec<(usize, Edn)> = survey.missing.keys().map(|id| (0, Edn::long(*id))).collect();
         for (_, id) in look_up(client, database, &Keyword::new(ID), &ids).await? {
@@ -146,8 +150,12 @@ impl<'a> Scan<'a> {
         for at in 0..file.len() {
             let Ok(Some(form)) = file.entity(&mut records, at) else { continue };
             let keys = scan.entity(at, &form);
+            scan.survey.schema.add(at, &form);
             if form.get("db/valueType").is_none() {
-                scan.identify(at, keys);
+                match is_constraint(&form) {
+                    true => scan.survey.effects[at] = Effect::Declares,
+                    false => scan.identify(at, keys),
+                }
                 continue;
             }
             scan.survey.effects[at] = Effect::Declares;

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "parquet")]
 mod parquet;
+mod partitions;
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -21,12 +22,15 @@ pub struct Unpacked {
     pub bytes: Vec<u8>,
     /// What the conversion does not preserve.
     pub notes: Vec<String>,
+    /// The columns that the names of its directories add to each row. A value can be null.
+    pub partition: Vec<(String, Option<String>)>,
 }
 
 /// # Errors
 /// The file is corrupt, or too large when it is unpacked.
 pub fn unpack(path: &Path, bytes: Vec<u8>) -> Result<Unpacked, Error> {
-    let mut file = Unpacked { path: path.to_owned(), bytes, notes: Vec::new() };
+    let mut file =
+        Unpacked { path: path.to_owned(), bytes, notes: Vec::new(), partition: partitions::of(path) };
     if file.bytes.starts_with(GZIP_SIGNATURE) {
         file.bytes = gunzip(&file.bytes)?;
         if path.extension().is_some_and(|it| it.eq_ignore_ascii_case("gz") || it.eq_ignore_ascii_case("gzip"))
@@ -45,6 +49,11 @@ pub fn unpack(path: &Path, bytes: Vec<u8>) -> Result<Unpacked, Error> {
         return Err(Error::missing_feature("parquet", "Parquet"));
         #[cfg(feature = "parquet")]
         parquet::convert(&mut file)?;
+    } else {
+        let note = |(name, _)| {
+            format!("the name of a directory has the column {name:?}, which is added only to Parquet files")
+        };
+        file.notes.extend(file.partition.drain(..).map(note));
     }
     Ok(file)
 }

@@ -1,5 +1,7 @@
 //! Generated databases survive `annals export` and `annals import` in every format, and exports name what they omit.
 
+mod schemas;
+
 use std::collections::{BTreeSet, HashMap};
 
 use annals_edn::{Edn, Node, read_one};
@@ -193,10 +195,14 @@ fn an_export_names_what_it_omits_and_imports_the_rest() {
     folder.create("odd", &format!("{}\n{data}", schema()));
     for format in FORMATS {
         let (copy, warnings) = copy(&folder, "odd", format);
-        for omitted in [":one/boolean (1)", ":one/string (1)", ":db.entity/always (1)", ":g/likes (2)"] {
-            assert!(warnings.contains(omitted), "{format}: {warnings}");
-        }
         let is_table = matches!(format, "csv" | "tsv");
+        assert!(
+            warnings.contains(":one/boolean (1)") && warnings.contains(":g/likes (2)"),
+            "{format}: {warnings}"
+        );
+        for omitted in [":one/string (1)", ":db.entity/always (1)"] {
+            assert_eq!(warnings.contains(omitted), is_table, "{format}: {warnings}");
+        }
         assert_eq!(warnings.contains(":g/next (:db/doc), :g/slot (:db/tupleAttrs)"), is_table, "{warnings}");
         let (found, _) = facts(&folder, &copy);
         for kept in

@@ -1,5 +1,6 @@
 //! Converts a Parquet file to NDJSON whose keys state the type of each column, as in `"price:bigdec"`.
 
+use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use annals_edn::{Code, Edn, Error};
@@ -57,25 +58,30 @@ pub fn convert(file: &mut Unpacked) -> Result<(), Error> {
 fn rows(bytes: bytes::Bytes, file: &mut Unpacked) -> Result<(), Error> {
     let failed = |error: ParquetError| unreadable(&error.to_string());
     let reader = SerializedFileReader::new(bytes).map_err(failed)?;
-    let columns = columns(reader.metadata().file_metadata().schema())?;
+    let columns = columns(reader.metadata().file_metadata().schema(), &mut file.notes)?;
+    let partition = partition(&columns, file);
     for row in reader.get_row_iter(None).map_err(failed)? {
-        file.bytes.extend(object(&row.map_err(failed)?, &columns, false).to_string().bytes().chain([b'\n']));
+        let mut record = object(&row.map_err(failed)?, &columns, false);
+        record.as_object_mut().into_iter().for_each(|entries| entries.extend(partition.clone()));
+        file.bytes.extend(record.to_string().bytes().chain([b'\n']));
         check_size(file.bytes.len())?;
     }
-    add_notes(&columns, &mut file.notes);
     Ok(())
 }
 
-fn add_notes(columns: &[Column], notes: &mut Vec<String>) {
-    for column in columns {
-        match &column.shape {
-            _ if column.is_json => {
-                notes.push(format!("the column {:?} is stored as JSON in a string", column.name))
-            }
-            Shape::Group(members) => add_notes(members, notes),
-            _ => {}
-        }
-    }
+/// The entries that every record gets from the directories. They are strings, because one file does not show all values.
+fn partition(columns: &[Column], file: &mut Unpacked) -> Vec<(String, Value)> {
+    let mut names: HashSet<String> = columns.iter().map(|column| column.name.to_lowercase()).collect();
+    file.partition.retain(|(name, _)| names.insert(name.to_lowercase()));
+    let note = |(name, _): &(String, _)| {
+        format!(
+            "the column {name:?} is read from the name of a directory, as a string unless --type converts it"
+        )
+    };
+    file.notes.extend(file.partition.iter().map(note));
+    let entry =
+        |(name, value): &(String, Option<String>)| Some((format!("{name}:string"), value.clone()?.into()));
+    file.partition.iter().filter_map(entry).collect()
 }
 
 fn unreadable(why: &str) -> Error {
@@ -83,11 +89,16 @@ fn unreadable(why: &str) -> Error {
         .hint("copy it again, or rewrite it with Snappy, Zstandard, gzip or LZ4 compression")
 }
 
-fn columns(group: &Type) -> Result<Vec<Column>, Error> {
-    group.get_fields().iter().map(|field| column(field)).collect()
+fn columns(group: &Type, notes: &mut Vec<String>) -> Result<Vec<Column>, Error> {
+    let mut names = HashSet::new();
+    if let Some(repeated) = group.get_fields().iter().find(|field| !names.insert(field.name())) {
+        let message = format!("the file has two columns named {:?}", repeated.name());
+        return Err(Error::new(Code::InvalidArgument, message).hint("rewrite it with distinct names"));
+    }
+    group.get_fields().iter().map(|field| column(field, notes)).collect()
 }
 
-fn column(field: &Type) -> Result<Column, Error> {
+fn column(field: &Type, notes: &mut Vec<String>) -> Result<Column, Error> {
     let name = field.name().to_owned();
     let is_repeated = |field: &Type| field.get_basic_info().repetition() == Repetition::REPEATED;
     let converted = |field: &Type| field.get_basic_info().converted_type();
@@ -100,23 +111,55 @@ fn column(field: &Type) -> Result<Column, Error> {
         }
     }
     let many = if is_list || is_repeated(field) { ":many" } else { "" };
+    notes.extend(
+        caveat(element)
+            .map_err(|what| unsupported(&name, what))?
+            .map(|it| format!("the column {name:?} {it}")),
+    );
     let (key, shape, is_json) = match converted(element) {
-        ConvertedType::LIST => (format!("{name}:string"), column(element)?.shape, true),
+        ConvertedType::LIST => (format!("{name}:string"), column(element, notes)?.shape, true),
         ConvertedType::MAP | ConvertedType::MAP_KEY_VALUE => {
-            (format!("{name}:string"), Shape::Group(columns(&element.get_fields()[0])?), true)
+            (format!("{name}:string"), Shape::Group(columns(&element.get_fields()[0], notes)?), true)
         }
-        ConvertedType::INTERVAL => {
-            let message = format!("the column {name:?} has the type INTERVAL, which cannot be imported");
-            let hint = "rewrite the file with that column as text or a number";
-            return Err(Error::new(Code::InvalidArgument, message).hint(hint));
-        }
-        _ if element.is_group() => (name.clone(), Shape::Group(columns(element)?), false),
+        _ if element.is_group() => (name.clone(), Shape::Group(columns(element, notes)?), false),
         _ => {
             let (value_type, shape) = leaf(element);
             (format!("{name}:{value_type}{many}"), shape, false)
         }
     };
     Ok(Column { name, key, shape, is_json })
+}
+
+/// What the values of `field` lose or become, or the kind of a type that cannot be imported. A type that is not listed here is
+/// reported.
+fn caveat(field: &Type) -> Result<Option<&'static str>, &'static str> {
+    use {ConvertedType as C, LogicalType as L};
+    let info = field.get_basic_info();
+    Ok(Some(match (info.logical_type_ref(), info.converted_type()) {
+        (_, C::INTERVAL) => return Err("the type INTERVAL"),
+        (Some(L::Variant(_)), _) => return Err("the type VARIANT"),
+        (_, C::LIST | C::MAP | C::MAP_KEY_VALUE | C::JSON) => "is stored as JSON in a string",
+        (_, C::BSON) => "is stored as bytes, in BSON",
+        (Some(L::Geometry(_) | L::Geography(_)), _) => {
+            "is stored as bytes, in WKB, without its coordinate reference system"
+        }
+        (Some(L::Time(_)), _) | (_, C::TIME_MILLIS | C::TIME_MICROS) => {
+            "has times of day, which are stored as strings"
+        }
+        (Some(L::Timestamp(it)), _) if !it.is_adjusted_to_u_t_c => "has no time zone, and is read as UTC",
+        (None, _) if field.is_primitive() && field.get_physical_type() == Physical::INT96 => {
+            "has the type INT96, whose times are read as UTC and truncated to milliseconds"
+        }
+        (None | Some(L::String | L::Enum | L::Uuid | L::Unknown | L::Date | L::Timestamp(_)), _)
+        | (Some(L::Integer(_) | L::Decimal(_) | L::Float16), _) => return Ok(None),
+        _ if field.is_group() => return Err("an unknown type"),
+        _ => "has an unknown type, and is stored as its encoded values",
+    }))
+}
+
+fn unsupported(name: &str, what: &str) -> Error {
+    Error::new(Code::InvalidArgument, format!("the column {name:?} has {what}, which cannot be imported"))
+        .hint("rewrite the file with that column as text or a number")
 }
 
 fn leaf(field: &Type) -> (&'static str, Shape) {

@@ -1,0 +1,173 @@
+//! Prepares the schema before the first record is sent, so that the result depends neither on the batches nor on what
+//! the database has declared already.
+
+use std::collections::HashMap;
+
+use annals_client::{Client, Edn};
+use annals_edn::{Error, Keyword, Kind};
+
+use super::file::ImportFile;
+use super::runs;
+use super::send::is_about_the_data;
+use super::stages::KeyMembers;
+use crate::export::constraints::{self, CONSTRAINTS, PREDICATES};
+use crate::export::idents::{Idents, Scope};
+use crate::export::reader::Reader;
+use crate::export::schema;
+use crate::output::note;
+
+/// The size from which further declarations are left to the next transaction.
+const MAX_TRANSACTION_BYTES: usize = 512 << 10;
+
+/// Changes the schema of one database.
+pub struct Declarer<'a> {
+    reader: Reader<'a>,
+    /// The number of datoms that it has committed.
+    pub datoms: u64,
+}
+
+impl<'a> Declarer<'a> {
+    pub fn new(client: &'a Client, database: &'a str) -> Declarer<'a> {
+        Declarer { reader: Reader::latest(client, database), datoms: 0 }
+    }
+
+    /// Declares the attributes of `file`, and those that are `required` in addition.
+    ///
+    /// # Errors
+    /// A request fails, or a declaration is rejected that is not sent as a record later.
+    pub async fn prepare(&mut self, file: &mut ImportFile, required: &[Edn]) -> Result<(), Error> {
+        let redeclared = file.plan().map_or(&[][..], annals_files::internal::redeclared).to_vec();
+        let has_schema =
+            !(redeclared.is_empty() && file.schema.leading.is_empty() && file.schema.trailing.is_empty());
+        // The schema may have been changed on purpose since an earlier run.
+        let is_first = has_schema && !runs::has_begun(self.reader.client, self.reader.database, file).await?;
+        let installed = if has_schema { self.installed().await? } else { HashMap::new() };
+        let (satisfied, missing): (Vec<_>, Vec<_>) = std::mem::take(&mut file.schema.leading)
+            .into_iter()
+            .partition(|(_, form)| differences(form, &installed).is_empty());
+        satisfied.iter().for_each(|(at, _)| _ = file.schema.changes.remove(at));
+        self.declare(required).await?;
+        if is_first {
+            match self.declare(missing.iter().map(|(_, form)| form)).await {
+                Ok(()) => missing.iter().for_each(|(at, _)| _ = file.schema.changes.remove(at)),
+                // The invalid one is reported with its line, like any record.
+                Err(error) if is_about_the_data(&error) => {}
+                Err(error) => return Err(error),
+            }
+            self.redeclare(&redeclared, &installed).await?;
+            self.suspend_constraints(file).await?;
+        }
+        if file.has_names() {
+            file.key_members = KeyMembers::of(&self.installed().await?);
+        }
+        Ok(())
+    }
+
+    /// The declaration of each user-defined attribute.
+    async fn installed(&self) -> Result<HashMap<Keyword, Edn>, Error> {
+        let declared =
+            schema::declared(&self.reader, &Idents::read(&self.reader, Scope::Attributes).await?).await?;
+        Ok(declared.into_iter().map(|(attribute, declaration)| (attribute.ident, declaration)).collect())
+    }
+
+    async fn declare(&mut self, forms: impl IntoIterator<Item = &Edn>) -> Result<(), Error> {
+        let (mut forms, mut text) = (forms.into_iter().peekable(), String::new());
+        while let Some(form) = forms.next() {
+            annals_edn::write(&mut text, form);
+            if text.len() >= MAX_TRANSACTION_BYTES || forms.peek().is_none() {
+                self.transact(&std::mem::take(&mut text)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn transact(&mut self, forms: &str) -> Result<(), Error> {
+        let report = self.reader.client.transact(self.reader.database, &format!("[{forms}]")).await;
+        self.datoms += report.map_err(Error::without_span)?.datom_count;
+        Ok(())
+    }
+
+    /// Gives the attributes that have no values yet the properties that a JSON file declares.
+    async fn redeclare(&mut self, forms: &[Edn], installed: &HashMap<Keyword, Edn>) -> Result<(), Error> {
+        let mut unused = Vec::new();
+        for form in forms {
+            let different = differences(form, installed);
+            let Some(ident) = ident(form).filter(|it| installed.contains_key(it) && !different.is_empty())
+            else {
+                continue;
+            };
+            match self.has_values(ident).await? {
+                true => note(format_args!(
+                    "warning: {ident} has values, and keeps its declaration, which differs from the file's in {}",
+                    different.join(", ")
+                )),
+                false => unused.push(form),
+            }
+        }
+        self.declare(unused).await
+    }
+
+    /// Removes the constraints that the file adds at its end, where they guard no values yet. The original may have values
+    /// that precede them, and entities are incomplete while they are imported.
+    async fn suspend_constraints(&mut self, file: &ImportFile) -> Result<(), Error> {
+        let mut retractions = String::new();
+        for attribute in CONSTRAINTS.into_iter().filter(|_| !file.schema.trailing.is_empty()) {
+            let query =
+                format!("[:find ?ident ?value :where [?e :{attribute} ?value] [?e :db/ident ?ident]]");
+            let stated =
+                file.schema.trailing.values().filter_map(|form| Some((ident(form)?, form.get(attribute)?)));
+            let stated: HashMap<&Keyword, &Edn> = stated.collect();
+            for row in self.reader.rows(&query, &[]).await? {
+                let is_stated = |holder: &&Keyword| {
+                    stated.get(holder).is_some_and(|it| constraints::items(it).contains(&row[1]))
+                };
+                let Some(holder) = row[0].as_keyword().filter(is_stated) else { continue };
+                let guarded =
+                    if attribute == PREDICATES { holder } else { row[1].as_keyword().unwrap_or(holder) };
+                if !self.has_values(guarded).await? {
+                    retractions += &format!("[:db/retract {holder} :{attribute} {}]", row[1]);
+                }
+            }
+        }
+        if retractions.is_empty() {
+            return Ok(());
+        }
+        match self.transact(&retractions).await {
+            Err(error) if error.kind() == Kind::Forbidden => {}
+            suspended => {
+                suspended?;
+                note(format_args!(
+                    "{}: the predicates and specs that it adds are suspended until it is imported",
+                    file.path.display()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    async fn has_values(&self, attribute: &Keyword) -> Result<bool, Error> {
+        match self.reader.rows(&format!("[:find ?e :where [?e {attribute}] :limit 1]"), &[]).await {
+            // A spec can name an attribute that does not exist.
+            Err(error) if error.kind() == Kind::Incorrect => Ok(false),
+            rows => Ok(!rows?.is_empty()),
+        }
+    }
+}
+
+fn ident(form: &Edn) -> Option<&Keyword> {
+    form.get("db/ident")?.as_keyword()
+}
+
+/// The properties that the declaration `form` would change.
+fn differences(form: &Edn, installed: &HashMap<Keyword, Edn>) -> Vec<String> {
+    let installed = ident(form).and_then(|ident| installed.get(ident));
+    let differs = |(key, value): &&(Edn, Edn)| match installed
+        .zip(key.as_keyword())
+        .map(|(it, key)| it.get(key.as_str()))
+    {
+        Some(Some(current)) => constraints::items(current) != constraints::items(value),
+        Some(None) => value.as_bool() != Some(false),
+        None => true,
+    };
+    form.as_map().unwrap_or_default().iter().filter(differs).map(|(key, _)| key.to_string()).collect()
+}
