@@ -1,4 +1,4 @@
-//! Pairs the definitions of a file with those of a database, and describes their differences.
+//! Describes the differences between the definitions of a file and those of a database.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -10,6 +10,7 @@ use super::definition::{
 };
 use super::file::body;
 use super::installed::Installed;
+use super::renames::{self, Assignment, Decided};
 
 /// The properties that cannot change once an attribute exists.
 const FIXED: [&str; 4] = [VALUE_TYPE, "db/tupleType", "db/tupleTypes", MEMBERS];
@@ -31,57 +32,26 @@ pub struct Pairs<'a> {
     existing: BTreeMap<&'a Keyword, &'a Definition>,
     /// The ident in the file for each current ident that has one.
     targets: HashMap<&'a Keyword, &'a Keyword>,
+    /// The current idents of the entities whose definition is a guess, each with that problem.
+    ambiguous: Vec<(&'a Keyword, String)>,
 }
 
 impl<'a> Pairs<'a> {
-    pub fn of(wanted: &'a Wanted, installed: &'a Installed) -> Pairs<'a> {
-        let mut pairs = Pairs { wanted, installed, existing: BTreeMap::new(), targets: HashMap::new() };
-        // A definition is renamed if no entity has its name, or that one is being renamed itself.
-        loop {
-            let paired = pairs.existing.len();
-            for want in wanted.definitions.values() {
-                if let Some(have) = pairs.source(want) {
-                    pairs.pair(want, have);
-                }
-            }
-            if pairs.existing.len() == paired {
-                break;
-            }
-        }
-        for want in wanted.definitions.values() {
-            if let Some(have) = pairs.namesake(want).filter(|_| pairs.existing(want).is_none()) {
-                pairs.pair(want, have);
-            }
-        }
-        pairs
+    /// `decided` is from the previous step, if the file is being applied.
+    pub fn of(wanted: &'a Wanted, installed: &'a Installed, decided: Option<&Decided>) -> Pairs<'a> {
+        let Assignment { pairs, ambiguous } = renames::assign(&wanted.definitions, installed, decided);
+        let existing = pairs.iter().map(|(want, have)| (&want.ident, *have)).collect();
+        let targets = pairs.iter().map(|(want, have)| (&have.ident, &want.ident)).collect();
+        Pairs { wanted, installed, existing, targets, ambiguous }
     }
 
-    fn pair(&mut self, want: &'a Definition, have: &'a Definition) {
-        self.existing.insert(&want.ident, have);
-        self.targets.insert(&have.ident, &want.ident);
+    /// What the next step must keep to.
+    pub fn decided(&self) -> Decided {
+        self.targets.iter().map(|(have, want)| (self.installed.ids[*have], (*want).clone())).collect()
     }
 
     fn is_free(&self, have: &Definition) -> bool {
         !self.targets.contains_key(&have.ident)
-    }
-
-    fn namesake(&self, want: &Definition) -> Option<&'a Definition> {
-        self.installed.definitions.get(&want.ident).filter(|have| self.is_free(have))
-    }
-
-    /// The entity that must be renamed to become `want`. One that has moved on to another name of the file is not.
-    fn source(&self, want: &Definition) -> Option<&'a Definition> {
-        if want.renamed_from.is_empty() || self.existing(want).is_some() || self.namesake(want).is_some() {
-            return None;
-        }
-        let mut former = want.renamed_from.iter().filter_map(|name| self.installed.definitions.get(name));
-        former.find(|have| self.is_free(have) && !self.has_arrived(have))
-    }
-
-    /// Whether an entity has its name because of a rename that the file declares.
-    fn has_arrived(&self, have: &Definition) -> bool {
-        let declared = self.wanted.definitions.get(&have.ident).map_or(&[][..], |want| &want.renamed_from);
-        declared.iter().any(|name| have.renamed_from.contains(name))
     }
 
     /// The entity of the database that `want` defines, unless it is new.
@@ -130,6 +100,9 @@ impl<'a> Pairs<'a> {
                 added.push(format!("+ {} {}{}", want.kind(), want.ident, summary(want)));
                 continue;
             };
+            if self.ambiguous.iter().any(|(name, _)| **name == have.ident) {
+                continue;
+            }
             if have.ident != want.ident {
                 renamed.push(format!("~ rename {} to {}", have.ident, want.ident));
             }
@@ -141,7 +114,10 @@ impl<'a> Pairs<'a> {
 
     /// The changes that are impossible or that the user has not allowed, each with a way out.
     pub fn problems(&self) -> Vec<String> {
-        let mut problems = Vec::new();
+        let mut problems = Vec::from_iter(self.ambiguous.iter().map(|(_, problem)| problem.clone()));
+        if !problems.is_empty() {
+            return problems;
+        }
         for (want, have) in self.iter() {
             problems.extend(self.name_problem(want, have));
             problems.extend(have.and_then(|have| self.property_problem(want, have)));

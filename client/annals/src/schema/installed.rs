@@ -24,6 +24,8 @@ pub struct Installed {
     pub ids: HashMap<Keyword, i64>,
     /// The current ident for each former one that still resolves.
     pub renamed: HashMap<Keyword, Keyword>,
+    /// The names that each entity has had, as far as the history shows them.
+    pub past: HashMap<i64, Vec<Keyword>>,
 }
 
 impl Installed {
@@ -55,7 +57,7 @@ impl Installed {
                 definition.renamed_from.push(alias.name);
             }
         }
-        Ok(installed)
+        Ok(Installed { past: idents.past, ..installed })
     }
 
     /// The definition that a current or former name resolves to.

@@ -9,7 +9,7 @@ use super::changes::{Pairs, Wanted};
 use super::definition::MEMBERS;
 use super::installed::Installed;
 use super::steps::{self, Phase, Step};
-use super::{backfill, blockers};
+use super::{backfill, blockers, parts};
 use crate::export::reader::Reader;
 
 /// How long a scan of an attribute may take, and how long a new index may take to build.
@@ -60,7 +60,7 @@ impl Migration<'_> {
     pub async fn plan(&self) -> Result<Plan, Error> {
         let reader = current(self.client, self.database).await?;
         let installed = Installed::read(&reader, &self.wanted.definitions).await?;
-        let pairs = Pairs::of(self.wanted, &installed);
+        let pairs = Pairs::of(self.wanted, &installed, None);
         let extra =
             pairs.extra().map(|have| format!("- {} {} is only in the database", have.kind(), have.ident));
         let mut plan = Plan { changes: pairs.changes(), extra: extra.collect(), problems: pairs.problems() };
@@ -69,7 +69,7 @@ impl Migration<'_> {
             .extend(unfilled.iter().map(|name| format!("~ backfill {name}, which some entities lack")));
         plan.problems.extend(blockers::find(&reader, &pairs, &blockers::of_cardinalities(&pairs)).await?);
         if plan.problems.is_empty() && !plan.changes.is_empty() {
-            plan.problems = match self.rehearse(reader, &pairs, &unfilled).await {
+            plan.problems = match rehearse(&reader, &pairs, &unfilled).await {
                 Err(error) if error.kind() == Kind::Incorrect || error.kind() == Kind::Conflict => {
                     let hint = error.hint_text().map(|hint| format!("; {hint}")).unwrap_or_default();
                     vec![format!("{}{hint}", error.message())]
@@ -80,51 +80,27 @@ impl Migration<'_> {
         Ok(plan)
     }
 
-    /// Speculates on the steps before the constraints, and returns the violations of those.
-    async fn rehearse(
-        &self,
-        mut reader: Reader<'_>,
-        pairs: &Pairs<'_>,
-        unfilled: &[Keyword],
-    ) -> Result<Vec<String>, Error> {
-        let (mut next, mut bytes) = (steps::next(pairs), 0);
-        for count in 1.. {
-            let Some(step) = next.filter(|step| step.phase < Phase::Constraints) else { break };
-            bytes += step.tx_data.len();
-            if bytes > MAX_SPECULATION_BYTES || count > MAX_SPECULATION_STEPS {
-                // Then `apply` is the first to check the constraints.
-                return Ok(Vec::new());
-            }
-            reader.read.with = reader.read.with.and(step.tx_data);
-            next = self.step(&reader).await?.0;
-        }
-        blockers::find(&reader, pairs, &blockers::of_constraints(pairs, unfilled)).await
-    }
-
-    async fn step(&self, reader: &Reader<'_>) -> Result<(Option<Step>, Installed), Error> {
-        let installed = Installed::read(reader, &self.wanted.definitions).await?;
-        let pairs = Pairs::of(self.wanted, &installed);
-        blocked(&pairs.problems())?;
-        Ok((steps::next(&pairs), installed))
-    }
-
     /// Applies the file, and calls `backfilled` with numbers of entities.
     ///
     /// # Errors
     /// A request fails, or the database has changed since it was planned so that the file cannot be applied.
     pub async fn apply(&self, backfilled: impl Fn(u64)) -> Result<(), Error> {
-        let (mut last, mut is_prepared) = (None, false);
+        let (mut last, mut decided, mut is_prepared) = (None, None, false);
         loop {
             let reader = current(self.client, self.database).await?;
-            let (step, installed) = self.step(&reader).await?;
+            let installed = Installed::read(&reader, &self.wanted.definitions).await?;
+            let pairs = Pairs::of(self.wanted, &installed, decided.as_ref());
+            blocked(&pairs.problems())?;
+            let step = steps::next(&pairs);
+            decided = Some(pairs.decided());
             if !is_prepared && step.as_ref().is_none_or(|step| step.phase == Phase::Constraints) {
-                self.prepare(&reader, &Pairs::of(self.wanted, &installed), &backfilled).await?;
+                self.prepare(&reader, &pairs, &backfilled).await?;
                 is_prepared = true;
             }
             let Some(step) = step else { return Ok(()) };
             // A function that a constraint uses takes effect at once.
             if step.phase == Phase::Functions {
-                blocked(&self.rehearse(reader, &Pairs::of(self.wanted, &installed), &[]).await?)?;
+                blocked(&rehearse(&reader, &pairs, &[]).await?)?;
             }
             if last.as_ref() == Some(&step) {
                 return Err(Error::new(
@@ -169,6 +145,46 @@ impl Migration<'_> {
             }
         }
     }
+}
+
+/// Speculates on the steps before the constraints, and returns the violations of those.
+async fn rehearse(
+    reader: &Reader<'_>,
+    pairs: &Pairs<'_>,
+    unfilled: &[Keyword],
+) -> Result<Vec<String>, Error> {
+    if let Some(after) = speculate(reader, pairs).await? {
+        return blockers::find(&after, pairs, &blockers::of_constraints(pairs, unfilled)).await;
+    }
+    let (decided, mut violations) = (pairs.decided(), Vec::new());
+    for (at, part) in parts::split(pairs, unfilled).iter().enumerate() {
+        let pairs = Pairs::of(part, pairs.installed, Some(&decided));
+        // If even the first part is too large, `apply` is the first to check the constraints.
+        let Some(after) = speculate(reader, &pairs).await? else { continue };
+        if at == 0 {
+            violations = blockers::find(&after, &pairs, &blockers::of_constraints(&pairs, unfilled)).await?;
+        }
+    }
+    Ok(violations)
+}
+
+/// The database after the steps before the constraints; `None` if they exceed the limits of speculation.
+async fn speculate<'a>(reader: &Reader<'a>, pairs: &Pairs<'_>) -> Result<Option<Reader<'a>>, Error> {
+    let (wanted, mut after) = (pairs.wanted, Reader { read: reader.read.clone(), ..*reader });
+    let (mut next, mut decided, mut bytes) = (steps::next(pairs), pairs.decided(), 0);
+    for count in 1.. {
+        let Some(step) = next.filter(|step| step.phase < Phase::Constraints) else { return Ok(Some(after)) };
+        bytes += step.tx_data.len();
+        if bytes > MAX_SPECULATION_BYTES || count > MAX_SPECULATION_STEPS {
+            break;
+        }
+        after.read.with = after.read.with.and(step.tx_data);
+        let installed = Installed::read(&after, &wanted.definitions).await?;
+        let pairs = Pairs::of(wanted, &installed, Some(&decided));
+        blocked(&pairs.problems())?;
+        (next, decided) = (steps::next(&pairs), pairs.decided());
+    }
+    Ok(None)
 }
 
 /// The existing composites that some entities lack, by their names in the file.

@@ -1,6 +1,7 @@
 //! `annals schema`: dumps, differences and migrations.
 
 mod random;
+mod versions;
 
 use std::time::Duration;
 
@@ -67,6 +68,26 @@ fn rows_that_block_a_constraint_are_named_before_anything_is_written() {
         assert!(printed(&output).contains(named), "{schema}\n{output:?}");
     }
     assert_eq!(folder.ok("schema dump hall"), before);
+}
+
+#[test]
+fn a_file_too_large_for_one_speculation_is_checked_before_anything_is_written() {
+    let folder = Folder::serving(&["--memory"]);
+    hall(&folder, "hall", 3);
+    let before = folder.ok("schema dump hall");
+    let doc = format!(":db/doc \"{}\"", "x".repeat(4_000));
+    let new = seats() + &String::from_iter((0..300).map(|n| attribute(&format!("new/a{n}"), "long", &doc)));
+    let cases = [
+        (new.replace(":seat/row ", ":seat/row :db/unique :db.unique/value "), "cannot be unique"),
+        (new.clone() + &attribute("z/last", "long", ":db/isComponent true"), "can be a component"),
+    ];
+    for (schema, cause) in cases {
+        let output = folder.run("schema apply hall - --yes", &schema);
+        assert_exit(&output, 12, "nothing was changed");
+        assert!(printed(&output).contains(cause), "{cause}");
+    }
+    assert_eq!(folder.ok("schema dump hall"), before);
+    ok(&folder.run("schema apply hall - --yes", &(new + &place())));
 }
 
 #[test]
