@@ -93,6 +93,23 @@ impl Sqlite {
         Ok(table)
     }
 
+    /// Whether a shadow table belongs to its virtual table. SQLite goes by the name, but a full-text table need not have
+    /// these three, so the application can.
+    fn is_of_module(&mut self, name: &str) -> Result<bool, Error> {
+        let columns =
+            self.strings(&format!("SELECT name FROM pragma_table_info({})", literal(name)))?.concat();
+        let is_numbered =
+            |column: &&str| column.starts_with(['c', 'l']) && column[1..].starts_with(char::is_numeric);
+        let columns = Vec::from_iter(columns.iter().map(String::as_str));
+        Ok(match (name.rsplit('_').next().unwrap_or_default(), &columns[..]) {
+            ("content", ["id" | "docid", rest @ ..]) => {
+                rest.iter().all(|column| is_numbered(column) || *column == "langid")
+            }
+            ("docsize", ["id", "sz", ..] | ["docid", "size"]) | ("stat", ["id", "value"]) => true,
+            (suffix, _) => !["content", "docsize", "stat"].contains(&suffix),
+        })
+    }
+
     fn collation(&self, table: &str, column: &str) -> Option<String> {
         let metadata = self.connection.column_metadata(Some("main"), table, column).ok()?;
         metadata.1.map(|name| name.to_string_lossy().into_owned())
@@ -196,8 +213,13 @@ impl Sqlite {
 impl Source for Sqlite {
     fn catalog(&mut self, options: &Options) -> Result<Catalog, Error> {
         let mut catalog = Catalog::default();
-        let listed =
+        let mut listed =
             self.strings("SELECT name, type, wr FROM pragma_table_list WHERE schema = 'main' ORDER BY name")?;
+        for row in listed.iter_mut().filter(|row| row[1] == "shadow") {
+            if !self.is_of_module(&row[0])? {
+                "table".clone_into(&mut row[1]);
+            }
+        }
         let is_selected =
             |name: &str| options.selects(&Table { name: name.to_owned(), ..Table::default() }.names());
         for row in listed.iter().filter(|row| !row[0].starts_with("sqlite_")) {

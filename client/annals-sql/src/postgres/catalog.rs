@@ -30,7 +30,7 @@ const COLUMNS: &str = "
            CASE WHEN s.typtype = 'e' THEN 'enum'
                 WHEN s.typnamespace = 'pg_catalog'::regnamespace OR s.typname = 'citext' THEN s.typname END,
            eb.oid IS NOT NULL, a.attnotnull OR b.required, a.atthasdef OR a.attidentity <> '',
-           col_description(a.attrelid, a.attnum), CASE WHEN NOT l.collisdeterministic THEN l.collname END
+           col_description(a.attrelid, a.attnum), CASE WHEN l.collname NOT IN ('default', 'C', 'POSIX', 'ucs_basic') THEN l.collname END
     FROM pg_attribute a JOIN base b ON b.oid = a.atttypid JOIN pg_type t ON t.oid = b.base
       LEFT JOIN base eb ON eb.oid = t.typelem AND t.typcategory = 'A' AND t.typdelim = ','
       JOIN pg_type s ON s.oid = coalesce(eb.base, t.oid) LEFT JOIN pg_collation l ON l.oid = a.attcollation
@@ -71,6 +71,9 @@ const OMITTED: &str = "
         SELECT conrelid, 'the constraint ' || pg_get_constraintdef(oid) FROM pg_constraint WHERE contype IN ('c', 'x') AND conrelid <> 0
         UNION SELECT a.attrelid, 'the constraint ' || pg_get_constraintdef(c.constraint_id) || ' of ' || a.attname
               FROM checked c JOIN pg_attribute a ON a.atttypid = c.type WHERE NOT a.attisdropped
+        UNION SELECT i.indrelid, 'the collation ' || l.collname || ' of the index ' || c.relname
+              FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_collation l ON l.oid = ANY (i.indcollation)
+              WHERE i.indisunique AND NOT l.collisdeterministic AND NOT c.relispartition
         UNION SELECT ev_class, 'the rule ' || rulename FROM pg_rewrite
         UNION SELECT tgrelid, 'the trigger ' || tgname FROM pg_trigger WHERE NOT tgisinternal
         UNION SELECT polrelid, 'the row security policy ' || polname FROM pg_policy
@@ -192,7 +195,7 @@ fn add_column(table: &mut Table, row: &[String]) {
         ..types::column(&row[2], &row[3], row[4] == "t")
     };
     if !row[8].is_empty() {
-        column.caveats.push(format!("comparisons become exact, without the collation {}", row[8]));
+        column.caveats.push(format!("strings are compared by code point, without the collation {}", row[8]));
     }
     table.columns.push(column);
 }

@@ -145,7 +145,14 @@ impl Parameters {
         let may_name = !query.contains("password=") && !query.contains('@');
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = match parameter.split_once('=') {
-                Some(("ssl", "true")) => ("sslmode", "require"),
+                Some(("ssl", "true") | ("requiressl", "1")) => ("sslmode", "require"),
+                // It would hide a stricter value in the environment.
+                Some((name @ ("sslmode" | "channel_binding" | "gssencmode"), "")) => {
+                    return Err(invalid(&format!("has an empty {name}")));
+                }
+                Some((name, value)) if name != "password" && value.contains("password=") => {
+                    return Err(invalid("has parameters that are not separated by '&'"));
+                }
                 Some((name, value)) if is_known(name) => (name, value),
                 Some((name, _)) if may_name => {
                     return Err(invalid(&format!("has the unknown parameter {name:?}")));
@@ -240,6 +247,8 @@ mod tests {
     fn a_rejected_url_names_its_cause_and_no_password() {
         let cases = [
             ("postgres://db/shop?sslmdoe=require", "sslmdoe"),
+            ("postgres://db/shop?sslmode=", "empty sslmode"),
+            ("postgres://db/shop?user=ann?password=secret", "not separated"),
             ("postgres://db/shop?gssencmode=require", "gssencmode"),
             ("postgres://db/shop?require_auth=scram-sha-256", "require_auth"),
             ("postgres://db/shop?password=a&secret=b", "unknown parameter"),

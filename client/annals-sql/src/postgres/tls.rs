@@ -1,27 +1,23 @@
 //! The TLS settings of a connection, with the protection that each `sslmode` has in libpq.
 
+mod verifier;
+
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
 use annals_edn::{Code, Error};
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature_with_raw_key};
+use rustls::ClientConfig;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, IpAddr, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use rustls_platform_verifier::BuilderVerifierExt;
-use x509_cert::Certificate;
-use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
-use x509_cert::der::{Decode, Encode};
-use x509_cert::ext::pkix::SubjectAltName;
-use x509_cert::ext::pkix::name::GeneralName;
 
 use super::parameters::{Parameters, invalid};
 use super::passwords::is_private;
+use verifier::{Roots, Verifier};
 
 /// The value of `sslrootcert` that selects the roots of the operating system.
 const SYSTEM: &str = "system";
@@ -72,7 +68,7 @@ pub(super) fn config(parameters: &Parameters, mode: Mode) -> Result<ClientConfig
             builder.with_platform_verifier().map_err(unusable("root certificates"))?
         }
         _ => {
-            let roots = root.map(|path| Roots::read(&path, parameters, &provider)).transpose()?;
+            let roots = root.map(|path| roots(&path, parameters, &provider)).transpose()?;
             let verifier =
                 Verifier { provider: Arc::clone(&provider), roots, checks_name: mode == Mode::VerifyFull };
             builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
@@ -84,6 +80,13 @@ pub(super) fn config(parameters: &Parameters, mode: Mode) -> Result<ClientConfig
     };
     config.alpn_protocols = vec![b"postgresql".to_vec()];
     Ok(config)
+}
+
+fn roots(path: &Path, parameters: &Parameters, provider: &Arc<CryptoProvider>) -> Result<Roots, Error> {
+    let listed = read_all(path).map_err(unusable("root certificates"))?;
+    let revoked = parameters.file("sslcrl", ".postgresql/root.crl").map(|path| read_all(&path));
+    let revoked = revoked.transpose().map_err(unusable("revocation list"))?.unwrap_or_default();
+    Roots::new(listed, revoked, provider).map_err(unusable("root certificates"))
 }
 
 /// The certificate and the key of the client, if it has them.
@@ -119,137 +122,4 @@ fn read_all<T: PemObject>(path: &Path) -> Result<Vec<T>, String> {
 
 fn unusable<E: Display>(what: &str) -> impl Fn(E) -> Error {
     move |error| Error::new(Code::Config, format!("the {what} for PostgreSQL cannot be used: {error}"))
-}
-
-/// The certificates of `sslrootcert`.
-#[derive(Debug)]
-struct Roots {
-    listed: Vec<CertificateDer<'static>>,
-    chains: Arc<WebPkiServerVerifier>,
-}
-
-impl Roots {
-    fn read(path: &Path, parameters: &Parameters, provider: &Arc<CryptoProvider>) -> Result<Roots, Error> {
-        let (listed, mut store) =
-            (read_all(path).map_err(unusable("root certificates"))?, RootCertStore::empty());
-        store.add_parsable_certificates(listed.clone());
-        let revoked = parameters.file("sslcrl", ".postgresql/root.crl").map(|path| read_all(&path));
-        let revoked = revoked.transpose().map_err(unusable("revocation list"))?.unwrap_or_default();
-        let chains = WebPkiServerVerifier::builder_with_provider(store.into(), Arc::clone(provider))
-            .with_crls(revoked);
-        Ok(Roots { listed, chains: chains.build().map_err(unusable("root certificates"))? })
-    }
-}
-
-/// Without roots, it accepts any certificate. With roots, it also accepts one of those, which is self-signed.
-#[derive(Debug)]
-struct Verifier {
-    provider: Arc<CryptoProvider>,
-    roots: Option<Roots>,
-    checks_name: bool,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        use CertificateError::{NotValidForName, NotValidForNameContext};
-        let Some(roots) = &self.roots else { return Ok(ServerCertVerified::assertion()) };
-        let parsed = parse(certificate)?;
-        if roots.listed.contains(certificate) {
-            let validity = parsed.tbs_certificate.validity;
-            let [from, until] =
-                [validity.not_before, validity.not_after].map(|time| time.to_unix_duration().as_secs());
-            (from..=until).contains(&now.as_secs()).then_some(()).ok_or(CertificateError::Expired)?;
-        } else {
-            // It checks the name last, and by stricter rules than libpq.
-            match roots.chains.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-                Ok(_)
-                | Err(rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        if self.checks_name && !has_name(&parsed, name) {
-            return Err(NotValidForName.into());
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(
-            message,
-            certificate,
-            signature,
-            &self.provider.signature_verification_algorithms,
-        )
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        // The parser of rustls rejects version 1 certificates, which the commands in PostgreSQL's manual can create.
-        let key = parse(certificate)?.tbs_certificate.subject_public_key_info.to_der();
-        let key = key.map_err(|_| CertificateError::BadEncoding)?;
-        verify_tls13_signature_with_raw_key(
-            message,
-            &key.into(),
-            signature,
-            &self.provider.signature_verification_algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-fn parse(certificate: &CertificateDer<'_>) -> Result<Certificate, CertificateError> {
-    Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)
-}
-
-/// The common name counts only if no alternative name is of the same kind as `name`.
-fn has_name(certificate: &Certificate, name: &ServerName<'_>) -> bool {
-    let Ok(extension) = certificate.tbs_certificate.get::<SubjectAltName>() else { return false };
-    let (alternatives, host) = (extension.map(|(_, names)| names.0).unwrap_or_default(), name.to_str());
-    let address: Option<&[u8]> = match name {
-        ServerName::IpAddress(IpAddr::V4(address)) => Some(address.as_ref()),
-        ServerName::IpAddress(IpAddr::V6(address)) => Some(address.as_ref()),
-        _ => None,
-    };
-    let matches = |pattern: &[u8]| {
-        let parent =
-            host.split_once('.').filter(|_| address.is_none()).map(|(_, parent)| format!("*.{parent}"));
-        parent
-            .iter()
-            .map(String::as_str)
-            .chain([&*host])
-            .any(|name| pattern.eq_ignore_ascii_case(name.as_bytes()))
-    };
-    let mut counts_common_name = true;
-    for alternative in &alternatives {
-        match alternative {
-            GeneralName::DnsName(pattern) if matches(pattern.as_bytes()) => return true,
-            GeneralName::IpAddress(listed) if Some(listed.as_bytes()) == address => return true,
-            GeneralName::DnsName(_) => counts_common_name &= address.is_some(),
-            GeneralName::IpAddress(_) => counts_common_name &= address.is_none(),
-            _ => {}
-        }
-    }
-    let mut parts = certificate.tbs_certificate.subject.0.iter().flat_map(|part| part.0.iter());
-    counts_common_name
-        && parts.find(|part| part.oid == COMMON_NAME).is_some_and(|part| matches(part.value.value()))
 }

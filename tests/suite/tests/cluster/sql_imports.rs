@@ -8,7 +8,7 @@ mod sqlite;
 
 use std::time::Duration;
 
-use annals_suite::harness::{Folder, errors, ok, one_line, wait_until};
+use annals_suite::harness::{Folder, errors, ok, one_line};
 
 use source::{Postgres, Sql};
 

@@ -36,12 +36,14 @@ fn variables_and_files_complete_a_url() {
         ".pg_service.conf",
         format!("[other]\ndbname=other\n[shop]\nhost=127.0.0.1\nport={port}\nuser=bench\ndbname=shop\n"),
     );
+    let escaped = |path: String| path.replace('/', "%2F");
     let cases = [
         (format!("{url}/shop?target_session_attrs=primary"), ("PGDATABASE", "other")),
         (url.clone(), ("PGDATABASE", "shop")),
+        (format!("postgres://bench@{}/shop", escaped(server.socket_directory())), ("PGPORT", port)),
         (
-            format!("postgres://bench@{},127.0.0.1/shop", folder.file("none").replace('/', "%2F")),
-            ("PGPORT", port),
+            format!("postgres://{}:{port},127.0.0.1:{port}/shop", escaped(folder.file("none"))),
+            ("PGUSER", "bench"),
         ),
         (format!("postgres://?port={port}"), ("PGSERVICE", "shop")),
     ];
@@ -93,4 +95,33 @@ fn each_sslmode_checks_what_it_does_in_psql() {
     });
     set_mode(&folder.file(".postgresql/postgresql.key"), 0o644);
     user.fails(&plan(&url(certified)), "other users can access it");
+}
+
+#[test]
+fn only_a_ca_issues_certificates_and_they_need_no_extensions() {
+    let Some(server) = Postgres::start() else { return };
+    let (folder, source) = (Folder::empty(), server.database("tls"));
+    let Some(files) = server.enable_tls() else { return };
+    source.execute("CREATE TABLE t (n int)");
+    let user = user(&folder);
+    let url = |root: &str, more: &str| {
+        format!(
+            "{}?host=localhost&hostaddr=127.0.0.1&sslmode=verify-full&sslrootcert={files}/{root}.crt{more}",
+            source.location
+        )
+    };
+    for (name, issuer, is_accepted) in [("plain", "ca", true), ("forged", "pinned", false)] {
+        source.execute(&format!(
+            "ALTER SYSTEM SET ssl_cert_file = '{name}.crt'; ALTER SYSTEM SET ssl_key_file = '{name}.key'; SELECT pg_reload_conf()"
+        ));
+        wait_until("the server has the certificate", || user.output(&plan(&url(name, ""))).status.success());
+        for version in ["", "&ssl_max_protocol_version=TLSv1.2"] {
+            assert_eq!(
+                user.output(&plan(&url(issuer, version))).status.success(),
+                is_accepted,
+                "{name}{version}"
+            );
+        }
+        user.fails(&plan(&url("own", "")), "invalid peer certificate");
+    }
 }

@@ -96,7 +96,7 @@ fn a_table_that_is_being_reloaded_arrives_with_its_rows() {
     let Some(server) = Postgres::start() else { return };
     let (folder, source) = (Folder::serving(&["--memory"]), server.database("shop"));
     source.execute(&format!(
-        "CREATE TABLE product (id int, price int); INSERT INTO product VALUES (1, 1), (2, 2);
+        "CREATE TABLE product (id int PRIMARY KEY, price int); INSERT INTO product VALUES (1, 1), (2, 2);
          CREATE USER clerk PASSWORD '{}'; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO clerk;
          GRANT SELECT (id) ON product TO clerk",
         server.password

@@ -43,12 +43,14 @@ fn full_text_tables_many_foreign_keys_and_times_of_orms_are_imported() {
          CREATE TABLE wide (id INTEGER PRIMARY KEY{keys}); INSERT INTO wide (id, k0, k69) VALUES (1, 1, 2);
          CREATE VIRTUAL TABLE five USING fts5(title, body); INSERT INTO five (rowid, title, body) VALUES (7, 'a', 'b');
          CREATE VIRTUAL TABLE four USING fts4(title, body); INSERT INTO four (docid, title, body) VALUES (8, 'c', 'd');
-         CREATE VIRTUAL TABLE external USING fts5(prisma, content = post)"
+         CREATE VIRTUAL TABLE external USING fts5(body, content = external_content);
+         CREATE TABLE external_content (id INTEGER PRIMARY KEY, body); INSERT INTO external_content VALUES (9, 'e')"
     );
     let plan =
         import(&folder, "blog", &sqlite(&folder, "blog.sqlite", &script), &["--type", "post.prisma=instant"]);
     assert_mentions(&plan, &["virtual tables: external", "the sequence of post (at 2)"]);
     let cases = [
+        ("[:find ?body . :where [[:external-content/id 9] :external-content/body ?body]]", "\"e\""),
         (
             "[:find [?at ...] :where (or [_ :post/sequelize ?at] [_ :post/prisma ?at])]",
             "[#inst \"2026-03-01T09:30:00.000-00:00\"]",

@@ -1,0 +1,219 @@
+//! Checks the certificate of a server by the rules of libpq.
+//!
+//! They differ from those of rustls: a self-signed certificate can be its own root, the common name can identify the host,
+//! and a certificate can have version 1, as the commands in PostgreSQL's manual create it.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
+use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{
+    CertificateDer, CertificateRevocationListDer, IpAddr, ServerName, SignatureVerificationAlgorithm,
+    UnixTime,
+};
+use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
+use x509_cert::der::{Decode, Encode};
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{BasicConstraints, NameConstraints, SubjectAltName};
+use x509_cert::{Certificate, Version};
+
+/// The certificates of `sslrootcert`.
+#[derive(Debug)]
+pub(super) struct Roots {
+    listed: Vec<CertificateDer<'static>>,
+    /// Those that are valid now, and may issue certificates.
+    issuers: Vec<Certificate>,
+    /// `None` without issuers.
+    chains: Option<Arc<WebPkiServerVerifier>>,
+    has_revocations: bool,
+}
+
+/// Without roots, it accepts any certificate.
+#[derive(Debug)]
+pub(super) struct Verifier {
+    pub provider: Arc<CryptoProvider>,
+    pub roots: Option<Roots>,
+    pub checks_name: bool,
+}
+
+impl Roots {
+    pub fn new(
+        listed: Vec<CertificateDer<'static>>,
+        revoked: Vec<CertificateRevocationListDer<'static>>,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<Roots, VerifierBuilderError> {
+        let may_issue = |root: &Certificate| {
+            let constraints = root.tbs_certificate.get::<BasicConstraints>();
+            is_current(root, UnixTime::now())
+                && constraints.is_ok_and(|found| found.is_none_or(|(_, it)| it.ca))
+        };
+        let (encoded, issuers): (Vec<_>, _) = listed
+            .iter()
+            .filter_map(|root| Some((root.clone(), parse(root).ok().filter(may_issue)?)))
+            .unzip();
+        let (mut store, has_revocations) = (RootCertStore::empty(), !revoked.is_empty());
+        store.add_parsable_certificates(encoded);
+        let chains = (!store.is_empty()).then(|| {
+            let builder = WebPkiServerVerifier::builder_with_provider(store.into(), Arc::clone(provider));
+            builder.with_crls(revoked).enforce_revocation_expiration().build()
+        });
+        Ok(Roots { listed, issuers, chains: chains.transpose()?, has_revocations })
+    }
+
+    /// Whether a certificate needs no chain: it is listed, or has version 1 and a listed issuer.
+    fn trust_directly(
+        &self,
+        encoded: &CertificateDer<'_>,
+        certificate: &Certificate,
+        provider: &CryptoProvider,
+    ) -> bool {
+        let own = &certificate.tbs_certificate;
+        let has_issued = |issuer: &Certificate| {
+            let signed = own.to_der().ok().zip(certificate.signature.as_bytes());
+            let algorithms = provider.signature_verification_algorithms.all;
+            issuer.tbs_certificate.subject == own.issuer
+                && matches!(issuer.tbs_certificate.get::<NameConstraints>(), Ok(None))
+                && signed
+                    .is_some_and(|(message, signature)| has_signed(issuer, algorithms, &message, signature))
+        };
+        match self.listed.contains(encoded) {
+            true => own.issuer == own.subject || !self.has_revocations,
+            false => {
+                own.version == Version::V1 && !self.has_revocations && self.issuers.iter().any(has_issued)
+            }
+        }
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        use CertificateError::{Expired, NotValidForName, NotValidForNameContext, UnknownIssuer};
+        let Some(roots) = &self.roots else { return Ok(ServerCertVerified::assertion()) };
+        let parsed = parse(certificate)?;
+        if roots.trust_directly(certificate, &parsed, &self.provider) {
+            is_current(&parsed, now).then_some(()).ok_or(Expired)?;
+        } else {
+            // It checks the name last.
+            match roots.chains.as_ref().ok_or(UnknownIssuer)?.verify_server_cert(
+                certificate,
+                intermediates,
+                name,
+                ocsp,
+                now,
+            ) {
+                Ok(_)
+                | Err(rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if self.checks_name && !has_name(&parsed, name) {
+            return Err(NotValidForName.into());
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        let mut schemes = self.provider.signature_verification_algorithms.mapping.iter();
+        let algorithms = schemes
+            .find(|(scheme, _)| *scheme == signature.scheme)
+            .map_or(&[][..], |(_, algorithms)| algorithms);
+        match has_signed(&parse(certificate)?, algorithms, message, signature.signature()) {
+            true => Ok(HandshakeSignatureValid::assertion()),
+            false => Err(CertificateError::BadSignature.into()),
+        }
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        let key = parse(certificate)?.tbs_certificate.subject_public_key_info.to_der();
+        let key = key.map_err(|_| CertificateError::BadEncoding)?;
+        verify_tls13_signature_with_raw_key(
+            message,
+            &key.into(),
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+fn is_current(certificate: &Certificate, now: UnixTime) -> bool {
+    let validity = certificate.tbs_certificate.validity;
+    let [from, until] =
+        [validity.not_before, validity.not_after].map(|time| time.to_unix_duration().as_secs());
+    (from..=until).contains(&now.as_secs())
+}
+
+/// Whether the key of `signer` has made `signature`, with one of `algorithms` that is for its kind of key.
+fn has_signed(
+    signer: &Certificate,
+    algorithms: &[&dyn SignatureVerificationAlgorithm],
+    message: &[u8],
+    signature: &[u8],
+) -> bool {
+    let key = &signer.tbs_certificate.subject_public_key_info;
+    let kind = key.algorithm.to_der().unwrap_or_default();
+    algorithms.iter().any(|algorithm| {
+        kind.ends_with(&algorithm.public_key_alg_id())
+            && algorithm.verify_signature(key.subject_public_key.raw_bytes(), message, signature).is_ok()
+    })
+}
+
+fn parse(certificate: &CertificateDer<'_>) -> Result<Certificate, CertificateError> {
+    Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)
+}
+
+/// The common name counts only if no alternative name is of the same kind as `name`.
+fn has_name(certificate: &Certificate, name: &ServerName<'_>) -> bool {
+    let Ok(extension) = certificate.tbs_certificate.get::<SubjectAltName>() else { return false };
+    let (alternatives, host) = (extension.map(|(_, names)| names.0).unwrap_or_default(), name.to_str());
+    let address: Option<&[u8]> = match name {
+        ServerName::IpAddress(IpAddr::V4(address)) => Some(address.as_ref()),
+        ServerName::IpAddress(IpAddr::V6(address)) => Some(address.as_ref()),
+        _ => None,
+    };
+    let matches = |pattern: &[u8]| {
+        let parent =
+            host.split_once('.').filter(|_| address.is_none()).map(|(_, parent)| format!("*.{parent}"));
+        parent
+            .iter()
+            .map(String::as_str)
+            .chain([&*host])
+            .any(|name| pattern.eq_ignore_ascii_case(name.as_bytes()))
+    };
+    let mut counts_common_name = true;
+    for alternative in &alternatives {
+        match alternative {
+            GeneralName::DnsName(pattern) if matches(pattern.as_bytes()) => return true,
+            GeneralName::IpAddress(listed) if Some(listed.as_bytes()) == address => return true,
+            GeneralName::DnsName(_) => counts_common_name &= address.is_some(),
+            GeneralName::IpAddress(_) => counts_common_name &= address.is_none(),
+            _ => {}
+        }
+    }
+    let mut parts = certificate.tbs_certificate.subject.0.iter().flat_map(|part| part.0.iter());
+    counts_common_name
+        && parts.find(|part| part.oid == COMMON_NAME).is_some_and(|part| matches(part.value.value()))
+}
