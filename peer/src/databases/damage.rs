@@ -47,7 +47,9 @@ impl SegmentPort for DatabasePort {
 
 impl DatabasePort {
     fn explain(&self, cause: Error) -> Error {
-        let Some(databases) = self.databases.upgrade().filter(|_| is_damage(&cause)) else { return cause };
+        // If this peer is cut off, the database is not at fault, and another peer can read it.
+        let is_damaged = is_damage(&cause) && !annals_wire::error::asks_to_reconnect(&cause);
+        let Some(databases) = self.databases.upgrade().filter(|_| is_damaged) else { return cause };
         let catalog = databases.read();
         let Some(entry) = catalog.entries.get(&self.incarnation) else { return cause };
         // The segments of an older root are collected, and those of a new one may not have reached every transactor.
