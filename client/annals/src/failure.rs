@@ -66,10 +66,12 @@ impl Failure {
         if self.closed {
             return ExitCode::SUCCESS;
         }
-        // A key that was given in place of another argument may be quoted, also by a server.
+        // A key or a password that was given in place of another argument may be quoted, also by a server.
         let arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
-        let keys = arguments.filter(|argument| secrets::has_key(argument));
-        note(keys.fold(self.rendered(), |text, key| secrets::without(&text, &key)));
+        note(arguments.fold(self.rendered(), |text, argument| match secrets::has_key(&argument) {
+            true => secrets::without(&text, &argument),
+            false => crate::passwords::without(text, &argument),
+        }));
         ExitCode::from(self.error.kind().exit_code())
     }
 }

@@ -94,7 +94,9 @@ fn parse_quietly(arguments: &[std::ffi::OsString]) -> Arguments {
         let secret = match () {
             () if !error.use_stderr() => error.exit(),
             () if may_have_key(&text) => "resembles a key",
-            () if text.contains("password=") || text.contains("://") && text.contains('@') => {
+            () if text.to_lowercase().replace(' ', "").contains("password=")
+                || text.contains("://") && text.contains('@') =>
+            {
                 "may have a password"
             }
             () => error.exit(),

@@ -19,6 +19,8 @@ const SCHEMES: [&str; 10] = [
     "cockroach",
 ];
 const HIDDEN: &str = "***";
+/// A shorter text would also match the words of a message.
+const MIN_SECRET_BYTES: usize = 3;
 
 /// `argument` without its password, if it is a connection string or an option with one as its value.
 pub fn hidden(argument: &OsString) -> OsString {
@@ -47,9 +49,40 @@ pub fn hidden(argument: &OsString) -> OsString {
     .into()
 }
 
+/// `message` without the passwords in `argument`, which may be anything.
+pub fn without(message: String, argument: &str) -> String {
+    let lowercase = argument.to_ascii_lowercase();
+    let named = lowercase
+        .match_indices("password")
+        .filter_map(|(at, name)| Some(argument[at + name.len()..].trim_start().strip_prefix('=')?.trim()));
+    let in_url =
+        argument.split_once("://").and_then(|(_, rest)| Some(rest.rsplit_once('@')?.0.split_once(':')?.1));
+    // A message can quote the whole argument, or only a word of it.
+    let words = |secret| str::split(secret, [' ', ';', '&', '\'', '"']).find(|word| !word.is_empty());
+    let secrets = named.chain(in_url).flat_map(|secret| [Some(secret), words(secret)]).flatten();
+    secrets
+        .filter(|secret| secret.len() >= MIN_SECRET_BYTES)
+        .fold(message, |message, secret| message.replace(secret, HIDDEN))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_message_loses_the_password_of_any_argument() {
+        let arguments = [
+            "port=1 password = secret host=db",
+            "Host=db;Password=secret;Port=1",
+            "password='secret too'",
+            "DATABASE_URL=postgres://ann:secret@db/shop",
+            "\"postgres://ann:secret@db\"",
+        ];
+        for argument in arguments {
+            let message = without(format!("{argument} or {argument:?} is not valid"), argument);
+            assert!(!message.contains("secret") && message.ends_with("is not valid"), "{message}");
+        }
+    }
 
     #[test]
     fn only_the_password_of_a_connection_string_is_hidden() {
