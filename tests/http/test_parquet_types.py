@@ -61,6 +61,12 @@ def test_a_value_is_exact_reported_or_rejected(server, tmp_path, content, code, 
     assert (done.returncode, expected in output) == (code, True), output
 
 
+def test_nulls_that_have_no_place_are_reported(server, tmp_path):
+    duckdb.sql(f"COPY (SELECT NULL::VARCHAR AS a, [NULL, 5] AS b, {{'c': NULL::INT}} AS s) TO '{tmp_path}/item.parquet'")
+    notes = server.run("import", server.create_database(), tmp_path / "item.parquet", "--dry-run").stderr
+    assert all(note in notes for note in [b'"a" has no values', b'"b" has nulls', b'"c" has no values']), notes
+
+
 def test_a_variant_is_rejected(server, tmp_path):
     duckdb.sql(f"COPY (SELECT 1::VARIANT AS v) TO '{tmp_path}/item.parquet'")
     done = server.run("import", server.create_database(), tmp_path / "item.parquet", "--dry-run")

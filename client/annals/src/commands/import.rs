@@ -140,6 +140,10 @@ async fn examine(
     let declared = file.plan().map_or(early, |plan| plan.declared.clone());
     let mut declarer = Declarer::new(client, database);
     declarer.prepare(file, &declared).await?;
+    // A policy may need the members to admit an entity.
+    if file.has_names() && !has_policy(client, database).await {
+        file.key_members = declarer.key_members(file).await?;
+    }
     for alias in &aliases {
         aliases::restore(client, database, alias).await?;
     }
@@ -274,7 +278,14 @@ impl Stages<'_> {
         let mut sender = Sender::new(client, &arguments.database, file, &stage, &mut self.rejections, bar);
         while let Some(part) = parts.recv().await {
             match part {
-                Part::Batch(batch) if is_atomic && sender.is_oversized(&batch).await? => return Ok(false),
+                // A policy does not admit an entity without facts.
+                Part::Batch(batch)
+                    if is_atomic
+                        && sender.is_oversized(&batch).await?
+                        && !has_policy(client, &arguments.database).await =>
+                {
+                    return Ok(false);
+                }
                 Part::Batch(batch) => sender.batch(batch).await?,
                 Part::Bad { at, error } => sender.rejected(at, error, false),
                 Part::Empty(records) => sender.skipped(records),

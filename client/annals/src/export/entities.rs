@@ -6,7 +6,7 @@ use annals_edn::{Edn, Error, Keyword};
 use annals_files::plan::ALIAS;
 use annals_files::{Attribute, Type};
 
-use super::constraints::{CONSTRAINTS, Constraint};
+use super::constraints::{CONSTRAINTS, Constraint, PREDICATES};
 use super::idents::Resolved;
 use super::omissions::{Omission, Omissions};
 use super::reader::{Facts, Reader};
@@ -163,7 +163,7 @@ impl<'a> Entities<'a> {
             () if is_users(id) => (declared.is_none() && !is_system(name)).then_some(Omission::System),
             // Imports use the documentation of their transactions for bookkeeping.
             () if is_transaction(id) => declared.map(|_| Omission::Transaction),
-            () if declared.is_some() => Some(Omission::Schema),
+            () if declared.is_some() || name == PREDICATES => Some(Omission::Schema),
             () if is_built_in(id) => None,
             () => (!self.references.is_attribute(id) || !is_property(name)).then_some(Omission::Schema),
         }

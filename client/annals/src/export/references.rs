@@ -139,11 +139,18 @@ impl References {
         reader: &Reader<'_>,
         written: impl Iterator<Item = &Attribute>,
     ) -> Result<(), Error> {
-        let declared: HashSet<&Keyword> =
-            written.filter(|it| it.value_type != Type::Any).map(|it| &it.ident).collect();
-        let is_declared =
-            |id: &i64| matches!(self.names.get(id), Some(Name::Ident(ident)) if declared.contains(ident));
-        self.annotated = self.attributes.iter().copied().filter(is_declared).collect();
+        let written: HashMap<&Keyword, bool> =
+            written.map(|it| (&it.ident, it.value_type != Type::Any)).collect();
+        let ident = |id: &i64| match self.names.get(id) {
+            Some(Name::Ident(ident)) => written.get_key_value(ident),
+            _ => None,
+        };
+        self.annotated = self
+            .attributes
+            .iter()
+            .copied()
+            .filter(|id| ident(id).is_some_and(|(_, is_typed)| *is_typed))
+            .collect();
         let mut partitions = reader.scan(Some(&Keyword::new(PARTITIONS))).await?;
         while let Some((_, _, partition)) = partitions.next().await? {
             if let Some(id) = partition.as_long().filter(|id| !is_built_in(*id) && !self.is_partial)
@@ -153,9 +160,19 @@ impl References {
                 self.annotated.insert(id);
             }
         }
-        self.constraints = constraints::read(reader).await?;
-        self.constraints
-            .retain(|it| self.annotated.contains(&it.entity) || (is_users(it.entity) && !self.is_partial));
+        for constraint in constraints::read(reader).await? {
+            let is_exported = match ident(&constraint.entity) {
+                // An attribute without a type is created by its first value.
+                Some((ident, is_typed)) => {
+                    *is_typed || reader.scan(Some(ident)).await?.next().await?.is_some()
+                }
+                None => {
+                    self.annotated.contains(&constraint.entity)
+                        || (is_users(constraint.entity) && !self.is_partial)
+                }
+            };
+            self.constraints.extend(is_exported.then_some(constraint));
+        }
         self.targets.extend(self.constraints.iter().map(|constraint| constraint.entity));
         Ok(())
     }

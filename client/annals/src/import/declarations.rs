@@ -42,6 +42,12 @@ impl<'a> Declarer<'a> {
         // The schema may have been changed on purpose since an earlier run.
         let is_first = has_schema && !runs::has_begun(self.reader.client, self.reader.database, file).await?;
         let installed = if has_schema { self.installed().await? } else { HashMap::new() };
+        file.schema
+            .leading
+            .iter()
+            .map(|(_, form)| form)
+            .chain(&redeclared)
+            .for_each(|form| warn_if_stricter(form, &installed));
         let (satisfied, missing): (Vec<_>, Vec<_>) = std::mem::take(&mut file.schema.leading)
             .into_iter()
             .partition(|(_, form)| differences(form, &installed).is_empty());
@@ -57,10 +63,18 @@ impl<'a> Declarer<'a> {
             self.redeclare(&redeclared, &installed).await?;
             self.suspend_constraints(file).await?;
         }
-        if file.has_names() {
-            file.key_members = KeyMembers::of(&self.installed().await?);
-        }
         Ok(())
+    }
+
+    /// The members of the unique composites that the database has, or that `file` declares.
+    ///
+    /// # Errors
+    /// A query fails.
+    pub async fn key_members(&self, file: &ImportFile) -> Result<KeyMembers, Error> {
+        let mut declarations = self.installed().await?;
+        declarations
+            .extend(file.schema.keys.iter().filter_map(|form| Some((ident(form)?.clone(), form.clone()))));
+        Ok(KeyMembers::of(&declarations))
     }
 
     /// The declaration of each user-defined attribute.
@@ -156,6 +170,23 @@ impl<'a> Declarer<'a> {
 
 fn ident(form: &Edn) -> Option<&Keyword> {
     form.get("db/ident")?.as_keyword()
+}
+
+/// A declaration removes no property, so the database would treat the records differently than their origin did.
+fn warn_if_stricter(form: &Edn, installed: &HashMap<Keyword, Edn>) {
+    let Some((ident, current)) = ident(form).and_then(|ident| installed.get_key_value(ident)) else { return };
+    for (property, effect) in [
+        ("db/unique", "merged or rejected if they share a value"),
+        ("db/isComponent", "deleted with their owners"),
+    ] {
+        if form.get(property).is_none()
+            && current.get(property).is_some_and(|value| value.as_bool() != Some(false))
+        {
+            note(format_args!(
+                "warning: {ident} has :{property} in the database, but not in the file, so entities are {effect}"
+            ));
+        }
+    }
 }
 
 /// The properties that the declaration `form` would change.

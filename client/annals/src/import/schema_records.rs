@@ -25,6 +25,8 @@ pub struct SchemaRecords {
     pub trailing: BTreeMap<usize, Edn>,
     /// The records that can change what later ones do.
     pub changes: HashSet<usize>,
+    /// The declarations of unique attributes, wherever they are.
+    pub keys: Vec<Edn>,
     /// The definitions of functions and specs.
     code: Vec<usize>,
     has_others: bool,
@@ -41,6 +43,9 @@ impl SchemaRecords {
         };
         self.has_others = self.has_others || form.get("db/valueType").is_none() || !keys().all(is_property);
         self.leading.extend((!self.has_others).then(|| (at, form.clone())));
+        self.keys.extend(
+            (form.get("db/unique").is_some() && form.get("db/valueType").is_some()).then(|| form.clone()),
+        );
         match is_constraint(form) {
             true => drop(self.trailing.insert(at, form.clone())),
             false => self.trailing.clear(),

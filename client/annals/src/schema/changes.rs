@@ -120,6 +120,7 @@ impl<'a> Pairs<'a> {
         }
         for (want, have) in self.iter() {
             problems.extend(self.name_problem(want, have));
+            problems.extend(have.and_then(|have| self.retaking_problem(want, have)));
             problems.extend(have.and_then(|have| self.property_problem(want, have)));
         }
         let meanings = self.meanings();
@@ -151,6 +152,19 @@ impl<'a> Pairs<'a> {
                  the name away with --reuse-name {name}"
             )
         })
+    }
+
+    /// Without the entry, a database from before both renames would give the values to the other entity.
+    fn retaking_problem(&self, want: &Definition, have: &Definition) -> Option<String> {
+        let (name, past) = (&want.ident, self.installed.past.get(&self.installed.ids[&have.ident])?);
+        if want.has_retaken_name || have.ident == *name || !past.contains(name) {
+            return None;
+        }
+        let other = self.wanted.definitions.values().find(|other| other.renamed_from.contains(name))?;
+        Some(format!(
+            "{} takes back the name {name}, which {} has had too; add {name} to its own :{RENAMED_FROM}",
+            have.ident, other.ident
+        ))
     }
 
     fn property_problem(&self, want: &Definition, have: &Definition) -> Option<String> {

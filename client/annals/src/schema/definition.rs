@@ -70,12 +70,14 @@ pub struct Definition {
     pub ident: Keyword,
     /// Its former names, in ascending order.
     pub renamed_from: Vec<Keyword>,
+    /// The file lists its own name as a former one, so it may have had that name before other entities did.
+    pub has_retaken_name: bool,
     properties: BTreeMap<&'static str, Edn>,
 }
 
 impl Definition {
     pub fn new(ident: Keyword) -> Definition {
-        Definition { ident, renamed_from: Vec::new(), properties: BTreeMap::new() }
+        Definition { ident, renamed_from: Vec::new(), has_retaken_name: false, properties: BTreeMap::new() }
     }
 
     pub fn get(&self, property: &str) -> Option<&Edn> {

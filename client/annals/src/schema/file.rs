@@ -54,7 +54,11 @@ fn definition(map: &Edn) -> Result<Definition, Error> {
         match PROPERTIES.iter().find(|(property, _)| *property == name) {
             Some(property) if definition.set(*property, value) => {}
             Some((_, shape)) => return Err(invalid(value, format!("{key} must be {}", expected(*shape)))),
-            None if name == RENAMED_FROM => definition.renamed_from = former_names(ident, value)?,
+            None if name == RENAMED_FROM => {
+                definition.renamed_from = former_names(ident, value)?;
+                definition.has_retaken_name = definition.renamed_from.contains(ident);
+                definition.renamed_from.retain(|name| name != ident);
+            }
             None if name == "db/ident" || (IGNORED.contains(&name) && !is_rename(name, value, ident)) => {}
             None => return Err(unknown(key, name)),
         }
@@ -108,9 +112,9 @@ fn expected(shape: Shape) -> &'static str {
 
 fn former_names(ident: &Keyword, value: &Edn) -> Result<Vec<Keyword>, Error> {
     let names = value.as_seq().unwrap_or(std::slice::from_ref(value)).iter();
-    let names =
-        names.map(|name| name.as_keyword().filter(|name| *name != ident && !is_built_in(name)).cloned());
-    let mut names: Vec<Keyword> = names.collect::<Option<_>>().ok_or_else(|| {
+    let names = names.map(|name| name.as_keyword().filter(|name| !is_built_in(name)).cloned());
+    let is_renamed = |names: &Vec<Keyword>| names.is_empty() || names.iter().any(|name| name != ident);
+    let mut names: Vec<Keyword> = names.collect::<Option<_>>().filter(is_renamed).ok_or_else(|| {
         invalid(value, format!(":{RENAMED_FROM} must be a former name of {ident}, or a vector of them"))
     })?;
     names.sort();

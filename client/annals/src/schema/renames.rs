@@ -181,10 +181,13 @@ fn fits_past_names(
     })
 }
 
-/// Whether the earlier holders of a name exist wherever an entity keeps it.
+/// Whether the earlier holders of a name exist wherever an entity keeps it, unless that may have had it before them.
 fn has_earlier_holders(group: &[Entity<'_>], solution: &Solution<'_>, holders: &FormerHolders<'_>) -> bool {
     let existing: HashSet<&Keyword> = solution.iter().map(|want| &want.ident).collect();
-    let kept = group.iter().zip(solution).filter(|(entity, want)| entity.have.ident == want.ident);
+    let kept = group
+        .iter()
+        .zip(solution)
+        .filter(|(entity, want)| entity.have.ident == want.ident && !want.has_retaken_name);
     kept.filter_map(|(_, want)| holders.get(&want.ident))
         .flatten()
         .all(|earlier| existing.contains(&earlier.ident))

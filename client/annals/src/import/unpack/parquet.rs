@@ -1,5 +1,6 @@
 //! Converts a Parquet file to NDJSON whose keys state the type of each column, as in `"price:bigdec"`.
 
+use std::cell::Cell;
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -28,6 +29,8 @@ struct Column {
     shape: Shape,
     /// It is a map or a list of lists, which becomes JSON in a string.
     is_json: bool,
+    has_values: Cell<bool>,
+    has_null_elements: Cell<bool>,
 }
 
 /// What the row reader does not tell about a value. That of a list is that of its elements.
@@ -66,7 +69,26 @@ fn rows(bytes: bytes::Bytes, file: &mut Unpacked) -> Result<(), Error> {
         file.bytes.extend(record.to_string().bytes().chain([b'\n']));
         check_size(file.bytes.len())?;
     }
+    note_nulls(&columns, &mut file.notes);
     Ok(())
+}
+
+/// Reports what the records do not show, because they omit nulls.
+fn note_nulls(columns: &[Column], notes: &mut Vec<String>) {
+    for Column { name, shape, is_json, has_values, has_null_elements, .. } in columns {
+        match shape {
+            _ if !has_values.get() => {
+                notes.push(format!("the column {name:?} has no values, and is skipped"))
+            }
+            Shape::Group(members) if !is_json => note_nulls(members, notes),
+            _ => {}
+        }
+        notes.extend(
+            has_null_elements
+                .get()
+                .then(|| format!("the column {name:?} has nulls in lists, which are skipped")),
+        );
+    }
 }
 
 /// The entries that every record gets from the directories. They are strings, because one file does not show all values.
@@ -127,7 +149,14 @@ fn column(field: &Type, notes: &mut Vec<String>) -> Result<Column, Error> {
             (format!("{name}:{value_type}{many}"), shape, false)
         }
     };
-    Ok(Column { name, key, shape, is_json })
+    Ok(Column {
+        name,
+        key,
+        shape,
+        is_json,
+        has_values: Cell::new(false),
+        has_null_elements: Cell::new(false),
+    })
 }
 
 /// What the values of `field` lose or become, or the kind of a type that cannot be imported. A type that is not listed here is
@@ -189,6 +218,12 @@ fn leaf(field: &Type) -> (&'static str, Shape) {
 fn object(row: &Row, columns: &[Column], is_json: bool) -> Value {
     let fields =
         row.get_column_iter().zip(columns).filter(|((_, field), _)| is_json || **field != Field::Null);
+    let fields = fields.inspect(|((_, field), column)| {
+        column.has_values.set(true);
+        if let (Field::ListInternal(list), false) = (field, is_json || column.is_json) {
+            column.has_null_elements.update(|known| known || list.elements().contains(&Field::Null));
+        }
+    });
     let entries = fields.map(|((_, field), column)| match (is_json, column.is_json) {
         (true, _) => (column.name.clone(), value(field, &column.shape, true)),
         (false, true) => (column.key.clone(), value(field, &column.shape, true).to_string().into()),

@@ -223,3 +223,44 @@ fn entities_of_only_references_need_not_fit_one_transaction() {
     let pairs = "[:find [(count ?a) (count-distinct ?tx)] :where [?a :g/peer ?b ?tx] [?b :g/peer ?a]]";
     assert_eq!(folder.ok(&["query", "ring", pairs]), "[3000 3]\n");
 }
+
+#[test]
+fn a_key_that_is_declared_among_the_records_is_written_whole_and_once() {
+    let folder = Folder::serving(&["--memory"]);
+    let key = attribute("key", "tuple", ":db/tupleAttrs [:g/owner :g/n] :db/unique :db.unique/value");
+    let record = |name: &str, owner: &str| {
+        format!("{{:db/id #annals/name {name:?} :g/n 1 :g/owner #annals/name {owner:?}}}")
+    };
+    let records =
+        ["{:db/ident :g/red}".to_owned(), attribute("n", "long", ""), attribute("owner", "ref", ""), key];
+    folder.write("records.edn", [&records[..], &[record("a", "b"), record("b", "a")]].concat().join("\n"));
+    folder.ok("db create app");
+    folder.ok("import app records.edn");
+    assert!(folder.ok("import app records.edn").starts_with("0 lines"));
+    assert_eq!(folder.ok("query app '[:find (count ?e) . :where [?e :g/key]]'"), "2\n");
+}
+
+#[test]
+fn a_copy_keeps_the_predicates_of_attributes_without_a_type() {
+    let folder = Folder::serving(&["--memory"]);
+    for database in ["free", "copy"] {
+        folder.ok(&["db", "create", database, "--schema-flexibility", "read"]);
+    }
+    folder.transact("free", "[{:g/n -1}] [{:db/id :g/n :db.attr/preds pos?}]");
+    folder.ok("export free free.edn");
+    folder.ok("import copy free.edn");
+    assert_eq!(folder.ok("query copy '[:find ?n . :where [_ :g/n ?n]]'"), "-1\n");
+    assert!(errors(&folder.run("transact copy", "[{:g/n -2}]")).contains("ATTR_PRED"));
+}
+
+#[test]
+fn an_import_warns_of_a_key_that_only_the_database_declares() {
+    let folder = Folder::serving(&["--memory"]);
+    folder.create("original", &format!("[{}] [{{:g/n 1}} {{:g/n 1}}]", attribute("n", "long", "")));
+    for format in ["edn", "json"] {
+        folder.create(format, &format!("[{}]", attribute("n", "long", ":db/unique :db.unique/identity")));
+        folder.ok(&format!("export original file.{format}"));
+        let warnings = errors(&folder.output(&format!("import {format} file.{format} --yes")));
+        assert!(warnings.contains(":g/n has :db/unique in the database, but not in the file"), "{warnings}");
+    }
+}

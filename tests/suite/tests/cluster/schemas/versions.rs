@@ -21,7 +21,8 @@ impl Version {
     /// Whether attribute `at` is or follows the holder of a former name of `first`. A file cannot have a cycle of those.
     fn follows(&self, first: usize, at: usize, depth: usize) -> bool {
         let former = &self.0[first][..self.0[first].len() - 1];
-        let mut holders = former.iter().filter_map(|name| self.holder(name));
+        let mut holders =
+            former.iter().filter_map(|name| self.holder(name)).filter(|holder| *holder != first);
         depth > 0 && holders.any(|holder| holder == at || self.follows(holder, at, depth - 1))
     }
 
@@ -33,7 +34,7 @@ impl Version {
             let name =
                 rng.choice(used).filter(|_| rng.u8(..4) > 0).unwrap_or(NAMES[rng.usize(..NAMES.len())]);
             next.0.resize(next.0.len().max(at + 1), Vec::new());
-            let is_free = self.holder(name).is_none() && !next.0[at].contains(&name);
+            let is_free = self.holder(name).is_none();
             next.0[at].push(name);
             if is_free && !next.follows(at, at, NAMES.len()) {
                 return next;
@@ -72,12 +73,30 @@ fn apply(folder: &Folder, database: &str, version: &Version, known: &mut usize) 
     assert_eq!(ok(&folder.run(&format!("schema diff {database} -"), &file)), "", "{database}\n{file}");
     folder.transact(database, &format!("[{}]", version.entities(*known..version.0.len()).concat()));
     *known = version.0.len();
-    let query = "[:find (pull ?e [*]) :where [?e ?a] [(< ?e 100)] :order-by ?e]";
+    let query = "[:find (pull ?e [*]) :where [(range 1 10) [?e ...]]]";
     let found = one_line(&folder.ok(&["query", database, query]));
     for entity in version.entities(0..*known) {
         assert!(found.contains(&entity), "{database}: {entity} is not in {found}\n{before}{file}");
     }
     true
+}
+
+#[test]
+fn a_name_that_is_taken_back_must_be_declared() {
+    let folder = Folder::serving(&["--memory"]);
+    let version = |names: &[&[&'static str]]| Version(names.iter().map(|names| names.to_vec()).collect());
+    let (first, second) = (version(&[&["x/a"]]), version(&[&["x/a", "x/b"], &["x/a"]]));
+    let third = version(&[&["x/a", "x/b", "x/a"], &["x/a", "x/c"]]);
+    let (mut current, mut old) = (0, 0);
+    ["current", "old"].iter().for_each(|name| _ = folder.ok(&["db", "create", name]));
+    assert!(apply(&folder, "old", &first, &mut old) && !apply(&folder, "old", &third, &mut old));
+    assert!(
+        apply(&folder, "current", &first, &mut current) && apply(&folder, "current", &second, &mut current)
+    );
+    let undeclared = version(&[&["x/b", "x/a"], &["x/a", "x/c"]]).file();
+    let output = folder.run("schema apply current - --yes --reuse-name :x/a", &undeclared);
+    assert!(printed(&output).contains("add :x/a to its own"), "{output:?}");
+    assert!(apply(&folder, "current", &third, &mut current));
 }
 
 #[test]
