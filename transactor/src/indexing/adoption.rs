@@ -9,6 +9,7 @@ use std::time::Duration;
 use annals_edn::Error;
 use annals_store::internal::is_loss;
 use annals_store::parallel::for_each;
+use annals_transport::internal::has_reached_majority;
 
 use crate::engine::Engine;
 use crate::group::{GroupMember, Parts, blocking};
@@ -51,7 +52,7 @@ pub(super) async fn adopt_roots<E: Engine>(group: &GroupMember<E>, slots: &[Arc<
                 }
                 // A member that merely cannot reach the others keeps trying here, which bounds its novelty.
                 Err(error)
-                    if (is_loss(&error) || slot.is_stranded())
+                    if (is_loss(&error) || has_reached_majority(&error) || slot.is_stranded())
                         && replica.note_failure(slot, root, &error) => {}
                 Err(error) => {
                     all = false;

@@ -38,6 +38,9 @@ pub const LEADS: &str = "annals-leads";
 /// The minimum interval between moves away from the leader. Followers may be unreachable, which is slow to detect.
 const LEADER_SKIP_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The error detail with the number of nodes that responded without a copy, if those are at least half.
+const RESPONSES: &str = "responses";
+
 /// The maximum number of names per request that the API allows.
 const MAX_NAMES: usize = 1_024;
 /// The largest segment is a log leaf with one transaction.
@@ -149,6 +152,13 @@ pub fn abandon_fetches_if(source: &SegmentSource, is_cut_off: impl Fn() -> bool 
     source.fetcher.is_cut_off.get_or_init(|| Box::new(is_cut_off));
 }
 
+/// Whether a member's fetch has failed although the nodes that responded form a majority with it.
+#[cfg(feature = "listener")]
+#[must_use]
+pub fn has_reached_majority(error: &Error) -> bool {
+    error.detail(RESPONSES).is_some()
+}
+
 /// Waits without holding up a worker of the main runtime, which may have to serve the very request that is waited for.
 fn blocking<T>(wait: impl FnOnce() -> T) -> T {
     // `block_in_place` panics in a `LocalSet`, which runs on one of the application's own threads.
@@ -190,7 +200,7 @@ impl Fetcher {
         };
         let mut untried: VecDeque<usize> = (first..first + nodes.len()).map(|at| at % nodes.len()).collect();
         let (mut requests, mut backoffs) = (FuturesUnordered::new(), vec![BACKOFF; nodes.len()]);
-        let (mut failure, mut denial, mut starts_next) = (None, None, true);
+        let (mut failure, mut denial, mut starts_next, mut responses) = (None, None, true, 0);
         loop {
             if let Some(at) = untried.pop_front_if(|_| starts_next) {
                 lock(transfer).progressed = Instant::now();
@@ -218,13 +228,18 @@ impl Fetcher {
                     requests.push(request(at, Some(backoffs[at].pause())))
                 }
                 Err(error) => failure = Some(error),
-                Ok(_) => {}
+                Ok(_) => responses += 1,
             }
             starts_next = true;
         }
         let unavailable = |error: Error| {
             let message = format!("no reachable node has a required segment: {}", error.message());
-            Error::new(Code::SegmentUnavailable, message)
+            let error = Error::new(Code::SegmentUnavailable, message);
+            match responses {
+                0 => error.with(RECONNECT, true),
+                _ if 2 * responses >= nodes.len() => error.with(RESPONSES, responses),
+                _ => error,
+            }
         };
         denial.or(failure.map(unavailable)).map_or_else(|| Ok(std::mem::take(&mut lock(transfer).found)), Err)
     }

@@ -257,12 +257,19 @@ async fn a_root_is_replaced_if_the_only_member_with_a_copy_stays_down() {
     folder.create("pins-the-log", SCHEMA);
     create_indexed(&folder, "south").await;
     let roots = segments_of_members(&folder, "south", Kind::Root);
-    let profile = folder.read("profile.toml");
+    let listen = format!("listen={}", folder.profile().endpoints[0]);
     dev.kill();
-    folder.write("profile.toml", profile);
     roots[..2].iter().for_each(|root| inject(root, Fault::Missing));
-    let _servers =
-        ["node-1", "node-2", "peer-1"].map(|name| folder.shell().launch(&folder.server_arguments(name, &[])));
+    let _servers = std::thread::scope(|scope| {
+        let shell = folder.shell();
+        let start = |(name, settings): (&str, &[&str])| {
+            let (shell, arguments) = (shell.clone(), folder.server_arguments(name, settings));
+            scope.spawn(move || shell.start(&arguments))
+        };
+        [("node-1", &[][..]), ("node-2", &[]), ("peer-1", &[listen.as_str()])]
+            .map(start)
+            .map(|started| started.join().expect("it starts"))
+    });
     await_recovery(&folder, "south", 2);
     assert!(!roots[0].are_back() && !roots[1].are_back());
 }
