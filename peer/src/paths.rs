@@ -33,7 +33,7 @@ pub(crate) struct Paths {
     /// The configured transactors.
     pub(crate) transactors: Vec<String>,
     known: Mutex<BTreeMap<String, Path>>,
-    /// Signals a new suspension.
+    /// Signals a new suspension or a stalled transfer.
     suspended: Notify,
 }
 
@@ -82,8 +82,9 @@ impl Paths {
         self.suspended.notify_one();
     }
 
-    /// Whether the probes have reached no transactor for some time.
-    pub(crate) fn is_cut_off(&self) -> bool {
+    /// Records that a transfer has stalled. Returns whether the probes have reached no transactor for some time.
+    pub(crate) fn note_stall(&self) -> bool {
+        self.suspended.notify_one();
         self.outage() >= OUTAGE_TIMEOUT
     }
 
@@ -95,8 +96,9 @@ impl Paths {
         self.transactors.iter().map(failing).min().flatten().unwrap_or_default()
     }
 
-    /// Probes all transactors at the start, which also resolves their names, and after a suspension, because the cause
-    /// may be local. In between, it probes those that fail, and a new leader that is not configured. Runs until dropped.
+    /// Probes all transactors at the start, which also resolves their names, and after a suspension or a stall, because
+    /// the cause may be local. In between, it probes those that fail, and a new leader that is not configured. Runs
+    /// until dropped.
     pub(crate) async fn maintain(self: Arc<Self>, identity: TlsIdentity, mut group: watch::Receiver<Group>) {
         let mut probes_all = true;
         loop {
