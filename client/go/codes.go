@@ -135,4 +135,7 @@ const (
 	ClusterVersion          Code = "CLUSTER_VERSION"
 	TxConflict              Code = "TX_CONFLICT"
 	EntityNotFound          Code = "ENTITY_NOT_FOUND"
+	ReferenceNotFound       Code = "REFERENCE_NOT_FOUND"
+	EntityReferenced        Code = "ENTITY_REFERENCED"
+	NestedCommit            Code = "NESTED_COMMIT"
 )
