@@ -5,8 +5,11 @@ import inspect
 import json
 import sys
 import threading
+import warnings
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from contextvars import Context
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
@@ -14,6 +17,7 @@ from uuid import UUID
 
 import annalsdb
 from annalsdb import BigInt, Char, Edn, Entries, Keyword, Symbol, Tagged, Uri
+from annalsdb._runtimes import run_now
 
 EPOCH, MILLISECOND = datetime(1970, 1, 1, tzinfo=timezone.utc), timedelta(milliseconds=1)
 READERS = {
@@ -142,6 +146,10 @@ def start(db, request):
     return [asyncio.wrap_future(threads.submit(call)) for _ in range(request["count"])]
 
 
+class Abort(Exception):
+    """Rolls a transaction back."""
+
+
 class Runner:
     """Executes requests against the current client."""
 
@@ -163,6 +171,11 @@ class Runner:
                 return Counter(outcome.code if isinstance(outcome, Exception) else "ok" for outcome in outcomes)
             case "live" | "subscribe" | "unsubscribe" | "submit" | "follow" | "next":
                 return await self._live(request)
+            case "read_token":
+                token = self.client.database(request["db"]).read_token
+                return int(token.partition(".")[2]) if token else None
+            case "run_transaction":
+                return await self._run_transaction(request)
             case "whoami":
                 identity = await result(self.client.whoami())
                 grants = [[grant.role, grant.databases, grant.has_policy] for grant in identity.grants]
@@ -187,6 +200,32 @@ class Runner:
     async def close(self):
         """Closes the client."""
         await result(self.client and self.client.close())
+
+    async def _run_transaction(self, request):
+        runs, is_async = 0, isinstance(self.client, annalsdb.AsyncClient)
+
+        async def function(tx):
+            nonlocal runs
+            runs += 1
+            for step in request["steps"]:
+                match step.get("via"), step["op"]:
+                    case None, "query":
+                        await result(tx.query(step["query"], *step["args"]).all())
+                    case None, "transact":
+                        tx.transact(step["data"])
+                    case "outer", _:
+                        await self.execute(step)
+                    case "rival", _ if runs == 1 and is_async:
+                        await Context().run(asyncio.create_task, self.execute(step))
+                    case "rival", _ if runs == 1:
+                        Context().run(run_now, self.execute(step))
+            if request.get("abort"):
+                raise Abort
+
+        with suppress(Abort):
+            db = self.client.database(request["db"])
+            await result(db.run_transaction(function if is_async else lambda tx: run_now(function(tx))))
+        return {"runs": runs}
 
     async def _live(self, request):
         name, query, pattern = (request.get(field) for field in ("name", "query", "pattern"))
@@ -265,4 +304,5 @@ async def main():
     await runner.close()
 
 
+warnings.filterwarnings("ignore", "a commit inside")
 asyncio.run(main())

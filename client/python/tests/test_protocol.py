@@ -1,10 +1,13 @@
 """The requests of transactions and read levels, against a scripted server."""
 
 import asyncio
+import threading
 import time
+from _thread import interrupt_main
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
+from uuid import UUID
 
 import grpc
 import pytest
@@ -20,8 +23,8 @@ BASIS = {"incarnation": b"\xab" * 16, "basis_t": 9}
 PREFIX = "ab" * 16
 
 
-def status(code, kind, field=""):
-    info = ErrorInfo(reason=code, domain="annals", metadata={"anomaly": kind})
+def status(code, kind, field="", **details):
+    info = ErrorInfo(reason=code, domain="annals", metadata={"anomaly": kind, **details})
     parts = {"google.rpc.ErrorInfo": info, "annals.v1.ErrorDetail": ErrorDetail(place={"field": field})}
     return Status(details=[{"type_url": name, "value": part.SerializeToString()} for name, part in parts.items()])
 
@@ -35,6 +38,7 @@ class Server(grpc.GenericRpcHandler):
 
     def __init__(self):
         self.errors, self.reads, self.commits, self.suffix = [], [], [], b"r"
+        self.on_commit = lambda: None
 
     def service(self, details):
         """Returns the handler of a method. Like some proxies, it does not route health checks."""
@@ -72,6 +76,7 @@ class Server(grpc.GenericRpcHandler):
 
     def _transact(self, request, context):
         self.commits.append(request)
+        self.on_commit()
         self._fail(context)
         return transact_pb2.TransactResponse(report={"incarnation": BASIS["incarnation"], "t": 5})
 
@@ -139,7 +144,7 @@ def test_a_broken_read_starts_over(server, db):
 )
 def test_only_committed_bases_enter_the_session(db, read, monkeypatch):
     db.run_transaction(lambda tx: read(write(tx)))
-    assert db.read_token == f"{PREFIX}.5"
+    assert db.read_token == f"{PREFIX}.8"
     db.run_transaction(read)
     assert db.read_token == f"{PREFIX}.9"
     monkeypatch.setitem(BASIS, "incarnation", b"")
@@ -157,7 +162,7 @@ def test_a_wrapped_conflict_is_retried_and_a_nested_one_is_not(server, db):
     server.errors = [CONFLICT]
     assert db.run_transaction(wraps) == (0,) and len(server.reads) == 2
     server.errors = [CONFLICT]
-    with pytest.raises(annalsdb.Conflict):
+    with pytest.raises(annalsdb.Conflict), pytest.warns(RuntimeWarning):
         db.run_transaction(lambda _: db.run_transaction(write, 0))
 
 
@@ -222,3 +227,85 @@ def test_read_levels_and_tokens_select_the_basis(server, db):
     for token in ("x", f"{PREFIX}.1\n", f"{PREFIX}.-1", f"{PREFIX}.{2**64}", f"{PREFIX.upper()}.1"):
         with pytest.raises(annalsdb.Incorrect, match="INVALID_ARGUMENT"):
             db.at_least(token)
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda db: db.transact([]),
+        lambda db: db.pull("p", 1),
+        lambda db: db.run_transaction(lambda tx: tx.query("q").all()),
+    ],
+)
+def test_a_read_within_the_maximum_staleness_includes_what_an_error_has_shown(server, db, call):
+    stale = db.with_read_level(timedelta(hours=1))
+    stale.pull("p", 1)
+    for token in (f"{PREFIX}.20", f"{PREFIX}.15", "malformed"):
+        server.errors = [status("UNIQUE_CONFLICT", "conflict", read_token=token)]
+        with pytest.raises(annalsdb.Conflict):
+            call(db)
+    stale.pull("p", 1)
+    assert server.reads[-1].read_level.at_least_t == 20
+
+
+@pytest.mark.parametrize("call", [lambda db: db.transact([]), lambda db: db.run_transaction(write_async)])
+def test_a_cancelled_commit_keeps_its_exception_and_names_its_transaction(server, call):
+    received, released = threading.Event(), threading.Event()
+    server.on_commit = lambda: (received.set(), released.wait(30))
+
+    async def commit(db):
+        with pytest.raises(asyncio.CancelledError) as raised:
+            await call(db)
+        return raised.value.tx_id
+
+    async def main():
+        async with annalsdb.AsyncClient(server.pool(grpc.aio)) as client:
+            task = asyncio.create_task(commit(client.database("db")))
+            assert await asyncio.to_thread(received.wait, 30)
+            task.cancel()
+            return await task
+
+    try:
+        assert asyncio.run(main()) == UUID(bytes=server.commits[0].tx_id)
+    finally:
+        released.set()
+
+
+async def write_async(tx):
+    write(tx)
+
+
+def test_ctrl_c_during_a_commit_names_its_transaction(server, db):
+    released = threading.Event()
+    server.on_commit = lambda: (interrupt_main(), released.wait(30))
+    with pytest.raises(KeyboardInterrupt) as raised:
+        db.transact([])
+    released.set()
+    assert raised.value.tx_id == UUID(bytes=server.commits[0].tx_id)
+
+
+def test_a_conflict_waits_for_the_outcome_of_an_own_commit_that_is_in_flight(server, monkeypatch):
+    received, released, sleep, tasks = threading.Event(), threading.Event(), asyncio.sleep, []
+
+    def hold_first_commit():
+        if len(server.commits) == 1:
+            received.set()
+            released.wait(30)
+        elif len(server.commits) == 2:
+            server.errors = [status("TX_CONFLICT", "conflict", conflicts="4 5")]
+
+    async def main():
+        async def function(tx):
+            await tx.pull("p", 1)
+            tasks.append(asyncio.create_task(db.transact([])))
+            assert await asyncio.to_thread(received.wait, 30)
+            write(tx)
+
+        async with annalsdb.AsyncClient(server.pool(grpc.aio)) as client:
+            db = client.database("db")
+            await db.run_transaction(function)
+
+    server.on_commit = hold_first_commit
+    monkeypatch.setattr(asyncio, "sleep", lambda seconds: (released.set(), sleep(seconds))[1])
+    with pytest.raises(annalsdb.Incorrect, match="NESTED_COMMIT"):
+        asyncio.run(main())

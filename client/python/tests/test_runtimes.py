@@ -22,6 +22,26 @@ with annalsdb.connect(sys.argv[1], timeout=10) as client:
     gevent.spawn(db.transact, [{{"db/doc": "new"}}])
     assert [each.get() for each in waiting] == [1] * 20 and subscription.next(10).rows
 """
+FORK = f"""
+import os, signal, sys, annalsdb
+with annalsdb.connect(sys.argv[1], timeout=10) as client:
+    db = client.database(sys.argv[2])
+    subscription = db.subscribe({DOCS!r})
+    subscription.next(10)
+    # Another thread may hold any of these at the moment of the fork.
+    locks = [client._pool._lock, client._pool._connections[None]._lock, client._seen._lock]
+    assert all([lock.acquire() for lock in locks])
+    if not (child := os.fork()):
+        signal.alarm(20)
+        db.transact([{{"db/doc": "new"}}])
+        try:
+            subscription.next()
+        except annalsdb.Interrupted as error:
+            os._exit(0 if "after the fork" in error.hint else 1)
+    for lock in locks:
+        lock.release()
+    assert os.waitpid(child, 0)[1] == 0 and subscription.next(20).rows
+"""
 
 
 def test_a_client_outlives_its_event_loop(annals_server, annals_db):
@@ -99,3 +119,7 @@ def test_another_client_reads_at_a_token(annals_server, annals_db, level):
         assert db.subscribe(DOCS).next(30).rows == db.query(DOCS).all() != []
         assert next(db.follow(0)).t == report.t and db.read_token == report.read_token
         assert db.speculate([])[1].read_token == ""
+
+
+def test_a_forked_child_does_not_wait_for_the_threads_of_its_parent(annals_server, annals_db):
+    subprocess.run([sys.executable, "-c", FORK, annals_server.profile, annals_db.name], check=True, timeout=60)

@@ -4,6 +4,7 @@ import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import Context
 from decimal import Decimal
 from enum import Enum
 
@@ -30,6 +31,11 @@ def count(view):
 
 def set_count(n):
     return [annalsdb.add(COUNTER, "c/n", n)]
+
+
+def commit_as_rival(db, data):
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(Context().run, db.transact, data).result()
 
 
 def test_reads_and_patches_accept_an_id_as_text(db):
@@ -91,7 +97,7 @@ def test_a_conflict_runs_the_function_again(db):
     def increment(tx):
         seen.append(count(tx))
         if len(seen) == 1:
-            db.transact(set_count(10))
+            commit_as_rival(db, set_count(10))
         tx.transact(set_count(seen[-1] + 1))
 
     db.run_transaction(increment)
@@ -100,7 +106,7 @@ def test_a_conflict_runs_the_function_again(db):
 
 def test_the_deadline_raises_the_last_conflict(db):
     def always_conflicts(tx):
-        db.transact(set_count(count(tx) + 1))
+        commit_as_rival(db, set_count(count(tx) + 1))
         tx.transact(set_count(-1))
 
     with pytest.raises(annalsdb.Conflict, match="TX_CONFLICT") as raised:

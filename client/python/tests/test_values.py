@@ -54,3 +54,31 @@ def test_scalars_of_frames_are_values(db):
         db.transact([{"p/n": n}])
         db.transact([annalsdb.cas(("p/n", n), "p/at", missing, numpy.datetime64("2026-01-02", "ns"))])
         assert db.entity(("p/n", n))["p/at"] == MIDNIGHT
+
+
+@pytest.mark.parametrize(
+    ("call", "built_in"),
+    [
+        (lambda db: db.entity(-1), ValueError),
+        (lambda db: db.pull("[*]", 2**64), ValueError),
+        (lambda db: db.entity(10**5000), ValueError),
+        (lambda db: db.entity(1.5), TypeError),
+        (lambda db: db.entity(("p/n", 1, 2)), ValueError),
+        (lambda db: db.as_of(2**63), ValueError),
+        (lambda db: db.sync(-1), ValueError),
+        (lambda db: db.at_least(b"token"), TypeError),
+        (lambda db: db.transact([{"p/at": datetime(2026, 1, 2)}]), ValueError),
+        (lambda db: db.transact([{"p/s": object()}]), TypeError),
+    ],
+)
+def test_a_wrong_argument_is_an_annals_error_and_a_built_in_one(db, call, built_in):
+    with pytest.raises(annalsdb.Incorrect) as raised:
+        call(db)
+    assert isinstance(raised.value, built_in)
+
+
+def test_a_reference_declares_its_target(db):
+    db.declare([attribute("p/owner", "ref", target="p/n", on_delete="reject")])
+    db.transact([{"db/id": "a", "p/n": 1}, {"p/owner": "a"}])
+    with pytest.raises(annalsdb.Conflict, match="ENTITY_REFERENCED"):
+        db.transact([annalsdb.retract_entity(("p/n", 1))])

@@ -28,12 +28,13 @@ from annalsdb._follow import Follow, Transaction
 from annalsdb._forms import declarations
 from annalsdb._freshness import ReadLevel, Seen, checked_level
 from annalsdb._live_async import AsyncLiveSession, AsyncSubscription, drive
+from annalsdb._nesting import committing
 from annalsdb._pool import Attempts, Pool, record_statuses
 from annalsdb._profile import FilePath
 from annalsdb._requests import Handle, Index, Point, Reader, Source
 from annalsdb._results import Datom, LogEntry, Report, Shape
 from annalsdb._schema import F, Forms, Schema
-from annalsdb._serializable import Retries, TxRead, TxState
+from annalsdb._serializable import Buffered, Retries, TxRead, TxState
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import Snapshot
 from annalsdb._values import Entity, TxData
@@ -237,27 +238,34 @@ class AsyncDatabase(AsyncView, Generic[F]):
 
         After a conflict it runs again, so it should have no other effects. No run starts after `timeout` seconds; the
         last `Conflict` is raised instead. If the function raises or one of its reads fails, nothing is committed.
+
+        If the transaction conflicts with a commit that the function has made other than through `tx`, it does not run
+        again, and the error is `NESTED_COMMIT`. Any other such commit causes a `RuntimeWarning`.
         """
-        retries = Retries(timeout, self._pool.timeout)
-        while True:
-            state = TxState(asyncio.Lock())
-            try:
-                with state.running():
-                    result = await function(AsyncTx(self._pool, self._source, state))
-                if state.writes:
-                    state.report = await _run(self._pool, self._source.commit(state))
-                return result
-            except Exception:
-                if (pause := retries.pause_after(state)) is None:
-                    raise
-            await asyncio.sleep(pause)
+        with Retries(timeout, self._pool.timeout) as retries:
+            while True:
+                state = TxState(asyncio.Lock())
+                try:
+                    with state.running():
+                        state.require_awaitable(started := function(AsyncTx(self._pool, self._source, state)))
+                        result = await started
+                    if state.writes:
+                        state.report = await _commit(self._pool, self._source.commit(state))
+                    return cast(T, None) if isinstance(result, Buffered) else result
+                except Exception:
+                    if not (conflict := state.conflict):
+                        raise
+                finally:
+                    retries.end(state.scope)
+                for pause in retries.pauses(state.scope, conflict, self._source.newest()[0]):
+                    await asyncio.sleep(pause)
 
     async def transact(self, data: Forms[F], *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
         """Commits a transaction once, however often it has to be retried.
 
         Pass your own `tx_id` to extend that guarantee across calls or restarts of your program.
         """
-        return await _run(self._pool, self._source.transact(cast(TxData, data), tx_id, timeout))
+        return await _commit(self._pool, self._source.transact(cast(TxData, data), tx_id, timeout))
 
     async def pipeline(
         self,
@@ -277,10 +285,11 @@ class AsyncDatabase(AsyncView, Generic[F]):
         deliver: Callable[[Report], object] = on_report or reports.append
 
         async def commit_window() -> None:
-            async with aclosing(_drive(self._pool, pipeline)) as window:
-                async for report in window:
-                    if isawaitable(delivered := deliver(report)):
-                        await delivered
+            with committing() as record, pipeline.cancellable():
+                async with aclosing(_drive(self._pool, pipeline)) as window:
+                    async for report in window:
+                        if isawaitable(delivered := deliver(record(report))):
+                            await delivered
 
         await _pipeline.run_async(
             pipeline, cast("Iterable[TxData] | AsyncIterable[TxData]", transactions), commit_window
@@ -337,9 +346,10 @@ class AsyncTx(_AsyncTxView, Generic[F]):
         """The report of the commit, with the final ids. `None` before the commit, or if nothing was written."""
         return self._state.report
 
-    def transact(self, data: Forms[F]) -> None:
-        """Buffers a write, which later reads see. The next read or the commit validates it. Do not await it."""
+    def transact(self, data: Forms[F]) -> Awaitable[None]:
+        """Buffers a write at once, so `await` is optional. Later reads see it, and they or the commit validate it."""
         self._state.write(cast(TxData, data))
+        return Buffered()
 
     def preview(self, *, timeout: float | None = None) -> Coroutine[Any, Any, Report]:
         """Returns one report of the writes so far. The ids of new entities are valid only in this transaction."""
@@ -411,6 +421,11 @@ class AsyncRows(Generic[T]):
                 if count and len(rows) >= count:
                     return rows[:count]
         return rows
+
+
+async def _commit(pool: Pool, call: Call[Report]) -> Report:
+    with committing() as record, call.cancellable():
+        return record(await _run(pool, call))
 
 
 async def _run(pool: Pool, call: Call[T]) -> T:

@@ -4,14 +4,16 @@ import os
 import time
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any, Generic, NamedTuple, TypeVar
 from uuid import UUID
 
 from google.protobuf.empty_pb2 import Empty
 
 from annalsdb import _access, _encode, _results
-from annalsdb._errors import AnnalsError, Interrupted, Unavailable
+from annalsdb._errors import AnnalsError, Incorrect, Interrupted, Unavailable, add_tx_id
+from annalsdb._freshness import parse_token
 from annalsdb._proto import access_pb2, database_pb2, live_pb2, query_pb2, transact_pb2
 from annalsdb._proto.common_pb2 import ResultHeader
 from annalsdb._results import Batch, Report
@@ -73,6 +75,10 @@ class Call(ABC, Generic[T]):
     """Whether the call has no deadline, and is retried for as long as its errors are transient."""
     in_doubt = False
     """Whether a failed attempt may have taken effect."""
+    is_sent = False
+    """Whether any attempt has sent the request."""
+    note: Note | None = None
+    """Records the bases that the errors of this call report."""
 
     @abstractmethod
     def request(self) -> Any:
@@ -100,6 +106,31 @@ class Call(ABC, Generic[T]):
     def final(self, error: AnnalsError) -> AnnalsError:
         """Returns the error that the caller sees."""
         return error
+
+    def pending_tx_id(self) -> bytes | None:
+        """Returns the id of the oldest transaction that has no outcome yet."""
+        return None
+
+    def noting(self, note: Note) -> "Call[T]":
+        """Sets `note`, and returns this call."""
+        self.note = note
+        return self
+
+    def note_error(self, error: AnnalsError) -> None:
+        """Makes later reads include the state that an error depends on. Older servers do not report it."""
+        if self.note and (token := error.details.get("read_token")):
+            with suppress(Incorrect):
+                self.note(*parse_token(token))
+
+    @contextmanager
+    def cancellable(self) -> Iterator[None]:
+        """Adds the id of a transaction that may have been committed to an exception that cancels this call."""
+        try:
+            yield
+        except BaseException as error:
+            if not isinstance(error, Exception) and self.is_sent and (tx_id := self.pending_tx_id()):
+                add_tx_id(error, tx_id)
+            raise
 
 
 class Unary(Call[T]):
@@ -161,6 +192,9 @@ class Transact(Unary[Report]):
         hint = f"to learn the outcome, send the same data again with tx_id=UUID('{tx_id}')"
         return _unknown_outcome(self, error, hint, {"tx-id": str(tx_id)})
 
+    def pending_tx_id(self) -> bytes:
+        return bytes(self._request.tx_id)
+
 
 class Read(Call[Batch]):
     """A result of any size, resumed after its last chunk whenever an attempt fails.
@@ -207,7 +241,7 @@ class Pipeline(Call[Report]):
     method = TRANSACT_STREAM
 
     def __init__(self, database: str, timeout: float | None, note: Note) -> None:
-        self.timeout, self._note = timeout, note
+        self.timeout, self._note, self.note = timeout, note, note
         start = transact_pb2.TransactStreamStart(database=database, omit_datoms=True, answer_bytes=MESSAGE_BYTES)
         self._start = transact_pb2.TransactStreamRequest(start=start)
         self.queued: deque[transact_pb2.TransactStreamRequest] = deque()
@@ -248,6 +282,11 @@ class Pipeline(Call[Report]):
         error = _unknown_outcome(self, error, hint, {})
         error.committed = self._committed
         return error
+
+    def pending_tx_id(self) -> bytes | None:
+        with suppress(IndexError):  # Another thread may be receiving the last report.
+            return self._pending[0].transaction.tx_id
+        return None
 
 
 def whoami() -> Call[_access.Identity]:

@@ -133,8 +133,7 @@ class Connections:
                 connection = self._open(at, method.inline, now)
             connection.leases.add(lease)
             lease.connection, connection.traffic, connection.used_at, self._used_at = connection, traffic, now, now
-            # A thread does not survive a fork.
-            if self._checker is None or (isinstance(self._checker, threading.Thread) and not self._checker.is_alive()):
+            if self._checker is None:
                 self._start_checks()
         return connection
 

@@ -1,18 +1,22 @@
 """Python values to messages. Values are never printed into text, so a string cannot become code."""
 
 import math
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Iterable, Iterator, Mapping, Set
+from contextlib import contextmanager
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 from uuid import UUID
 
 from annalsdb import _frames
+from annalsdb._errors import InvalidType, InvalidValue
 from annalsdb._forms import entity_form
 from annalsdb._proto.common_pb2 import EntityRef, TimePoint, TransactionData
 from annalsdb._proto.value_pb2 import Value, ValueList, ValueMap
 from annalsdb._values import BigInt, Char, Edn, Entity, Entries, Keyword, Symbol, Tagged, TxData, Uri
+
+N = TypeVar("N", bound=int | None)
 
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 MILLISECOND = timedelta(milliseconds=1)
@@ -63,7 +67,8 @@ def _put_integer(target: Value, value: int) -> None:
 
 def _put_composite(target: Value, value: Any, depth: int) -> None:
     if depth > NESTING_MAX:
-        raise ValueError(f"a value is nested more than {NESTING_MAX} levels deep, or contains itself")
+        message = f"a value is nested more than {NESTING_MAX} levels deep, or contains itself"
+        raise InvalidValue("INVALID_ARGUMENT", message)
     if isinstance(value, Mapping | Entries):
         _put_entries(target.map_value, value.items() if isinstance(value, Mapping) else value, depth)
     elif isinstance(value, list | tuple | range):
@@ -84,7 +89,8 @@ def _put_composite(target: Value, value: Any, depth: int) -> None:
     elif type(value).__module__ == "numpy" and value.dtype.kind in "biufO" and value.itemsize <= 8:
         put(target, value.tolist(), depth)
     else:
-        raise TypeError(f"Annals has no type for {type(value).__name__} values such as {value!r:.80}")
+        message = f"Annals has no type for {type(value).__name__} values such as {value!r:.80}"
+        raise InvalidType("INVALID_ARGUMENT", message)
 
 
 def _put_datetime64(target: Value, value: Any, depth: int) -> None:
@@ -117,13 +123,24 @@ def millis(moment: date) -> int:
     if not isinstance(moment, datetime):
         return (moment - EPOCH.date()) // MILLISECOND
     if moment.utcoffset() is None:
-        raise ValueError(f"{moment!r} has no time zone; set one, for example with .replace(tzinfo=timezone.utc)")
+        message = f"{moment!r} has no time zone; set one, for example with .replace(tzinfo=timezone.utc)"
+        raise InvalidValue("INVALID_ARGUMENT", message)
     return (moment - EPOCH) // MILLISECOND
 
 
 def time_point(point: int | date) -> TimePoint:
     """Encodes a `t`, a transaction id or an instant."""
-    return TimePoint(instant_ms=millis(point)) if isinstance(point, date) else TimePoint(t_or_tx=point)
+    if isinstance(point, date):
+        return TimePoint(instant_ms=millis(point))
+    with _converting("INVALID_ARGUMENT", "a t, a transaction id or an instant", point):
+        return TimePoint(t_or_tx=point)
+
+
+def unsigned(name: str, number: N) -> N:
+    """Returns an argument that must be absent or fit an unsigned field."""
+    if isinstance(number, int) and not 0 <= number < 2**64:
+        raise InvalidValue("INVALID_ARGUMENT", f"{name} is negative or too large")
+    return number
 
 
 def transaction(data: TxData) -> TransactionData:
@@ -131,7 +148,7 @@ def transaction(data: TxData) -> TransactionData:
     if isinstance(data, Edn):
         return TransactionData(edn=data.text)
     if isinstance(data, str | bytes | Mapping):
-        raise TypeError("a transaction is a list of entity maps and operations, or Edn(text)")
+        raise InvalidType("INVALID_ARGUMENT", "a transaction is a list of entity maps and operations, or Edn(text)")
     message = TransactionData()
     _put_items(message.forms, _frames.entities(data) if _frames.is_frame(data) else cast("Iterable[Any]", data), 0)
     return message
@@ -141,15 +158,29 @@ def entity_ref(entity: Entity) -> EntityRef:
     """Encodes an entity id, an ident or a lookup ref."""
     if isinstance(entity, Mapping):
         if "db/id" not in entity:
-            raise TypeError("a dict identifies an entity only if it has the key 'db/id'")
+            raise InvalidType("NOT_AN_ENTITY", "a dict identifies an entity only if it has the key 'db/id'")
         return entity_ref(entity["db/id"])
     if isinstance(entity, str):
         return EntityRef(ident=entity)
     if isinstance(entity, Edn):
         return EntityRef(edn=entity.text)
     if not isinstance(entity, tuple | list):
-        return EntityRef(id=entity)
+        with _converting("INVALID_ENTITY_ID", "an entity id", entity):
+            return EntityRef(id=entity)
     message = EntityRef()
-    message.lookup.attribute, value = entity
+    with _converting("NOT_AN_ENTITY", "a pair of an attribute and a value", entity):
+        message.lookup.attribute, value = entity
     put(message.lookup.value, value)
     return message
+
+
+@contextmanager
+def _converting(code: str, expected: str, value: Any) -> Iterator[None]:
+    """Translates the errors with which protobuf rejects the value of a field."""
+    try:
+        yield
+    except (TypeError, ValueError) as error:
+        # The `repr` of an integer is limited to 4,300 digits.
+        shown = Decimal(value) if type(value) is int else repr(value)
+        kind = InvalidType if isinstance(error, TypeError) else InvalidValue
+        raise kind(code, f"{shown!s:.80} is not {expected}") from None

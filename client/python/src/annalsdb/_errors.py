@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, ClassVar
+from uuid import UUID
 
 from google.protobuf.message import DecodeError
 
@@ -127,6 +128,14 @@ class Busy(AnnalsError):
     kind = "busy"
 
 
+class InvalidValue(Incorrect, ValueError):
+    """An argument that the library rejects. Applications may also catch it as the built-in error."""
+
+
+class InvalidType(Incorrect, TypeError):
+    """An argument of the wrong type. Applications may also catch it as the built-in error."""
+
+
 _KINDS = {error.kind: error for error in AnnalsError.__subclasses__()}
 # For statuses that come from gRPC itself or from a proxy. Any other means that the connection broke.
 _FOREIGN: dict[str, tuple[type[AnnalsError], str]] = {
@@ -190,6 +199,14 @@ def unreachable(endpoint: str, reason: str) -> Unavailable:
     """Returns the error for a connection that failed."""
     hint = "check that the server is running, and the endpoints and certificates in the profile"
     return Unavailable("UNREACHABLE", f"no response from {endpoint}: {reason}", hint)
+
+
+def add_tx_id(cancellation: BaseException, tx_id: bytes) -> None:
+    """Adds the id of a transaction that may have been committed to a `CancelledError` or a `KeyboardInterrupt`."""
+    attributes = vars(cancellation)
+    attributes["tx_id"] = UUID(bytes=tx_id)
+    note = f"transaction {attributes['tx_id']} may have been committed"
+    attributes["__notes__"] = [*attributes.get("__notes__", ()), note]
 
 
 def _position(place: SourcePlace, request: Any) -> Position | None:

@@ -3,7 +3,7 @@
 from itertools import groupby
 from typing import NamedTuple
 
-from annalsdb import _calls, _results
+from annalsdb import _calls, _encode, _results
 from annalsdb._proto.live_pb2 import FollowRequest, FollowResponse
 from annalsdb._requests import ROW_FORMAT, Source
 from annalsdb._results import Datom
@@ -27,8 +27,9 @@ class Follow(_calls.Call[Transaction]):
     method, timeout, endless = _calls.FOLLOW, None, True
 
     def __init__(self, source: Source, after_t: int | None) -> None:
-        self._source, self._after_t, self._incarnation = source, after_t, b""
+        self._source, self._after_t, self._incarnation = source, _encode.unsigned("after_t", after_t), b""
         self._incomplete: list[Transaction] = []
+        self.note = source.note
 
     def request(self) -> FollowRequest:
         request = FollowRequest(after_t=self._after_t, row_format=ROW_FORMAT)

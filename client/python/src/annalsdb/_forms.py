@@ -36,11 +36,16 @@ def attribute(
     fulltext: bool = False,
     component: bool | None = None,
     doc: str | None = None,
+    target: str | None = None,
+    on_delete: Literal["remove", "reject", "cascade"] | None = None,
 ) -> dict[str, Any]:
     """Declares an attribute.
 
     `value_type` is a Python class (`str`, `Decimal`), the name of an Annals type (`"ref"`, `"float"`), or a tuple of
     those for a tuple attribute. Add any other schema key to the returned map.
+
+    A reference with a `target` must point to an entity that has that attribute, or with `"db/id"` to any that exists.
+    `on_delete` is what deleting that entity does: remove the reference, fail, or delete the referring entity too.
     """
     optional = {
         "db/tupleTypes": [_type(slot) for slot in value_type] if isinstance(value_type, tuple) else None,
@@ -48,6 +53,8 @@ def attribute(
         "db/index": index,
         "db/fulltext": fulltext,
         "db/doc": doc,
+        "db.ref/target": target and Keyword(target),
+        "db.ref/onDelete": on_delete and Keyword(on_delete),
     }
     return {
         "db/ident": Keyword(name),

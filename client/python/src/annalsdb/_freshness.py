@@ -7,7 +7,8 @@ import time
 from datetime import timedelta
 from typing import Literal, TypeAlias
 
-from annalsdb._errors import Incorrect
+from annalsdb._errors import Incorrect, InvalidType
+from annalsdb._runtimes import watch_forks
 
 ReadLevel: TypeAlias = Literal["session", "linearizable"] | timedelta
 """How fresh a read must be. A `timedelta` is a maximum staleness. Every level includes the client's own writes."""
@@ -28,6 +29,10 @@ class Seen:
         """The start of a linearizable read whose basis `newest` includes."""
         self.changed: str | None = None
         """The database that was last created or deleted."""
+        self._lock = threading.Lock()
+        watch_forks(self)
+
+    def after_fork(self) -> None:
         self._lock = threading.Lock()
 
     def note(self, name: str, incarnation: bytes, t: int) -> None:
@@ -58,8 +63,10 @@ def format_token(incarnation: bytes, t: int) -> str:
 
 def parse_token(token: str) -> Basis:
     """Parses an untrusted read token."""
+    hint = "pass the read_token of a report or a database, or None"
+    if not isinstance(token, str):
+        raise InvalidType("INVALID_ARGUMENT", "the read token is not a string", hint)
     parts = re.fullmatch(r"([0-9a-f]{32})\.([0-9]{1,20})", token)
     if not parts or int(parts[2]) >= 2**64:
-        hint = "pass the read_token of a report or a database, or None"
         raise Incorrect("INVALID_ARGUMENT", "the read token is malformed", hint)
     return bytes.fromhex(parts[1]), int(parts[2])

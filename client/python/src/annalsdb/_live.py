@@ -14,6 +14,7 @@ import grpc
 from annalsdb import _session
 from annalsdb._calls import Call
 from annalsdb._errors import AnnalsError
+from annalsdb._nesting import committing
 from annalsdb._pipeline import in_background
 from annalsdb._pool import MAX_TIMEOUT_SECONDS, SILENCE_S, Attempts, Pool
 from annalsdb._proto import live_pb2
@@ -86,12 +87,11 @@ class LiveSession(Generic[F]):
         Up to 256 transactions of different threads are in flight at once, and more wait.
         """
         signal = threading.Event()
-        write = self._session.transact(cast(TxData, data), signal)
-        try:
-            signal.wait(min(self._pool.timeout if timeout is None else timeout, MAX_TIMEOUT_SECONDS))
-        finally:
-            self._session.withdraw(write)
-        return self._session.outcome(write)
+        with committing() as record:
+            write = self._session.transact(cast(TxData, data), signal)
+            with self._session.waiting_for(write):
+                signal.wait(min(self._pool.timeout if timeout is None else timeout, MAX_TIMEOUT_SECONDS))
+            return record(self._session.outcome(write))
 
     def _run(self) -> None:
         try:

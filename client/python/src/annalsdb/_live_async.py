@@ -13,6 +13,7 @@ import grpc
 from annalsdb import _session
 from annalsdb._calls import Call
 from annalsdb._errors import AnnalsError
+from annalsdb._nesting import committing
 from annalsdb._pool import SILENCE_S, Attempts, Pool, record_statuses
 from annalsdb._proto import live_pb2
 from annalsdb._results import Report
@@ -82,12 +83,11 @@ class AsyncLiveSession(Generic[F]):
         Up to 256 transactions of different tasks are in flight at once, and more wait.
         """
         signal = asyncio.Event()
-        write = self._session.transact(cast(TxData, data), signal)
-        try:
-            await _is_set(signal, self._pool.timeout if timeout is None else timeout)
-        finally:
-            self._session.withdraw(write)
-        return self._session.outcome(write)
+        with committing() as record:
+            write = self._session.transact(cast(TxData, data), signal)
+            with self._session.waiting_for(write):
+                await _is_set(signal, self._pool.timeout if timeout is None else timeout)
+            return record(self._session.outcome(write))
 
     async def _run(self) -> None:
         try:

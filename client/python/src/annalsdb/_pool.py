@@ -17,7 +17,7 @@ from annalsdb._calls import HEALTH_CHECK, MESSAGE_BYTES, PROBE, READ, READ_CHUNK
 from annalsdb._connections import CONNECT_TIMEOUT_S, Connection, Connections, Lease, is_response
 from annalsdb._errors import AnnalsError, Fault, Forbidden, Unavailable, from_rpc, is_from_annals, unreachable
 from annalsdb._profile import Profile
-from annalsdb._runtimes import run_now, support_gevent
+from annalsdb._runtimes import run_now, support_gevent, watch_forks
 
 # An endpoint that failed is skipped for this long, unless all have failed.
 _REST_S = 5.0
@@ -47,6 +47,9 @@ MAX_TIMEOUT_SECONDS = 1e6
 # The server sends something every 10 seconds on an endless stream.
 SILENCE_S = 30.0
 
+# The connections of the parent process. Even freeing one can wait for a lock forever, or disturb the parent.
+_inherited: list[object] = []
+
 
 class Pool:
     """The endpoints and their connections, which are opened on first use and replaced when the certificates change."""
@@ -74,6 +77,14 @@ class Pool:
         self.result_streams: set[Lease] = set()
         self._lock = threading.Lock()
         self._closed = False
+        watch_forks(self)
+
+    def after_fork(self) -> None:
+        """Makes the child open connections of its own."""
+        for session in self.sessions:
+            session.after_fork()
+        _inherited.append((self._connections, self.sessions))
+        self._lock, self._connections, self.sessions, self.result_streams = threading.Lock(), {}, set(), set()
 
     def next_endpoint(self) -> int:
         """Takes the endpoints in turn."""
@@ -180,7 +191,7 @@ class Attempts:
 
     def send(self, access_key: str | None) -> Any:
         """Sends the request, after `connect`. Returns what the gRPC callable returns."""
-        self._is_sent = self._connection.confirmed = True
+        self._is_sent = self._call.is_sent = self._connection.confirmed = True
         return self._invoke(self._call.method, self._call.request(), self._metadata(access_key))
 
     def start_endless(self, access_key: str | None) -> Any:
@@ -230,6 +241,7 @@ class Attempts:
             self._connection.confirmed = True
             return 0
         error, count = self._error_of(failure), len(self._pool.endpoints)
+        self._call.note_error(error)
         may_have_applied = self._is_sent and _may_have_applied(error)
         if error.code == "UNREACHABLE":
             self._connection.confirmed = False

@@ -105,7 +105,8 @@ class Source:
             self.note(response.incarnation, response.t)
             return response.t
 
-        return Unary(_calls.SYNC, database_pb2.SyncRequest(database=self.name, t=t), timeout, finish)
+        request = database_pb2.SyncRequest(database=self.name, t=_encode.unsigned("t", t))
+        return Unary(_calls.SYNC, request, timeout, finish)
 
     def transact(self, data: TxData, tx_id: UUID | None, timeout: float | None) -> Call[Report]:
         return self._transact(_encode.transaction(data), tx_id, timeout)
@@ -115,9 +116,13 @@ class Source:
         return Commit(self._transact(common_pb2.TransactionData(transaction=state), None, None), tx)
 
     def preview(self, tx: TxState, timeout: float | None) -> Call[Report]:
+        def finish(response: query_pb2.SpeculateResponse) -> Report:
+            self.note(response.incarnation, response.basis_t)
+            return _results.report(response.reports[-1], committed=False)
+
         request = query_pb2.SpeculateRequest(answer_bytes=MESSAGE_BYTES)
         self._fill(request.database)
-        call = Unary(_calls.SPECULATE, request, timeout, lambda r: _results.report(r.reports[-1], committed=False))
+        call = Unary(_calls.SPECULATE, request, timeout, finish).noting(self.note)
         return TxRead(call, tx, list(tx.writes) or [_encode.transaction([])], [request.database])
 
     def _transact(self, data: common_pb2.TransactionData, tx_id: UUID | None, timeout: float | None) -> Transact:
@@ -131,7 +136,9 @@ class Source:
             data=data,
             answer_bytes=MESSAGE_BYTES,
         )
-        return Transact(_calls.TRANSACT, request, timeout, finish)
+        call = Transact(_calls.TRANSACT, request, timeout, finish)
+        call.note = self.note
+        return call
 
     def pipeline(self, timeout: float | None) -> Pipeline:
         return Pipeline(self.name, timeout, self.note)
@@ -152,7 +159,7 @@ class Source:
             value.read_level.exactly_t = response.basis_t
             return replace(self, view=value), _results.report(response.reports[-1], committed=False)
 
-        return Unary(_calls.SPECULATE, request, timeout, finish)
+        return Unary(_calls.SPECULATE, request, timeout, finish).noting(self.note)
 
     def query(self, query: str, args: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:
         request = query_pb2.QueryRequest(query=query)
@@ -169,7 +176,7 @@ class Source:
         request.query.query = query
         self._fill(request.query.database)
         put_inputs(request.query, args)
-        return Unary(_calls.EXPLAIN, request, timeout, lambda response: str(response.text))
+        return Unary(_calls.EXPLAIN, request, timeout, lambda response: str(response.text)).noting(self.note)
 
     def pull(self, pattern: str, entities: Iterable[Entity], timeout: float | None) -> Call[list[Any]]:
         return self._entities(_calls.PULL, query_pb2.PullRequest(pattern=pattern), entities, timeout)
@@ -233,7 +240,7 @@ class Source:
         pinned = self.pinned()
         template.options.CopyFrom(_OPTIONS)
         if limit is not None:
-            template.options.limit = limit
+            template.options.limit = _encode.unsigned("limit", limit)
         return start
 
     def _entities(
@@ -252,6 +259,7 @@ class Source:
         return self._recorded(Unary(method, request, timeout, finish), request.database)
 
     def _recorded(self, read: Call[T], *values: common_pb2.DatabaseValue) -> Call[T]:
+        read.note = self.note
         return TxRead(read, self.tx, self.tx.writes[: self.write_count], values) if self.tx else read
 
     def _fill(self, value: common_pb2.DatabaseValue) -> None:
@@ -277,11 +285,12 @@ class Source:
         self.note(incarnation, t)
 
     def _read_note(self, value: common_pb2.DatabaseValue) -> _calls.Note:
-        """Returns the function that records the basis of a read of `value`, unless it may be uncommitted."""
+        """Returns the function that records the basis of a read of `value`, as far as it is committed."""
 
         def note(incarnation: bytes, t: int) -> None:
-            if incarnation and not (value.transaction.writes or value.speculated):
-                self.note(incarnation, t)
+            if incarnation and not value.speculated:
+                # The writes of a transaction have the t after its snapshot.
+                self.note(incarnation, t - 1 if value.transaction.writes else t)
                 if value.read_level.HasField("linearizable"):
                     self.seen.confirmed_at[self.name] = started
 

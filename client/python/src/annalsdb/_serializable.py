@@ -2,12 +2,14 @@
 
 import random
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager
+from inspect import isasyncgen, isawaitable, iscoroutine, isgenerator
 from typing import Any, TypeVar
 
 from annalsdb import _calls, _encode
-from annalsdb._errors import AnnalsError, Interrupted, Unavailable, Unsupported
+from annalsdb._errors import AnnalsError, Interrupted, InvalidType, Unavailable, Unsupported
+from annalsdb._nesting import Scope, warn
 from annalsdb._pool import MAX_TIMEOUT_SECONDS
 from annalsdb._proto.common_pb2 import DatabaseValue, TransactionData, TransactionState
 from annalsdb._results import Report
@@ -17,12 +19,21 @@ T = TypeVar("T")
 
 _DEFAULT_TIMEOUT_S = 60
 _MAX_BACKOFF_MS = 50
+_POLL_S = 0.005
+
+
+class Buffered:
+    """The result of `AsyncTx.transact`, which may be awaited or ignored."""
+
+    def __await__(self) -> Generator[Any, None, None]:
+        yield from ()
 
 
 class TxState:
     """One run of a transaction's function."""
 
     def __init__(self, read_lock: Any) -> None:
+        self.scope = Scope()
         self.read_lock = read_lock
         """A lock of `threading` or `asyncio`. Each read needs the token of the previous one."""
         self.token = b""
@@ -31,6 +42,11 @@ class TxState:
         """The first error of a read or of the commit."""
         self.report: Report | None = None
         self._ended = False
+
+    @property
+    def conflict(self) -> AnnalsError | None:
+        """The conflict of this run, as opposed to one that its function has raised for another reason."""
+        return self.failure if isinstance(self.failure, AnnalsError) and self.failure.code == "TX_CONFLICT" else None
 
     def require_open(self) -> None:
         if self._ended:
@@ -47,11 +63,31 @@ class TxState:
     def running(self) -> Iterator[None]:
         """Surrounds the function. Raises the error of a read even if the function has caught it."""
         try:
-            yield
+            with self.scope.entered():
+                yield
         finally:
             self._ended = True
         if self.failure:
             raise self.failure
+
+    def require_ran(self, result: object) -> None:
+        """Rejects a generator function, whose body has not run."""
+        if (isgenerator(result) or isasyncgen(result)) and not (self.token or self.writes):
+            message = "the function of run_transaction returned a generator, and has neither read nor written"
+            raise InvalidType("INVALID_ARGUMENT", message, "return a list instead of using yield")
+
+    def require_finished(self, result: object) -> None:
+        """Checks what the function of a blocking client has returned."""
+        if iscoroutine(result):
+            result.close()
+            raise InvalidType("INVALID_ARGUMENT", "an async function needs the client of connect_async()")
+        self.require_ran(result)
+
+    def require_awaitable(self, result: object) -> None:
+        """Checks what the function of an asyncio client has returned."""
+        self.require_ran(result)
+        if not isawaitable(result):
+            raise InvalidType("INVALID_ARGUMENT", "the client of connect_async() needs an async function")
 
     @contextmanager
     def reading(self) -> Iterator[None]:
@@ -68,22 +104,38 @@ class TxState:
 
 
 class Retries:
-    """Decides whether and when the function runs again."""
+    """Decides whether and when the function runs again. It surrounds all runs, and then warns of nested commits."""
 
     def __init__(self, timeout: float | None, client_timeout: float) -> None:
         if timeout is None:
             timeout = client_timeout if client_timeout < MAX_TIMEOUT_SECONDS else _DEFAULT_TIMEOUT_S
         self._deadline, self._backoff_ms = time.monotonic() + timeout, 1
+        self._has_nested_commits = False
 
-    def pause_after(self, state: TxState) -> float | None:
-        """Returns the seconds to wait, or `None` if this run had no conflict. Raises the conflict at the deadline."""
-        if not (isinstance(state.failure, AnnalsError) and state.failure.code == "TX_CONFLICT"):
-            return None
+    def __enter__(self) -> "Retries":
+        return self
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if self._has_nested_commits and not (isinstance(error, AnnalsError) and error.code == "NESTED_COMMIT"):
+            warn()
+
+    def end(self, scope: Scope) -> None:
+        """Ends a run. What its tasks commit from now on does not belong to it."""
+        scope.is_open = False
+        self._has_nested_commits |= scope.has_commits
+
+    def pauses(self, scope: Scope, conflict: AnnalsError, incarnation: bytes) -> Iterator[float]:
+        """Yields the seconds to wait before the next run. Raises if there must not be one."""
+        # A commit that the function has left in flight may be the cause of the conflict.
+        in_flight = scope.in_flight.copy()
+        while in_flight & scope.in_flight and time.monotonic() < self._deadline:
+            yield _POLL_S
+        scope.check(conflict, incarnation)
         self._backoff_ms = min(2 * self._backoff_ms, _MAX_BACKOFF_MS)
         pause = random.uniform(0, self._backoff_ms) / 1000
         if time.monotonic() + pause >= self._deadline:
-            raise state.failure from None
-        return pause
+            raise conflict from None
+        yield pause
 
 
 class TxRead(_calls.Call[T]):
@@ -96,6 +148,7 @@ class TxRead(_calls.Call[T]):
         self.method, self.timeout, self.state = call.whole().method, call.timeout, state
         self._call, self._writes, self._values = call, writes, values
         self._responses: list[Any] = []
+        self.note = call.note
 
     def request(self) -> Any:
         self._responses = []
@@ -123,7 +176,7 @@ class Commit(_calls.Transact):
 
     def __init__(self, call: _calls.Transact, state: TxState) -> None:
         super().__init__(call.method, call._request, call.timeout, call._finish)
-        self._state = state
+        self._state, self.note = state, call.note
 
     def final(self, error: AnnalsError) -> AnnalsError:
         # An older server drops the unknown field, and finds no EDN to parse.

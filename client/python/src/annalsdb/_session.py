@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 from uuid import UUID
 
 from annalsdb import _calls, _encode, _results
-from annalsdb._errors import AnnalsError, Busy, Fault, Interrupted, Unavailable, from_status
+from annalsdb._errors import AnnalsError, Busy, Fault, Interrupted, Unavailable, add_tx_id, from_status
 from annalsdb._proto import live_pb2 as pb
 from annalsdb._requests import ROW_FORMAT, Source, put_inputs
 from annalsdb._results import Report
@@ -119,6 +120,7 @@ class Session(_calls.Call[None]):
         self.state: ConnectionState = "connecting"
         self.error: Exception | None = None
         self._source, self._min_interval_ms, self._on_state = source, round(min_interval * 1000), on_state
+        self.note = source.note
         self._lock, self._ids = threading.Lock(), count(1)
         self._incarnation, self._t = b"", 0
         self._entries: dict[int, Entry] = {}
@@ -192,13 +194,25 @@ class Session(_calls.Call[None]):
         return write
 
     def outcome(self, write: Write) -> Report:
-        """Returns or raises the outcome of a transaction after `withdraw`."""
+        """Returns or raises the outcome of a transaction after `waiting_for`."""
         outcome = write.outcome
         if outcome is None:
             outcome = _in_doubt(write, self.timed_out()) if write.sent else self.timed_out()
         if isinstance(outcome, Exception):
             raise outcome
         return outcome
+
+    @contextmanager
+    def waiting_for(self, write: Write) -> Iterator[None]:
+        """Surrounds the wait for an outcome, and then withdraws the transaction."""
+        try:
+            yield
+        except BaseException as cancellation:
+            self.withdraw(write)
+            if write.sent:
+                add_tx_id(cancellation, write.message.tx_id)
+            raise
+        self.withdraw(write)
 
     def withdraw(self, write: Write) -> None:
         """Drops a transaction, unless it has been sent."""
@@ -228,6 +242,14 @@ class Session(_calls.Call[None]):
             self._end_stream()
         self.on_close()
         self._set_state("closed")
+
+    def after_fork(self) -> None:
+        """Ends the session in a forked child, without touching the stream of the parent."""
+        hint = "open live sessions and subscriptions after the fork"
+        self.error = Interrupted("CANCELLED", "the live session belongs to the parent process", hint)
+        self._lock, self._stream, self.done, self.state = threading.Lock(), None, True, "closed"
+        for entry in self._entries.values():
+            entry.failure = self.error
 
     def request(self) -> Any:
         return self.start_stream()
@@ -308,10 +330,11 @@ class Session(_calls.Call[None]):
             entry.wake()
         for outcome in stream.outcomes:
             if write := self._in_flight.pop(outcome.tx_id, None):
-                rejected = outcome.HasField("rejected")
-                write.outcome = (
-                    _error(outcome.rejected, write.message) if rejected else _results.report(outcome.committed)
-                )
+                if outcome.HasField("rejected"):
+                    self.note_error(error := _error(outcome.rejected, write.message))
+                    write.outcome = error
+                else:
+                    write.outcome = _results.report(outcome.committed)
                 write.signal.set()
         if stream.outcomes and self._waiting:
             stream.signal.set()

@@ -6,7 +6,6 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from inspect import iscoroutine
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from uuid import UUID
@@ -20,6 +19,7 @@ from annalsdb._follow import Follow, Transaction
 from annalsdb._forms import declarations
 from annalsdb._freshness import ReadLevel, Seen, checked_level
 from annalsdb._live import Driver, LiveSession, Subscription, subscribe
+from annalsdb._nesting import committing
 from annalsdb._pipeline import Feed, in_background
 from annalsdb._pool import Attempts, Pool
 from annalsdb._profile import FilePath
@@ -230,30 +230,34 @@ class Database(View, Generic[F]):
 
         After a conflict it runs again, so it should have no other effects. No run starts after `timeout` seconds; the
         last `Conflict` is raised instead. If the function raises or one of its reads fails, nothing is committed.
+
+        If the transaction conflicts with a commit that the function has made other than through `tx`, it does not run
+        again, and the error is `NESTED_COMMIT`. Any other such commit causes a `RuntimeWarning`.
         """
-        retries = Retries(timeout, self._pool.timeout)
-        while True:
-            state = TxState(threading.Lock())
-            try:
-                with state.running():
-                    result = function(Tx(self._pool, self._source, state))
-                if iscoroutine(result):
-                    result.close()
-                    raise TypeError("an async function needs the client of connect_async()")
-                if state.writes:
-                    state.report = _run(self._pool, self._source.commit(state))
-                return result
-            except Exception:
-                if (pause := retries.pause_after(state)) is None:
-                    raise
-            time.sleep(pause)
+        with Retries(timeout, self._pool.timeout) as retries:
+            while True:
+                state = TxState(threading.Lock())
+                try:
+                    with state.running():
+                        result = function(Tx(self._pool, self._source, state))
+                    state.require_finished(result)
+                    if state.writes:
+                        state.report = _commit(self._pool, self._source.commit(state))
+                    return result
+                except Exception:
+                    if not (conflict := state.conflict):
+                        raise
+                finally:
+                    retries.end(state.scope)
+                for pause in retries.pauses(state.scope, conflict, self._source.newest()[0]):
+                    time.sleep(pause)
 
     def transact(self, data: Forms[F], *, tx_id: UUID | None = None, timeout: float | None = None) -> Report:
         """Commits a transaction once, however often it has to be retried.
 
         Pass your own `tx_id` to extend that guarantee across calls or restarts of your program.
         """
-        return _run(self._pool, self._source.transact(cast(TxData, data), tx_id, timeout))
+        return _commit(self._pool, self._source.transact(cast(TxData, data), tx_id, timeout))
 
     def pipeline(
         self,
@@ -273,26 +277,28 @@ class Database(View, Generic[F]):
         feed, deliver = Feed(pipeline), on_report or reports.append
 
         def commit_window() -> None:
-            for report in _drive(self._pool, pipeline):
-                deliver(report)
+            with committing() as record:
+                for report in _drive(self._pool, pipeline):
+                    deliver(record(report))
 
         source = cast("Iterable[TxData]", transactions)
         read, commit = partial(feed.read, source), partial(feed.commit, commit_window)
-        try:
-            if on_report:
-                reading = in_background(read)
-                commit()
-                reading.result()
-            else:
-                committing = in_background(commit)
-                try:
-                    read()
-                except Exception:
-                    committing.result()
-                    raise
-                committing.result()
-        finally:
-            feed.stop()
+        with pipeline.cancellable():
+            try:
+                if on_report:
+                    reading = in_background(read)
+                    commit()
+                    reading.result()
+                else:
+                    sending = in_background(commit)
+                    try:
+                        read()
+                    except Exception:
+                        sending.result()
+                        raise
+                    sending.result()
+            finally:
+                feed.stop()
         return reports
 
     def live(
@@ -391,6 +397,11 @@ class Rows(Generic[T]):
         from annalsdb import _arrow
 
         return _arrow.to_polars(self.to_arrow())
+
+
+def _commit(pool: Pool, call: Call[Report]) -> Report:
+    with committing() as record, call.cancellable():
+        return record(_run(pool, call))
 
 
 def _run(pool: Pool, call: Call[T]) -> T:

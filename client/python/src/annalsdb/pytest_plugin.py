@@ -5,7 +5,8 @@ from uuid import uuid4
 
 import pytest
 
-from annalsdb import Client, Database
+from annalsdb import AsyncClient, AsyncDatabase, Client, Database
+from annalsdb._runtimes import run_now
 from annalsdb.testing import DevServer
 
 
@@ -29,3 +30,18 @@ def annals_db(annals_client: Client) -> Iterator[Database]:
     database = annals_client.create_database(f"test-{uuid4()}")
     yield database
     annals_client.delete_database(database.name)
+
+
+@pytest.fixture
+def annals_async_client(annals_server: DevServer, annals_client: Client) -> Iterator[AsyncClient]:
+    """An asyncio client of `annals_server`, for any event loop. It and `annals_client` read each other's writes."""
+    client = annals_server.connect_async()
+    client._seen = annals_client._seen
+    yield client
+    run_now(client.close())
+
+
+@pytest.fixture
+def annals_async_db(annals_async_client: AsyncClient, annals_db: Database) -> AsyncDatabase:
+    """The database of `annals_db`, for asyncio."""
+    return annals_async_client.database(annals_db.name)
