@@ -1,15 +1,25 @@
 /** The client's side of the protocol in docs/design/serializable.md. */
+import { AsyncLocalStorage } from "node:async_hooks";
 import { setTimeout } from "node:timers/promises";
 import type { MessageInitShape as Init } from "@bufbuild/protobuf";
-import { AnnalsError } from "./errors.js";
+import { AnnalsError, invalid } from "./errors.js";
 import type { TransactionDataSchema, TransactionStateSchema } from "./generated/annals/v1/common_pb.js";
+import { Scope, WARNING, openScopes } from "./nesting.js";
 import type { Report } from "./transactions.js";
 
 export type TransactionState = Init<typeof TransactionStateSchema>;
 type Write = Init<typeof TransactionDataSchema>;
 type Commit = (state: TransactionState) => Promise<Report>;
 
+/** The database of a transaction. */
+interface Target {
+  commit: Commit;
+  /** Returns the incarnation that the client has last seen. */
+  incarnation(): Uint8Array;
+}
+
 const BACKOFF_MAX_MS = 50;
+const SCOPES = new AsyncLocalStorage<Scope | undefined>();
 
 /** One run of a transaction's function: its token, its writes, and the queue of its reads. */
 export class Attempt {
@@ -64,6 +74,10 @@ export class Attempt {
       await this.#reads;
     }
     this.#checkNotAborted();
+    if (isGenerator(result) && !this.#token.length && !this.writeCount) {
+      const message = "the function of runTransaction returned a generator, and has neither read nor written";
+      throw invalid(TypeError, message, "INVALID_ARGUMENT", "use an async function, and return an array instead of using yield");
+    }
     try {
       if (this.writeCount) this.report = await commit({ token: this.#token, writes: this.#writes });
     } catch (error) {
@@ -87,22 +101,39 @@ export class Attempt {
 /** Runs attempts until one does not conflict. The timeout only limits when the next one may start. */
 export async function retryConflicts<T>(
   body: (attempt: Attempt) => T | PromiseLike<T>,
-  commit: Commit,
+  target: Target,
   timeoutMs: number,
   signal?: AbortSignal,
 ): Promise<T> {
   const deadline = performance.now() + timeoutMs;
-  for (let retry = 1; ; retry++) {
-    signal?.throwIfAborted();
-    const attempt = new Attempt();
-    try {
-      return await attempt.run(body, commit);
-    } catch (error) {
-      if (!attempt.conflict) throw error;
+  let warns = false;
+  try {
+    for (let retry = 1; ; retry++) {
+      signal?.throwIfAborted();
+      const [attempt, scope] = [new Attempt(), new Scope()];
+      try {
+        return await attempt.run(() => scope.run(SCOPES, async () => body(attempt)), target.commit);
+      } catch (error) {
+        if (!attempt.conflict) throw error;
+      } finally {
+        scope.isOpen = false;
+        warns ||= scope.hasCommits;
+      }
+      await scope.check(attempt.conflict, target.incarnation);
+      await setTimeout(Math.random() * Math.min(2 ** retry, BACKOFF_MAX_MS));
+      if (!(performance.now() < deadline)) throw attempt.conflict;
     }
-    await setTimeout(Math.random() * Math.min(2 ** retry, BACKOFF_MAX_MS));
-    if (!(performance.now() < deadline)) throw attempt.conflict;
+  } catch (error) {
+    if (error instanceof AnnalsError && error.code === "NESTED_COMMIT") warns = false;
+    throw error;
+  } finally {
+    // An enclosing transaction warns when it ends.
+    if (warns && !openScopes().length) process.emitWarning(WARNING, "AnnalsWarning");
   }
+}
+
+function isGenerator(x: unknown): boolean {
+  return /^\[object (Async)?Generator]$/.test(Object.prototype.toString.call(x));
 }
 
 export function unsupportedByServer(): AnnalsError {

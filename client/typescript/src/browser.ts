@@ -4,6 +4,8 @@
  */
 import { bearer, type AccessKey } from "./access.js";
 import { AnnalsError } from "./errors.js";
+import { SessionBases } from "./freshness.js";
+import type { ClientBasis } from "./live/basis.js";
 import { LiveSession, type LiveOptions } from "./live/session.js";
 import { LiveStream } from "./live/stream.js";
 import { WebSocketCarrier, socketUrl, type WebSocketClass } from "./live/websocket.js";
@@ -36,5 +38,7 @@ export function connect<S extends Schema = Untyped>(options: BrowserOptions): Li
   }
   const credential = token === undefined ? token : bearer(token, "token");
   const carrier = new WebSocketCarrier(socketUrl(options.url), options.WebSocket, credential, typeof token === "function");
-  return new LiveSession<S>(new LiveStream(carrier, { database, minIntervalMs, timeoutMs }));
+  const bases = new SessionBases();
+  const clientBasis: ClientBasis = { get: () => bases.get(database), advance: (basis) => bases.advance(database, basis) };
+  return new LiveSession<S>(new LiveStream(carrier, { database, minIntervalMs, timeoutMs, clientBasis }));
 }

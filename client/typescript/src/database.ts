@@ -17,6 +17,7 @@ import { LiveSession, type LiveOptions } from "./live/session.js";
 import type { RowsSnapshot } from "./live/results/rows.js";
 import { LiveStream } from "./live/stream.js";
 import type { Subscription } from "./live/subscription.js";
+import { Committing, committing } from "./nesting.js";
 import { windows } from "./pipeline.js";
 import { run, type Call } from "./pool.js";
 import { isTransient } from "./retry.js";
@@ -65,6 +66,9 @@ export class Database<S extends Schema = Untyped> extends View {
    * Runs a function as a serializable transaction, and returns its result. If something that it has read changes before the
    * commit, it runs again, so it should have no other side effects. If it throws, nothing is committed.
    *
+   * If the transaction conflicts with a commit that the function has made other than through `tx`, it does not run again,
+   * and the error is `NESTED_COMMIT`. Any other such commit causes a warning.
+   *
    * No attempt starts after `timeoutMs`, and the last `TX_CONFLICT` is thrown instead. It defaults to the timeout of this
    * handle, which each read and the commit have in any case.
    */
@@ -75,7 +79,10 @@ export class Database<S extends Schema = Untyped> extends View {
     const { pool, context, name } = this;
     return retryConflicts(
       (attempt) => body(new SerializableTransaction<S>(pool, { ...context, attempt }, { name }, this.options)),
-      (state) => this.#transact({ data: { case: "transaction", value: state } }, newTxId()),
+      {
+        commit: (state) => this.#transact({ data: { case: "transaction", value: state } }, newTxId()),
+        incarnation: () => (context.bases.get(name) ?? LATEST).incarnation,
+      },
       options.timeoutMs ?? this.options.timeoutMs ?? pool.timeoutMs,
       this.options.signal,
     );
@@ -94,12 +101,22 @@ export class Database<S extends Schema = Untyped> extends View {
   ): Promise<Report[]> {
     const reports: Report[] = [];
     const { onReport = (report) => reports.push(report) } = options;
+    const { signal } = this.options;
     let committed = 0;
-    for await (const window of windows(transactions as Iterable<TxData> | AsyncIterable<TxData>, this.options.signal)) {
-      for await (const report of this.#commit(window, committed)) {
-        committed++;
-        await onReport(report);
+    let lastId: Uint8Array | undefined;
+    try {
+      for await (const window of windows(transactions as Iterable<TxData> | AsyncIterable<TxData>, signal)) {
+        const ids = window.map(({ txId }) => txId).values();
+        for await (const report of this.#commit(window, committed)) {
+          [committed, lastId] = [committed + 1, ids.next().value];
+          await onReport(report);
+        }
       }
+    } catch (error) {
+      // The reports are lost, so the error must not look like that of a call that was never sent.
+      if (!(lastId && !options.onReport && isAbort(error, signal))) throw error;
+      const hint = `the first ${committed} transactions are committed, and no others`;
+      throw Object.assign(unknownOutcome(error, hint, { "tx-id": decode.uuid(lastId).text }), { committed });
     }
     return reports;
   }
@@ -162,9 +179,13 @@ export class Database<S extends Schema = Untyped> extends View {
     };
   }
 
-  async #transact(data: Init<typeof TransactionDataSchema>, txId: Uint8Array): Promise<Report> {
+  #transact(data: Init<typeof TransactionDataSchema>, txId: Uint8Array): Promise<Report> {
+    return committing(() => this.#send(data, txId));
+  }
+
+  async #send(data: Init<typeof TransactionDataSchema>, txId: Uint8Array): Promise<Report> {
     const request = { database: this.name, txId, data, answerBytes: MESSAGE_BYTES };
-    const call: Call = { method: tx.TransactService.method.transact, requests: () => [request] };
+    const call = this.call({ method: tx.TransactService.method.transact, requests: () => [request] });
     try {
       return this.#committed(await run<tx.TransactResponse>(this.pool, call, this.options));
     } catch (error) {
@@ -172,7 +193,7 @@ export class Database<S extends Schema = Untyped> extends View {
       const hint = serializable
         ? "query the data to see whether it was committed before you run the function again"
         : `to learn the outcome, send the same data again with the txId ${id}`;
-      if (!(serializable && isDroppedState(error))) throw outcome(error, call, hint, { "tx-id": id });
+      if (!(serializable && isDroppedState(error))) throw this.#outcome(error, call, hint, { "tx-id": id });
       // During an upgrade, a newer server may have committed an attempt whose response was lost.
       throw call.inDoubt ? unknownOutcome(unsupportedByServer(), hint, { "tx-id": id }) : unsupportedByServer();
     }
@@ -182,20 +203,28 @@ export class Database<S extends Schema = Untyped> extends View {
     const start = { request: { case: "start", value: { database: this.name, omitDatoms: true } } };
     const requests = () => [start, ...pending.map((value) => ({ request: { case: "transaction", value } }))];
     const method = tx.TransactService.method.transactStream;
-    const call: Call = { method, requests, source: () => pending[0] };
+    const [call, nested] = [this.call({ method, requests, source: () => pending[0] }), new Committing()];
     try {
       for await (const { committed } of this.pool.drive<tx.TransactStreamResponse>(call, this.options)) {
         pending.shift();
         call.done = !pending.length;
         count++;
-        yield this.#committed(committed);
+        yield nested.record(this.#committed(committed));
       }
     } catch (failure) {
       const hint = `the first ${count} transactions are committed; read the log to see which others are`;
-      const error = outcome(failure, call, hint, {});
+      const error = this.#outcome(failure, call, hint, pending.length ? { "tx-id": decode.uuid(pending[0].txId).text } : {});
       if (error instanceof AnnalsError) error.committed = count;
       throw error;
+    } finally {
+      nested.end();
     }
+  }
+
+  /** Returns the error for a failed write, which may have been committed if an attempt got no response. */
+  #outcome(error: unknown, call: Call, hint: string, details: Record<string, string>): unknown {
+    const isUndecided = error instanceof AnnalsError && (isTransient(error) || error.kind === "interrupted");
+    return call.inDoubt && (isUndecided || isAbort(error, this.options.signal)) ? unknownOutcome(error, hint, details) : error;
   }
 
   #committed(response?: tx.TransactResponse): Report {
@@ -204,8 +233,6 @@ export class Database<S extends Schema = Untyped> extends View {
   }
 }
 
-/** Returns the error for a failed write, which may have been committed if an attempt got no response. */
-function outcome(error: unknown, call: Call, hint: string, details: Record<string, string>): unknown {
-  if (!(error instanceof AnnalsError && call.inDoubt && (isTransient(error) || error.kind === "interrupted"))) return error;
-  return unknownOutcome(error, hint, details);
+function isAbort(error: unknown, signal?: AbortSignal): boolean {
+  return signal !== undefined && signal.aborted && error === signal.reason;
 }

@@ -18,6 +18,9 @@ export interface Position {
   sourceLine: string;
 }
 
+/** The results of `invalid`. */
+const rejectedArguments = new WeakSet<object>();
+
 /** A rejected or failed call. With the code `UNKNOWN_OUTCOME`, a write may have been committed. */
 export class AnnalsError extends Error {
   override name = "AnnalsError";
@@ -36,11 +39,16 @@ export class AnnalsError extends Error {
     /** A stable name such as `UNIQUE_CONFLICT`. */
     readonly code: string,
     message: string,
-    more: { hint?: string; details?: Record<string, string>; position?: Position } = {},
+    more: { hint?: string; details?: Record<string, string>; position?: Position; cause?: unknown } = {},
   ) {
-    super(message);
+    super(message, "cause" in more ? { cause: more.cause } : undefined);
     [this.hint, this.details, this.position] = [more.hint, more.details ?? {}, more.position];
     this.requestId = this.details.request_id;
+  }
+
+  /** @internal */
+  static [Symbol.hasInstance](x: unknown): boolean {
+    return Object.prototype.isPrototypeOf.call(this.prototype, x as object) || (this === AnnalsError && rejectedArguments.has(x as object));
   }
 
   /** Returns the source line that caused the error with `^^^` under the position, if the cause is in a text. */
@@ -51,6 +59,13 @@ export class AnnalsError extends Error {
     const indent = characters.slice(0, column - 1).join("").replace(/[^\t]/gu, " ");
     return `${sourceLine}\n${indent}${"^".repeat(Math.max(1, Math.min(length, characters.length - indent.length)))}`;
   }
+}
+
+/** @internal Returns an `AnnalsError` for an argument, which applications may also catch as the built-in error. */
+export function invalid(BuiltIn: typeof TypeError | typeof RangeError, message: string, code = "INVALID_ARGUMENT", hint?: string): Error {
+  const error = Object.assign(new BuiltIn(message), { kind: "incorrect", code, hint, details: {} });
+  rejectedArguments.add(Object.defineProperty(error, "where", { value: AnnalsError.prototype.where }));
+  return error;
 }
 
 /** Hints of the server that use protobuf or EDN, in the terms of this library. */
@@ -86,12 +101,12 @@ export function embeddedError(encoded: Uint8Array, request?: unknown): AnnalsErr
   return parseStatus(encoded, request) ?? new AnnalsError("fault", "INTERNAL", text(fields(encoded)[2]?.[0]));
 }
 
-/** Returns the error for a write that got no response because of `cause`. */
-export function unknownOutcome(cause: AnnalsError, hint: string, details: Record<string, string>): AnnalsError {
-  // The message of `cause` already ends with its request id.
-  const message = `the write may have been committed: ${cause.message}`;
-  if (cause.requestId) details = { ...details, request_id: cause.requestId };
-  return new AnnalsError("unavailable", "UNKNOWN_OUTCOME", message, { hint, details });
+/** Returns the error for a write that got no response because of `cause`, which can be the reason of an `AbortSignal`. */
+export function unknownOutcome(cause: unknown, hint: string, details: Record<string, string>): AnnalsError {
+  // The message of an `AnnalsError` already ends with its request id.
+  const message = `the write may have been committed: ${Object(cause).message ?? String(cause)}`;
+  if (cause instanceof AnnalsError && cause.requestId) details = { ...details, request_id: cause.requestId };
+  return new AnnalsError("unavailable", "UNKNOWN_OUTCOME", message, { hint, details, cause });
 }
 
 /** @internal */

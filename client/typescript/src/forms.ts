@@ -14,6 +14,10 @@ export interface AttributeOptions {
   fulltext?: boolean;
   component?: boolean;
   doc?: string;
+  /** For a reference: the attribute that its target must have, or `db/id` for any entity that exists. */
+  target?: string;
+  /** What deleting the target does: remove the reference (the default), fail, or delete the referring entity too. */
+  onDelete?: "remove" | "reject" | "cascade";
 }
 
 /** Declares an attribute. An array of types declares a tuple. */
@@ -28,6 +32,8 @@ export function attribute(name: string, type: ValueType | ValueType[], options: 
     "db/fulltext": options.fulltext,
     "db/isComponent": options.component,
     "db/doc": options.doc,
+    "db.ref/target": options.target && kw(options.target),
+    "db.ref/onDelete": options.onDelete && kw(options.onDelete),
   };
 }
 

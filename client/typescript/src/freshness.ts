@@ -68,6 +68,15 @@ export function formatToken(basis?: Basis): string {
   return `${basis.incarnation.reduce((hex, byte) => hex + byte.toString(16).padStart(2, "0"), "")}.${basis.t}`;
 }
 
+/** @internal Returns the state that an error depends on, which later reads must include. Older servers omit it. */
+export function basisOf(error: unknown): Basis | undefined {
+  try {
+    return error instanceof AnnalsError ? parseToken(error.details.read_token) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 /** @internal The token is untrusted, so the error does not quote it. */
 export function parseToken(token?: string | null): Basis | undefined {
   if (token === undefined || token === null || token === "") return undefined;

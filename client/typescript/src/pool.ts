@@ -16,7 +16,7 @@ import { fromStatus, isFromAnnals } from "./status.js";
 export interface CallOptions {
   /** Includes retries, and limits the wait for the next rows rather than the whole result. */
   timeoutMs?: number;
-  /** Cancels the call, which then throws the reason of the signal. */
+  /** Cancels the call. It then throws the reason of the signal, or `UNKNOWN_OUTCOME` if a write may have been committed. */
   signal?: AbortSignal;
 }
 
@@ -36,6 +36,8 @@ export interface Call {
   restarts?: boolean;
   /** Whether a failed attempt may have taken effect. */
   inDoubt?: boolean;
+  /** Receives the error of each attempt. */
+  onError?(error: AnnalsError): void;
 }
 
 /** An endpoint that failed is skipped for this long, unless all have failed. */
@@ -122,9 +124,11 @@ export class Pool {
         if (method.methodKind === "unary") continue;
         error = unreachable(endpoints[at], "the stream ended early");
       } catch (failure) {
+        if (options.signal?.aborted) call.inDoubt ||= lease.isSent;
         options.signal?.throwIfAborted();
         if (!(Object(failure).metadata instanceof Metadata)) throw failure;
         error = this.#errorOf(failure as ServiceError, call, lease, endpoints[at]);
+        call.onError?.(error);
         if (this.profile.bearer && (failure as ServiceError).code === status.UNAUTHENTICATED) {
           if (!progressed) throw error;
           // The key expired or was revoked during a stream. The next attempt may have a new one.

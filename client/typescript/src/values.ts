@@ -1,4 +1,5 @@
 /** The value types that JavaScript has no class for. */
+import { invalid } from "./errors.js";
 
 /** A value that is identified by its text. Subclasses declare a brand so that their types are distinct. */
 abstract class Textual {
@@ -45,7 +46,7 @@ export class Edn extends Textual {
 export class Uuid extends Textual {
   declare private readonly brand: never;
   constructor(text: string) {
-    if (!/^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text)) throw new TypeError(`"${text}" is not a UUID`);
+    if (!/^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text)) throw invalid(TypeError, `"${text}" is not a UUID`);
     super(text.toLowerCase());
   }
 }

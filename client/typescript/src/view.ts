@@ -6,7 +6,7 @@ import * as decode from "./decode.js";
 import * as encode from "./encode.js";
 import { AnnalsError } from "./errors.js";
 import { entityForm, isIdText } from "./forms.js";
-import { LATEST, checkReadLevel, type ReadLevel, type SessionBases } from "./freshness.js";
+import { LATEST, basisOf, checkReadLevel, type ReadLevel, type SessionBases } from "./freshness.js";
 import { ViewSchema, type DatabaseValueSchema, type ResultHeader } from "./generated/annals/v1/common_pb.js";
 import * as q from "./generated/annals/v1/query_pb.js";
 import type { Basis } from "./live/basis.js";
@@ -113,7 +113,7 @@ export class View {
   async explain(query: string, ...args: (Input | View)[]): Promise<string> {
     this.#rejectInTransaction("explain", "call it on the database");
     const request = { database: this.#current(), query, inputs: this.#inputs(args)() };
-    const call = { method: READS.explain, requests: () => [{ query: request }], source: () => request };
+    const call = this.call({ method: READS.explain, requests: () => [{ query: request }], source: () => request });
     return (await run<q.ExplainResponse>(this.pool, call, this.options)).text;
   }
 
@@ -166,7 +166,16 @@ export class View {
 
   /** @internal */
   protected unary<Response>(method: DescMethod, request: object): Promise<Response> {
-    return run(this.pool, { method, requests: () => [request] }, this.options);
+    return run(this.pool, this.call({ method, requests: () => [request] }), this.options);
+  }
+
+  /** @internal Makes the errors of a call advance the session basis. */
+  protected call(call: Call): Call {
+    call.onError = (error) => {
+      const basis = basisOf(error);
+      if (basis) this.context.bases.advance(this.name, basis);
+    };
+    return call;
   }
 
   /** @internal */
@@ -174,15 +183,16 @@ export class View {
     const send = async (transaction?: TransactionState) => {
       const [database, startedAt] = [this.#current(transaction), performance.now()];
       const response = await this.unary<R>(method, { ...fields, database, answerBytes: MESSAGE_BYTES });
-      this.#noteRead(response, database, startedAt);
+      if (method === READS.speculate) this.note(response.incarnation, response.basisT);
+      else this.#noteRead(response, database, startedAt);
       return response;
     };
     return this.context.attempt ? this.context.attempt.read(send) : send();
   }
 
   #noteRead({ incarnation, basisT }: ReadBasis, { readLevel, transaction }: DatabaseValue, startedAt: number): void {
-    if (transaction?.writes?.length) return; // its t is provisional
-    this.note(incarnation, basisT);
+    // The writes of a transaction have the t after its snapshot.
+    this.note(incarnation, transaction?.writes?.length ? basisT - 1n : basisT);
     if (incarnation.length && readLevel?.level?.case === "linearizable") this.context.bases.confirm(this.name, startedAt);
   }
 
@@ -235,7 +245,7 @@ export class View {
   async #readToEnd(kind: string, fields: object, transaction: TransactionState) {
     const value = { ...fields, database: this.#current(transaction), options: STREAM_OPTIONS };
     const requests = () => [{ request: { case: kind, value } }];
-    const call: Call = { method: READS.read, requests, source: () => value, restarts: true };
+    const call = this.call({ method: READS.read, requests, source: () => value, restarts: true });
     let header: ResultHeader | undefined;
     let batches: Batch[] = [];
     const startedAt = performance.now();
@@ -259,7 +269,7 @@ export class View {
     const value = { ...fields, database: this.#current(), options };
     const startedAt = performance.now();
     const requests = () => [{ request: { case: kind, value } }];
-    const call: Call = { method: READS.readChunk, fallback: READS.readChunk, requests, source: () => value };
+    const call = this.call({ method: READS.readChunk, fallback: READS.readChunk, requests, source: () => value });
     let header: ResultHeader | undefined;
     for await (const response of this.pool.drive<q.ReadChunkResponse | q.ReadResponse>(call, this.options)) {
       const parts: Partial<q.ReadChunkResponse> =

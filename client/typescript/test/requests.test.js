@@ -1,6 +1,7 @@
 // The requests of transactions and read levels, against a scripted pool.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { AnnalsError, Client, patch } from "../dist/index.js";
 
 const incarnation = new Uint8Array(16).fill(0xab);
@@ -129,4 +130,14 @@ test("a read token constrains only its handle, and never weakens the session", a
   for (const cookie of ["x", token(-1), token("1\n"), token(2n ** 64n), token(1).toUpperCase(), [token(1)]]) {
     assert.throws(() => db.atLeast(cookie), { code: "INVALID_ARGUMENT" });
   }
+});
+
+test("a conflict waits for the outcome of an own commit that is in flight", async () => {
+  const late = { async *[Symbol.asyncIterator]() { yield* await setImmediate(COMMITTED); } };
+  const { db } = scripted([late, new AnnalsError("conflict", "TX_CONFLICT", "changed", { details: { conflicts: "4 5" } })]);
+  const body = (tx) => {
+    void db.transact([]);
+    write(tx);
+  };
+  await assert.rejects(db.runTransaction(body), { code: "NESTED_COMMIT", details: { t: "5" } });
 });

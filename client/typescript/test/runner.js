@@ -1,4 +1,5 @@
 // The runner for tests/clients/conformance.
+import { AsyncResource } from "node:async_hooks";
 import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { AnnalsError, BigInteger, Decimal, Edn, Keyword, Sym, Tagged, Uri, Uuid, connect } from "../dist/index.js";
@@ -77,7 +78,28 @@ async function viewOf(request) {
   return request.history ? view.history() : view;
 }
 
+const execute = async (request) => OPERATIONS[request.op](request, client && (await viewOf(request)));
+const executeAsRival = AsyncResource.bind(execute);
+
+async function runTransaction(r, db) {
+  const abort = new Error("roll back");
+  let runs = 0;
+  const body = async (tx) => {
+    runs++;
+    for (const step of r.steps) {
+      if (!step.via) await (step.query ? tx.query(step.query, ...step.args).all() : tx.transact(step.data));
+      else if (step.via === "outer") await execute(step);
+      else if (runs === 1) await executeAsRival(step);
+    }
+    if (r.abort) throw abort;
+  };
+  await db.runTransaction(body).catch((error) => error === abort || Promise.reject(error));
+  return { runs };
+}
+
 const OPERATIONS = {
+  run_transaction: runTransaction,
+  read_token: (r, db) => (db.readToken ? Number(db.readToken.split(".")[1]) : null),
   async connect(r) {
     client?.close();
     const accessKey = r.access_key_file ? () => readFile(r.access_key_file, "utf8") : r.access_key;
@@ -148,7 +170,7 @@ const OPERATIONS = {
 for await (const line of createInterface({ input: process.stdin })) {
   const request = JSON.parse(line, decoded);
   try {
-    const result = await OPERATIONS[request.op](request, client && (await viewOf(request)));
+    const result = await execute(request);
     console.log(JSON.stringify({ ok: result ?? null }));
   } catch (error) {
     if (!(error instanceof AnnalsError)) throw error;

@@ -100,7 +100,7 @@ test("a change that cannot be decoded ends only its subscription", async (t) => 
 test("invalid arguments fail the call and not the session", async (t) => {
   const { session } = scripted(t);
   assert.throws(() => session.subscribe("q", undefined), TypeError);
-  assert.throws(() => session.subscribePull("[*]", [-1]), /fixed64|uint64/);
+  assert.throws(() => session.subscribePull("[*]", [-1]), { code: "INVALID_ENTITY_ID" });
   await assert.rejects(session.transact({}), TypeError);
   await assert.rejects(session.transact([{ bytes: new Uint8Array(16 << 20) }]), { code: "MESSAGE_TOO_LARGE" });
   assert.throws(() => scripted(t, { minIntervalMs: -1 }), RangeError);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { connect } from "../dist/browser.js";
-import { advance, parseRequest, response, settled } from "./scripted.js";
+import { advance, parseRequest, response, settled, status } from "./scripted.js";
 
 beforeEach((t) => t.mock.timers.enable({ apis: ["setTimeout", "Date"] }));
 
@@ -87,4 +87,17 @@ test("it reconnects at once when the browser is online or the tab is visible", a
   assert.equal(await socketsAfter(window, "online"), 4);
   await pass(t, 60_000);
   assert.deepEqual(sockets.map(({ closed }) => closed), [true, true, true, true]);
+});
+
+test("a new subscription includes the state that a rejection has shown", async (t) => {
+  const { session, sockets: [socket] } = await start(t, {});
+  const failure = session.transact([]).catch(({ code }) => code);
+  await settled();
+  const value = status("conflict", "UNIQUE_CONFLICT", { read_token: `${"07".repeat(16)}.9` });
+  const outcomes = [{ txId: socket.requests.at(-1).transactions[0].txId, outcome: { case: "rejected", value } }];
+  socket.emit("message", { data: Uint8Array.from(response({ outcomes, advance: advance(1) })).buffer });
+  assert.equal(await failure, "UNIQUE_CONFLICT");
+  session.subscribe("q");
+  await settled();
+  assert.equal(socket.requests.at(-1).atLeastT, 9n);
 });

@@ -36,6 +36,8 @@ export class Outbox {
     private readonly timeoutMs: number,
     /** Returns the error for a transaction whose time is up. */
     private readonly timeoutError: () => AnnalsError,
+    /** Receives each rejection before its caller does. */
+    private readonly onRejection: (error: AnnalsError) => void,
   ) {}
 
   add(data: TxData, txId: Uint8Array): Promise<Report> {
@@ -88,7 +90,9 @@ export class Outbox {
     if (at < 0) return;
     const pending = this.#inFlight[at];
     if (outcome.case === "rejected") {
-      fail(pending, embeddedError(outcome.value, { data: pending.edn }), false);
+      const error = embeddedError(outcome.value, { data: pending.edn });
+      this.onRejection(error);
+      fail(pending, error, false);
     } else {
       const committed = report(outcome.value);
       takeCaller(pending)?.resolve(committed);
@@ -112,7 +116,7 @@ function takeCaller(pending: Pending): Pending["caller"] {
 }
 
 function fail(pending: Pending, error: unknown, inDoubt: boolean): void {
-  if (inDoubt && error instanceof AnnalsError) {
+  if (inDoubt) {
     const id = decode.uuid(pending.txId).text;
     error = unknownOutcome(error, `to learn the outcome, send the same data again with the txId ${id}`, { "tx-id": id });
   }

@@ -4,7 +4,9 @@
  */
 import { create, toBinary, type MessageInitShape as Init } from "@bufbuild/protobuf";
 import { AnnalsError, embeddedError } from "../errors.js";
+import { basisOf } from "../freshness.js";
 import * as pb from "../generated/annals/v1/live_pb.js";
+import { committing, outsideTransactions } from "../nesting.js";
 import { isTransient } from "../retry.js";
 import type { Report } from "../transactions.js";
 import type { TxData } from "../values.js";
@@ -79,10 +81,11 @@ export class LiveStream {
     if (!(minIntervalMs >= 0 && minIntervalMs <= MIN_INTERVAL_MAX_MS)) {
       throw new RangeError(`minIntervalMs must be between 0 and ${MIN_INTERVAL_MAX_MS}, not ${minIntervalMs}`);
     }
-    this.#outbox = new Outbox(timeoutMs, () => {
+    const timeoutError = () => {
       if (this.error instanceof AnnalsError) return this.error;
       return new AnnalsError("interrupted", "DEADLINE_EXCEEDED", `the transaction had no outcome after ${timeoutMs} ms`);
-    });
+    };
+    this.#outbox = new Outbox(timeoutMs, timeoutError, (error) => this.#noteError(error));
   }
 
   /** Adds a subscription, and returns a function that removes it. */
@@ -102,9 +105,11 @@ export class LiveStream {
   /** Resolves after the update that contains the effect of the transaction has been applied. */
   transact(data: TxData, txId: Uint8Array): Promise<Report> {
     if (this.state === "closed") return Promise.reject(this.error ?? closedError());
-    const outcome = this.#outbox.add(data, txId);
-    this.#scheduleFlush();
-    return outcome;
+    return committing(() => {
+      const outcome = this.#outbox.add(data, txId);
+      this.#scheduleFlush();
+      return outcome;
+    });
   }
 
   /** Ends the stream for good, with an error unless the application closes it. */
@@ -160,7 +165,7 @@ export class LiveStream {
     this.state = "connecting";
     this.carrier.watchNetwork?.((changed) => this.#wake(changed), this.#lifetime.signal);
     this.#connect();
-    this.listeners.notify();
+    this.#notify([]);
   }
 
   #connect(): void {
@@ -219,6 +224,7 @@ export class LiveStream {
 
   #failed({ workingSince }: Link, error: unknown): void {
     const worked = workingSince !== undefined;
+    this.#noteError(error);
     if (!(error instanceof AnnalsError && isRetryable(error, worked))) {
       return this.end(error as Error, !worked && error instanceof AnnalsError && error.kind !== "fault");
     }
@@ -226,7 +232,7 @@ export class LiveStream {
     if (worked && Date.now() - workingSince >= STABLE_MS) this.carrier.failover.failures = 0;
     this.#backoff = setTimeout(() => this.#connect(), this.carrier.failover.next(error));
     [this.state, this.error] = ["reconnecting", error];
-    this.listeners.notify();
+    this.#notify([]);
   }
 
   #wake(changed: boolean): void {
@@ -236,9 +242,16 @@ export class LiveStream {
     if (link?.signal.aborted) this.#connect();
   }
 
+  #noteError(error: unknown): void {
+    const basis = basisOf(error);
+    if (basis) this.settings.clientBasis?.advance(basis);
+  }
+
   #notify(sinks: Sink[]): void {
-    for (const sink of sinks) sink.notify();
-    this.listeners.notify();
+    outsideTransactions(() => {
+      for (const sink of sinks) sink.notify();
+      this.listeners.notify();
+    });
   }
 }
 
