@@ -23,6 +23,7 @@ var silenceLimit = 30 * time.Second
 type call struct {
 	ctx     context.Context
 	pool    *pool
+	db      *Database // nil if the call has none
 	method  string
 	sources texts
 	timeout time.Duration
@@ -95,6 +96,15 @@ func (c *call) invoke(ctx context.Context, request, response proto.Message) (sen
 	return server.Addr != nil, c.explain(err)
 }
 
+// errorOf converts the error of an attempt, and makes later reads include the state that it depends on.
+func (c *call) errorOf(err error) *Error {
+	e := fromStatus(err, c.sources)
+	if c.db != nil {
+		c.db.observeError(e)
+	}
+	return e
+}
+
 // explain replaces the error of an attempt whose connection was closed because it was silent.
 func (c *call) explain(err error) error {
 	if err != nil && c.lease.isAbandoned() {
@@ -146,7 +156,7 @@ func (c *call) await(start func(grpc.ClientStream) error, response proto.Message
 		if err = c.explain(c.attempt(ctx, start, response, func() bool { return true })); err == nil {
 			return nil
 		}
-		e, sent := fromStatus(err, c.sources), c.stream != nil
+		e, sent := c.errorOf(err), c.stream != nil
 		c.close()
 		switch {
 		case c.ctx.Err() != nil:
@@ -278,7 +288,7 @@ func (c *call) startWait() {
 
 // retry prepares the next attempt, or returns the error that ends the call. It pauses after each round of endpoints.
 func (c *call) retry(cause error, sent bool) error {
-	e, endpoint, now := fromStatus(cause, c.sources), c.pool.endpoints[c.at], time.Now()
+	e, endpoint, now := c.errorOf(cause), c.pool.endpoints[c.at], time.Now()
 	if c.pool.accessKey != nil && e.status == codes.Unauthenticated {
 		if !c.responded {
 			return e

@@ -308,7 +308,16 @@ func (db *Database) resumed(from basis) *pb.DatabaseValue {
 }
 
 func (db *Database) call(ctx context.Context, method string, sources texts) *call {
-	return db.client.pool.call(ctx, db.timeout, method, sources)
+	c := db.client.pool.call(ctx, db.timeout, method, sources)
+	c.db = db
+	return c
+}
+
+// observeError records the state that an error depends on. Older servers do not report it.
+func (db *Database) observeError(e *Error) {
+	if shown, ok := parseReadToken(e.Details["read_token"]); ok {
+		db.client.observe(db.name, shown.incarnation, shown.t)
+	}
 }
 
 // observe records the basis of a read, unless nobody has committed it.

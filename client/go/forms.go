@@ -83,6 +83,16 @@ var (
 	Component      = Entity{"db/isComponent": true}
 )
 
+// Properties of a reference with a [Target]. By default, deleting the target removes the reference.
+var (
+	OnDeleteReject  = Entity{"db.ref/onDelete": Keyword("reject")}  // the deletion fails with [EntityReferenced]
+	OnDeleteCascade = Entity{"db.ref/onDelete": Keyword("cascade")} // the referring entity is deleted too
+)
+
+// Target returns a property for [Attribute]: the reference must point to an entity that has the attribute, or with
+// "db/id" to any that exists. Otherwise the transaction fails with [ReferenceNotFound].
+func Target(attribute string) Entity { return Entity{"db.ref/target": Keyword(attribute)} }
+
 // Attribute returns a form that declares an attribute of cardinality one, merged with the given properties.
 func Attribute(name string, valueType ValueType, properties ...Entity) Entity {
 	attribute := Entity{

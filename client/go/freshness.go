@@ -51,15 +51,22 @@ func (db *Database) AtLeast(token string) (*Database, error) {
 	if token == "" {
 		return db, nil
 	}
-	if parts := readTokenSyntax.FindStringSubmatch(token); parts != nil {
-		incarnation, _ := hex.DecodeString(parts[1])
-		if t, err := strconv.ParseUint(parts[2], 10, 64); err == nil {
-			view := *db
-			view.tokens = append(slices.Clip(db.tokens), basis{incarnation, t})
-			return &view, nil
-		}
+	if floor, ok := parseReadToken(token); ok {
+		view := *db
+		view.tokens = append(slices.Clip(db.tokens), floor)
+		return &view, nil
 	}
 	return nil, invalid("the read token is malformed").withHint("pass the result of Database.ReadToken or Report.ReadToken")
+}
+
+func parseReadToken(token string) (b basis, ok bool) {
+	parts := readTokenSyntax.FindStringSubmatch(token)
+	if parts == nil {
+		return b, false
+	}
+	incarnation, _ := hex.DecodeString(parts[1])
+	t, err := strconv.ParseUint(parts[2], 10, 64)
+	return basis{incarnation, t}, err == nil
 }
 
 // ReadToken returns a token for [Database.AtLeast] that covers what the client has written or read, and the token of

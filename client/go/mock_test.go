@@ -16,7 +16,7 @@ import (
 	"annals.example/annals/internal/pb"
 )
 
-// A reply scripts one call: the server sends each message, and ends the call at an error.
+// A reply scripts one call: the server sends each message, calls each function, and ends the call at an error.
 type reply []any
 
 // A mock is a server that responds to Read and Transact from a script, and records the requests.
@@ -97,6 +97,10 @@ func (m *mock) serve(stream grpc.ServerStream, messages reply) error {
 	for _, message := range messages {
 		if err, ok := message.(error); ok {
 			return err
+		}
+		if action, ok := message.(func(grpc.ServerStream)); ok {
+			action(stream)
+			continue
 		}
 		_ = stream.SendMsg(message)
 	}

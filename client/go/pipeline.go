@@ -35,9 +35,10 @@ func (db *Database) Pipeline(ctx context.Context, transactions iter.Seq[[]any]) 
 			slots: make(chan struct{}, maxInFlight), queue: make(chan element, maxInFlight+1),
 		}
 		defer p.call.close()
+		enclosing := enclosingScopes(ctx)
 		go p.read(ctx, transactions)
 		for p.send(ctx); len(p.pending) > 0; p.send(ctx) {
-			if report, err := p.receive(); !yield(report, err) || err != nil {
+			if report, err := enclosing.committing(p.receive); !yield(report, err) || err != nil {
 				return
 			}
 		}

@@ -90,7 +90,7 @@ func TestSerializableConflictsAreRetriedUntilTheDeadline(t *testing.T) {
 	count := func(tx *annals.Tx) (int, error) {
 		seen := len(tagged(tx.Database(), "rival"))
 		if attempts++; attempts <= 2 {
-			must(db.Transact(ctx, annals.Entity{"item/tags": "rival"}))
+			onAnotherGoroutine(func() { must(db.Transact(ctx, annals.Entity{"item/tags": "rival"})) })
 		}
 		return seen, tx.Transact(annals.Entity{"item/tags": "counted"})
 	}

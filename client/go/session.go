@@ -117,6 +117,10 @@ func (s *Session) Transact(ctx context.Context, forms ...any) (*Report, error) {
 	if ctx.Err() != nil {
 		return nil, interrupted(ctx.Err())
 	}
+	return enclosingScopes(ctx).committing(func() (*Report, error) { return s.commit(ctx, forms) })
+}
+
+func (s *Session) commit(ctx context.Context, forms []any) (*Report, error) {
 	w, err := s.enqueue(forms)
 	if err != nil {
 		return nil, err

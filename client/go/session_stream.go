@@ -220,7 +220,9 @@ func (s *Session) deliver(outcome *pb.LiveOutcome) {
 	if w := s.inFlight[at]; outcome.GetCommitted() != nil {
 		w.outcome <- writeOutcome{report: outcome.GetCommitted()}
 	} else {
-		w.outcome <- writeOutcome{err: fromEncodedStatus(outcome.GetRejected(), transactionTexts(w.data))}
+		rejection := fromEncodedStatus(outcome.GetRejected(), transactionTexts(w.data))
+		s.db.observeError(rejection)
+		w.outcome <- writeOutcome{err: rejection}
 	}
 	s.inFlight = slices.Delete(s.inFlight, at, at+1)
 }

@@ -60,7 +60,9 @@ func (db *Database) TransactWithID(ctx context.Context, id uuid.UUID, forms ...a
 	if err != nil {
 		return nil, err
 	}
-	return db.commit(db.call(ctx, transactMethod, transactionTexts(data)), id, data)
+	return enclosingScopes(ctx).committing(func() (*Report, error) {
+		return db.commit(db.call(ctx, transactMethod, transactionTexts(data)), id, data)
+	})
 }
 
 // Declare installs the attributes and enumerated values whose current or former names do not exist yet. Unlike a

@@ -20,7 +20,9 @@ const maxConflictBackoff = 50 * time.Millisecond
 // A read or write that fails aborts the attempt, even if its error is ignored. [ErrNoResult] is not a failure, nor is
 // a result that does not fit its destination.
 type Tx struct {
-	db *Database // reads within this attempt
+	db    *Database       // reads within this attempt
+	ctx   context.Context // of RunTransaction
+	scope *scope
 
 	mutex sync.Mutex // held for the whole of a call
 	state *pb.TransactionState
@@ -41,6 +43,9 @@ func RetryFor(limit time.Duration) TxOption {
 // RunTransaction calls function and commits its writes atomically, provided that nothing it has read has changed.
 // Otherwise it calls function again, so function should have no other effects. After [RetryFor], the error is the last
 // [TxConflict]. If function returns an error or panics, nothing is committed. The report is nil if there were no writes.
+//
+// If the transaction conflicts with a commit that function has made other than through its Tx, it is not called again,
+// and the error is [NestedCommit]. Any other such commit logs a warning. On other goroutines, this needs [Tx.Context].
 func (db *Database) RunTransaction(ctx context.Context, function func(*Tx) error, options ...TxOption) (*Report, error) {
 	if err := db.checkWritable(); err != nil {
 		return nil, err
@@ -52,11 +57,21 @@ func (db *Database) RunTransaction(ctx context.Context, function func(*Tx) error
 	for _, option := range options {
 		option(&s)
 	}
-	deadline := time.Now().Add(s.retryFor)
+	run := newTransactionRun(ctx)
+	report, err := db.retryConflicts(ctx, run, time.Now().Add(s.retryFor), function)
+	run.warn(ctx, err)
+	return report, err
+}
+
+func (db *Database) retryConflicts(ctx context.Context, run *transactionRun, deadline time.Time, function func(*Tx) error) (*Report, error) {
 	for backoff := 2 * time.Millisecond; ; backoff = min(2*backoff, maxConflictBackoff) {
-		report, conflicted, err := db.attempt(ctx, function)
+		commits := &scope{run: run}
+		report, conflicted, err := db.attempt(ctx, commits, function)
 		if !conflicted {
 			return report, err
+		}
+		if nested := commits.check(asError(err), db.client.observed(db.name).incarnation); nested != nil {
+			return nil, nested
 		}
 		select {
 		case <-time.After(min(rand.N(backoff), time.Until(deadline))):
@@ -84,10 +99,12 @@ func RunTransaction[R any](ctx context.Context, db *Database, function func(*Tx)
 }
 
 // attempt runs function once. Only its own reads and commit count as conflicted, whatever function returns.
-func (db *Database) attempt(ctx context.Context, function func(*Tx) error) (report *Report, conflicted bool, err error) {
+func (db *Database) attempt(ctx context.Context, commits *scope, function func(*Tx) error) (report *Report, conflicted bool, err error) {
 	view := *db
-	tx := &Tx{db: &view, state: &pb.TransactionState{}}
+	tx := &Tx{db: &view, ctx: ctx, scope: commits, state: &pb.TransactionState{}}
 	view.tx = tx
+	defer commits.close()
+	defer commits.enter()()
 	defer tx.end() // if function panics
 	err = function(tx)
 	switch failure := tx.end(); {
@@ -102,7 +119,7 @@ func (db *Database) attempt(ctx context.Context, function func(*Tx) error) (repo
 	case ctx.Err() != nil:
 		return nil, false, interrupted(ctx.Err())
 	}
-	report, err = db.commitState(ctx, tx.state)
+	report, err = commits.run.enclosing.committing(func() (*Report, error) { return db.commitState(ctx, tx.state) })
 	return report, errors.Is(err, TxConflict), err
 }
 
@@ -156,9 +173,10 @@ func (tx *Tx) read(send readFunc) error {
 		if err == nil && len(got.token) == 0 {
 			return transactionsUnsupported()
 		}
-		if err == nil && len(tx.state.Writes) == 0 { // after a write, t is provisional
-			tx.db.observe(got.incarnation, got.t)
+		if len(tx.state.Writes) > 0 && got.t > 0 {
+			got.t-- // the writes have the t after the snapshot
 		}
+		tx.db.observe(got.incarnation, got.t)
 		tx.state.Token = got.token
 		return err
 	})
@@ -182,12 +200,19 @@ func (tx *Tx) Preview(ctx context.Context) (report *Report, err error) {
 		var response pb.SpeculateResponse
 		request := &pb.SpeculateRequest{Database: tx.db.value(), AnswerBytes: maxMessageBytes}
 		err := tx.db.call(ctx, "QueryService/Speculate", nil).unary(request, &response)
+		tx.db.observe(response.Incarnation, response.BasisT)
 		if err == nil && len(tx.state.Writes) > 0 && len(response.Reports) > 0 {
 			report, err = decodeReport(response.Reports[0])
 		}
 		return receipt{token: response.TransactionToken}, err
 	})
 	return report, err
+}
+
+// Context returns the context of RunTransaction, marked as part of this attempt. Pass it to the goroutines that the
+// function starts, so that their commits are recognized as its own.
+func (tx *Tx) Context() context.Context {
+	return context.WithValue(tx.ctx, scopesKey{}, tx.scope.withEnclosing())
 }
 
 // Database returns a read-only view within the transaction, for code that takes a *Database. It does not support

@@ -7,6 +7,9 @@ import (
 	"io"
 	"testing"
 
+	"github.com/google/uuid"
+	"google.golang.org/grpc"
+
 	"annals.example/annals/internal/pb"
 )
 
@@ -122,4 +125,16 @@ func TestTxIsAbortedByAnInvalidCall(t *testing.T) {
 		})
 		is(t, err, KindIncorrect)
 	}
+}
+
+func TestTxCancelledDuringItsCommitIsCanceledAndNamesItsID(t *testing.T) {
+	ctx, cancel := context.WithCancel(background)
+	m := newMock(t, rowsAt(1, "a"), reply{func(stream grpc.ServerStream) {
+		cancel()
+		<-stream.Context().Done()
+	}})
+	_, err := m.db.RunTransaction(ctx, readAndWrite)
+	is(t, err, context.Canceled)
+	is(t, err, UnknownOutcome)
+	same(t, "id", asError(err).Details["tx-id"], uuid.UUID((<-m.commits).TxId).String())
 }

@@ -9,6 +9,7 @@ import (
 	"log"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"annals.example/annals"
@@ -35,6 +36,10 @@ type request struct {
 	Entities      []any
 	MinIntervalMS int   `json:"min_interval_ms"`
 	AfterT        int64 `json:"after_t"`
+
+	Steps []request
+	Via   string
+	Abort bool
 }
 
 type object = map[string]any
@@ -123,6 +128,13 @@ func (r *runner) execute(q request) (result any, err error) {
 		return nil, err
 	case "live", "subscribe", "unsubscribe", "submit", "follow", "next":
 		return r.live.execute(r.client.Database(q.DB), q)
+	case "run_transaction":
+		return r.runTransaction(q)
+	case "read_token":
+		if _, t, found := strings.Cut(r.client.Database(q.DB).ReadToken(), "."); found {
+			return strconv.Atoi(t)
+		}
+		return nil, nil
 	case "whoami":
 		return identity(r.client.WhoAmI(ctx))
 	case "create":
