@@ -24,6 +24,10 @@ public final class Annals {
     public static final Map<String, ?> INDEXED = Map.of("db/index", true);
     /** A property for {@link #attribute}: indexed for full-text search. */
     public static final Map<String, ?> FULLTEXT = Map.of("db/fulltext", true);
+    /** A property of a reference with a {@link #target}: deleting the target fails with {@code ENTITY_REFERENCED}. */
+    public static final Map<String, ?> ON_DELETE_REJECT = Map.of("db.ref/onDelete", kw("reject"));
+    /** A property of a reference with a {@link #target}: deleting the target deletes the referring entity too. */
+    public static final Map<String, ?> ON_DELETE_CASCADE = Map.of("db.ref/onDelete", kw("cascade"));
 
     private Annals() {}
 
@@ -101,6 +105,14 @@ public final class Annals {
             "db/ident", kw(name), "db/valueType", kw("db.type/" + type), "db/cardinality", kw("db.cardinality/one")));
         for (var property : properties) form.putAll(property);
         return form;
+    }
+
+    /**
+     * Returns a property for {@link #attribute}: the reference must point to an entity that has the attribute, or with
+     * {@code "db/id"} to any that exists. By default, deleting that entity removes the reference.
+     */
+    public static Map<String, ?> target(String attribute) {
+        return Map.of("db.ref/target", kw(attribute));
     }
 
     /** Returns a form that asserts a value. The entity is an id, a keyword, a lookup ref or a tempid string. */

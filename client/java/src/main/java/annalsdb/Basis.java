@@ -3,6 +3,7 @@ package annalsdb;
 import com.google.protobuf.ByteString;
 import java.math.BigInteger;
 import java.util.HexFormat;
+import java.util.Optional;
 import java.util.regex.Pattern;
 
 /** A t of one incarnation of a database. Its text form is a read token. */
@@ -11,12 +12,15 @@ record Basis(ByteString incarnation, long t) {
 
     /** The error does not quote the token, which is untrusted. */
     static Basis parse(String token) {
+        return tryParse(token).orElseThrow(() -> new Failure("incorrect", "INVALID_ARGUMENT",
+            "the read token is malformed", "pass the result of Report.readToken() or Database.readToken()").exception());
+    }
+
+    static Optional<Basis> tryParse(String token) {
         var parts = TOKEN.matcher(token);
-        if (!parts.matches() || new BigInteger(parts.group(2)).bitLength() >= Long.SIZE) {
-            throw new Failure("incorrect", "INVALID_ARGUMENT", "the read token is malformed",
-                "pass the result of Report.readToken() or Database.readToken()").exception();
-        }
-        return new Basis(ByteString.copyFrom(HexFormat.of().parseHex(parts.group(1))), Long.parseLong(parts.group(2)));
+        if (!parts.matches() || new BigInteger(parts.group(2)).bitLength() >= Long.SIZE) return Optional.empty();
+        var incarnation = ByteString.copyFrom(HexFormat.of().parseHex(parts.group(1)));
+        return Optional.of(new Basis(incarnation, Long.parseLong(parts.group(2))));
     }
 
     /** Returns whether {@link #max} includes both. Null is no constraint. */

@@ -41,6 +41,8 @@ final class Call<R extends Message> {
     boolean maybeApplied;
     /** The text in the fields of the request, for marking the position of an error. */
     Map<String, String> sources = Map.of();
+    /** Receives the error of each attempt, including the last. */
+    Consumer<Failure> onFailure = failure -> {};
     /** Receives the error of each attempt before the next one starts. */
     Consumer<Failure> onRetry = failure -> {};
 
@@ -199,6 +201,7 @@ final class Call<R extends Message> {
         boolean responded = attempt.responded;
         abandon();
         var failure = Failure.of(end.status(), end.trailers(), sources);
+        onFailure.accept(failure);
         if (failure.details().containsKey("cancelled-by")) throw failure.exception(); // stopped with `annals cancel`
         boolean renewable = pool.accessKey != null || endless && responded;
         if (renewable && end.status().getCode() == Status.Code.UNAUTHENTICATED) {

@@ -189,6 +189,9 @@ public final class Database implements DatabaseReader {
      * only if nothing that it has read has changed. Otherwise it runs again, so it should have no other effects. If it
      * throws, nothing is committed.
      *
+     * <p>If the transaction conflicts with a commit that the function has made on its thread other than through its
+     * {@link Tx}, it does not run again, and the error is {@code NESTED_COMMIT}. Any other such commit logs a warning.
+     *
      * <p>No retry starts after the timeout; the error is then the last {@code TX_CONFLICT}. Each read and the commit
      * have the full timeout of this handle.
      */
@@ -363,7 +366,7 @@ public final class Database implements DatabaseReader {
 
     Report committed(TransactResponse response) {
         observe(response.getReport().getIncarnation(), response.getReport().getT());
-        return Decoder.committed(response.getReport());
+        return CommitScope.record(Decoder.committed(response.getReport()));
     }
 
     Database within(TxAttempt attempt) {
@@ -373,14 +376,16 @@ public final class Database implements DatabaseReader {
     Report preview() {
         var response = call("QueryService/Speculate", SpeculateResponse.getDefaultInstance(), Map.of())
             .unary(SpeculateRequest.newBuilder().setDatabase(value()).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build());
-        finishRead(response.getIncarnation(), response.getBasisT(), response.getTransactionToken());
+        attempt.advance(response.getTransactionToken());
+        observe(response.getIncarnation(), response.getBasisT());
         return Decoder.report(response.getReportsCount() > 0 ? response.getReports(0)
             : TransactionReport.newBuilder().setT(response.getBasisT()).build());
     }
 
     private void finishRead(ByteString incarnation, long t, ByteString transactionToken) {
         if (attempt != null) attempt.advance(transactionToken);
-        if (attempt == null || !attempt.hasWrites()) observe(incarnation, t); // after a write, t is provisional
+        // The writes of a transaction have the t after its snapshot.
+        observe(incarnation, attempt != null && attempt.hasWrites() ? t - 1 : t);
     }
 
     private Rows log(LogRequest.Builder request) {
@@ -486,6 +491,17 @@ public final class Database implements DatabaseReader {
         if (view.getSpeculatedCount() == 0) client.observe(name(), incarnation, t);
     }
 
+    /** Records the state that an error depends on. Older servers do not report it. */
+    void observe(Failure failure) {
+        Basis.tryParse(failure.details().getOrDefault("read_token", ""))
+            .ifPresent(basis -> client.observe(name(), basis.incarnation(), basis.t()));
+    }
+
+    /** Returns the session basis, or null. */
+    Basis observed() {
+        return client.observed(name());
+    }
+
     void checkWritable() {
         if (view.hasView() || view.getSpeculatedCount() > 0) {
             throw new Failure("incorrect", "INVALID_VIEW", "cannot commit to a past or speculative view",
@@ -496,6 +512,7 @@ public final class Database implements DatabaseReader {
     private <R extends Message> Call<R> call(String method, R prototype, Map<String, String> sources) {
         var call = new Call<>(client.pool, timeout, method, prototype);
         call.sources = sources;
+        call.onFailure = this::observe;
         return call;
     }
 

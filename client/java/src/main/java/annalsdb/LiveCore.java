@@ -289,6 +289,7 @@ final class LiveCore {
             afterUpdate(() -> write.outcome.complete(report));
         } else {
             var rejected = Failure.of(outcome.getRejected(), Map.of("tx_data", write.data.getEdn()));
+            database.observe(rejected);
             afterUpdate(() -> write.outcome.completeExceptionally(rejected.exception()));
         }
         writes.remove(outcome.getTxId());

@@ -129,7 +129,9 @@ public final class LiveSession implements AutoCloseable {
 
     private LiveCore.Write write(List<?> forms) {
         database.checkWritable();
-        return core.submit(Encoder.transaction(forms));
+        var write = core.submit(Encoder.transaction(forms));
+        CommitScope.record(write.outcome);
+        return write;
     }
 
     private static void read(Call<LiveResponse> call, LiveCore core) {

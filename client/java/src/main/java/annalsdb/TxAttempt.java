@@ -17,6 +17,7 @@ final class TxAttempt {
     /** Held for a whole read. It is fair, so a write does not overtake a read that is waiting. */
     private final ReentrantLock lock = new ReentrantLock(true);
     private final TransactionState.Builder state = TransactionState.newBuilder();
+    private final CommitScope scope = new CommitScope();
     /** The error of this attempt's own read or commit, or null. */
     private AnnalsException failure;
     private boolean ended;
@@ -24,20 +25,24 @@ final class TxAttempt {
 
     static <T, E extends Exception> T run(Database database, TxFunction<T, E> function, Duration timeout) throws E {
         long started = System.nanoTime(), limit = Math.max(0, TimeUnit.NANOSECONDS.convert(timeout));
-        for (long backoff = 2; ; backoff = Math.min(2 * backoff, MAX_BACKOFF_MILLIS)) {
-            var attempt = new TxAttempt();
-            try {
-                return attempt.runOnce(database, function);
-            } catch (Exception e) {
-                if (attempt.failure == null || !attempt.failure.code().equals("TX_CONFLICT")) throw e;
+        boolean warns = false;
+        try {
+            for (long backoff = 2; ; backoff = Math.min(2 * backoff, MAX_BACKOFF_MILLIS)) {
+                var attempt = new TxAttempt();
+                try {
+                    return attempt.runOnce(database, function);
+                } catch (Exception e) {
+                    if (attempt.failure == null || !attempt.failure.code().equals("TX_CONFLICT")) throw e;
+                } finally {
+                    warns |= attempt.scope.hasCommits();
+                }
+                attempt.awaitRetry(database, backoff, started + limit);
             }
-            long pause = ThreadLocalRandom.current().nextLong(TimeUnit.MILLISECONDS.toNanos(backoff) + 1);
-            if (System.nanoTime() - started + pause >= limit) throw attempt.failure;
-            try {
-                TimeUnit.NANOSECONDS.sleep(pause);
-            } catch (InterruptedException e) {
-                throw Call.interrupted();
-            }
+        } catch (IncorrectException e) {
+            warns &= !e.code().equals("NESTED_COMMIT");
+            throw e;
+        } finally {
+            if (warns) CommitScope.warn();
         }
     }
 
@@ -85,9 +90,11 @@ final class TxAttempt {
 
     private <T, E extends Exception> T runOnce(Database database, TxFunction<T, E> function) throws E {
         T result;
+        scope.enter();
         try {
             result = function.apply(new Tx(database.within(this), this));
         } finally {
+            scope.leave();
             lock.lock(); // waits for a read that another thread has started
             ended = true;
             lock.unlock();
@@ -95,6 +102,18 @@ final class TxAttempt {
         if (failure != null) throw failure;
         if (hasWrites()) commit(database);
         return result;
+    }
+
+    /** Pauses after a conflict, or throws if the function must not run again. The deadline is a {@code nanoTime}. */
+    private void awaitRetry(Database database, long backoffMillis, long deadline) {
+        long pause = ThreadLocalRandom.current().nextLong(TimeUnit.MILLISECONDS.toNanos(backoffMillis) + 1);
+        try {
+            scope.check(failure, database.observed(), deadline);
+            if (pause >= deadline - System.nanoTime()) throw failure;
+            TimeUnit.NANOSECONDS.sleep(pause);
+        } catch (InterruptedException e) {
+            throw Call.interrupted();
+        }
     }
 
     private void commit(Database database) {

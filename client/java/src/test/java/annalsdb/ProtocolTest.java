@@ -47,7 +47,7 @@ final class ProtocolTest {
                 ProtocolTest::aBrokenResultStartsOver, ProtocolTest::aFailedReadAbortsEvenIfCaught,
                 ProtocolTest::onlyOwnConflictsAreRetried, ProtocolTest::anEarlierServerIsUnsupported,
                 ProtocolTest::aResendToAnEarlierServerIsInDoubt, ProtocolTest::onlyCommittedBasesEnterTheSession,
-                ProtocolTest::aReissuedTokenNeverGoesBackwards,
+                ProtocolTest::aReissuedTokenNeverGoesBackwards, ProtocolTest::anInterruptedCommitNamesItsTransaction,
                 ProtocolTest::concurrentReadsChainTheirTokens, ProtocolTest::aTxCannotEscape,
                 ProtocolTest::aReadTokenStaysInItsHandle, ProtocolTest::readLevelsIncludeOwnWrites)) {
                 var fixture = new ProtocolTest(certificates.profile());
@@ -92,6 +92,14 @@ final class ProtocolTest {
             return tx.query("q");
         }, Duration.ZERO));
         equal(db.readToken(), HEX + ".9");
+    }
+
+    private void anInterruptedCommitNamesItsTransaction() {
+        server.respond(trailer("a")).respond((Runnable) Thread.currentThread()::interrupt);
+        var error = fails("UNKNOWN_OUTCOME", () -> db.runTransaction(ProtocolTest::readAndWrite));
+        equal(Thread.interrupted(), true);
+        sentRead();
+        equal(error.details().get("tx-id"), Decoder.uuid(server.sent(TransactRequest.class).getTxId()).toString());
     }
 
     private void aFailedReadAbortsEvenIfCaught() {

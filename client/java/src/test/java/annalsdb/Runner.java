@@ -29,6 +29,7 @@ import java.util.Objects;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
@@ -71,6 +72,13 @@ final class Runner {
                     : q.get("access_key") instanceof String text ? AccessKey.of(text) : null;
                 client = key == null ? Annals.connect(profile, timeout) : Annals.connect(profile, timeout, key);
             }
+            case "run_transaction" -> {
+                return runTransaction(q);
+            }
+            case "read_token" -> {
+                String token = client.database(name).readToken();
+                return token.isEmpty() ? null : Basis.parse(token).t();
+            }
             case "whoami" -> {
                 return identity(client.whoami());
             }
@@ -103,6 +111,33 @@ final class Runner {
             }
         }
         return null;
+    }
+
+    private Object runTransaction(Map<?, ?> q) {
+        var runs = new AtomicInteger();
+        try {
+            view(q).runTransaction(tx -> {
+                boolean isFirstRun = runs.incrementAndGet() == 1;
+                for (Object step : (List<?>) q.get("steps")) executeStep(tx, (Map<?, ?>) step, isFirstRun);
+                if (Boolean.TRUE.equals(q.get("abort"))) throw new IOException("roll back");
+                return null;
+            });
+        } catch (IOException aborted) {
+            // The request has asked for this.
+        }
+        return Map.of("runs", runs.get());
+    }
+
+    private void executeStep(Tx tx, Map<?, ?> step, boolean isFirstRun) {
+        if ("outer".equals(step.get("via"))) {
+            execute(step);
+        } else if ("rival".equals(step.get("via"))) {
+            if (isFirstRun) CompletableFuture.runAsync(() -> execute(step), call -> new Thread(call).start()).join();
+        } else if (step.get("query") instanceof String query) {
+            tx.query(query, list(step.get("args")).toArray());
+        } else {
+            tx.transact(list(step.get("data")));
+        }
     }
 
     private static CompletableFuture<String> start(Database db, Map<?, ?> q) {

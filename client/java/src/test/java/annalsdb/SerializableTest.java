@@ -14,10 +14,13 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.LongConsumer;
+import java.util.logging.Logger;
 
 /** Tests runTransaction and patch against a server. */
 final class SerializableTest {
@@ -36,6 +39,9 @@ final class SerializableTest {
             aFailureCommitsNothing(db);
             patchReplacesAndRetracts(db);
             readsAndPatchesAcceptAnIdAsText(db);
+            aConflictWithAnOwnCommitEndsTheRetries(db);
+            aHarmlessCommitGetsOneWarning(db);
+            aReferenceDeclaresItsTarget(db);
         }
     }
 
@@ -85,7 +91,7 @@ final class SerializableTest {
         var attempts = new AtomicInteger();
         int seen = db.runTransaction(tx -> {
             int count = bookings(tx, 3).size();
-            if (attempts.incrementAndGet() == 1) db.transact(booking(3));
+            if (attempts.incrementAndGet() == 1) commitAsRival(db, booking(3));
             tx.transact(booking(4));
             return count;
         });
@@ -93,7 +99,7 @@ final class SerializableTest {
         var last = fails("TX_CONFLICT", () -> db.runTransaction(tx -> {
             bookings(tx, 3);
             tx.transact(booking(5));
-            return db.transact(booking(3));
+            return commitAsRival(db, booking(3));
         }, Duration.ofMillis(100)));
         equal(last.kind(), "conflict");
         equal(last.details().keySet().containsAll(Set.of("cause", "attribute")), true);
@@ -126,6 +132,58 @@ final class SerializableTest {
         db.transact(List.of(Annals.retractEntity(id)));
         var missing = fails("ENTITY_NOT_FOUND", () -> db.transact(List.of(patch(id, Map.of("b/room", 8)))));
         equal(missing.kind(), "not-found");
+    }
+
+    private static void aConflictWithAnOwnCommitEndsTheRetries(Database db) {
+        try (var session = db.live()) {
+            List<LongConsumer> commits = List.of(
+                t -> session.transact(booking(9)),
+                t -> db.declare(List.of(attribute("b/new", "long"))),
+                t -> {
+                    session.submit(booking(9));
+                    try (var log = db.follow(t - 1)) {
+                        log.next();
+                    }
+                });
+            for (var commit : commits) {
+                long next = db.sync() + 1;
+                var error = fails("NESTED_COMMIT", () -> db.runTransaction(tx -> {
+                    bookings(tx, 9);
+                    commit.accept(next);
+                    tx.transact(booking(10));
+                    return null;
+                }));
+                equal(List.of(error.details(), db.sync()), List.of(Map.of("t", "" + next), next));
+            }
+        }
+    }
+
+    private static void aHarmlessCommitGetsOneWarning(Database db) {
+        var warnings = new AtomicInteger();
+        var logger = Logger.getLogger("annalsdb");
+        logger.setFilter(entry -> warnings.incrementAndGet() == 0);
+        db.runTransaction(tx -> {
+            if (bookings(tx, 11).isEmpty()) commitAsRival(db, booking(11));
+            tx.transact(booking(12));
+            return db.transact(booking(13));
+        });
+        db.transact(List.of());
+        logger.setFilter(null);
+        equal(List.of(bookings(db, 13).size(), warnings.get()), List.of(2, 1));
+    }
+
+    private static void aReferenceDeclaresItsTarget(Database db) {
+        db.declare(List.of(attribute("bill/booking", "ref", Annals.target("b/room"), Annals.ON_DELETE_REJECT),
+            attribute("key/booking", "ref", Annals.target("b/room"), Annals.ON_DELETE_CASCADE)));
+        var ids = db.transact(List.of(booking(14).get(0), Map.of("db/id", "bill", "bill/booking", "new"),
+            Map.of("db/id", "key", "key/booking", "new", "b/guest", "ann"))).tempIds();
+        fails("ENTITY_REFERENCED", () -> db.transact(List.of(Annals.retractEntity(ids.get("new")))));
+        db.transact(List.of(Annals.retractEntity(ids.get("new")), Annals.retractEntity(ids.get("bill"))));
+        equal(db.entity(ids.get("key")), Map.of());
+    }
+
+    private static Report commitAsRival(Database db, List<?> forms) {
+        return CompletableFuture.supplyAsync(() -> db.transact(forms), call -> new Thread(call).start()).join();
     }
 
     private static List<?> booking(long room) {
