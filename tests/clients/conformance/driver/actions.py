@@ -63,6 +63,11 @@ def connect(
     session.connect(profile, plain(timeout_ms))
 
 
+def reconnect(session: Session) -> None:
+    """Replaces the client by one that has neither read nor written."""
+    session.connect(session.servers.profile)
+
+
 def _address_of(session: Session, name: str, detail: Form) -> str:
     servers = session.servers
     if name == "relay":
@@ -244,7 +249,7 @@ ACTIONS = {
     action.__name__.replace("_", "-"): action
     for action in (
         *(connect, environment, renew, kill, restart, repeat, pipeline, interrupt, fails, eventually, memory),
-        *(pause, resume, freeze, slow_down, await_requests, await_exit),
+        *(reconnect, pause, resume, freeze, slow_down, await_requests, await_exit),
         *(keys.create_key, keys.revoke_key, keys.use_key, keys.use_profile, keys.use_open_server),
         *(pem.use_pem_text, pem.misplace_keys, pem.bypass_proxy),
     )

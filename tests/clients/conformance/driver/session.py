@@ -51,16 +51,7 @@ class Session:
     def send(self, step: Step) -> None:
         """Sends a step, leaving its response to `check_next`."""
         step = {name: edn.walk(form, self._resolve) for name, form in step.items()}
-        request: dict[str, Any] = {"db": self.database}
-        for name, form in step.items():
-            if name in ("query", "pattern"):
-                request[name] = form if isinstance(form, str) else edn.write(form)
-            elif name in VALUE_FIELDS and plain(step["op"]) != "log":
-                request[name] = edn.walk(form, _with_string_keys)
-            elif name not in CHECKS:
-                request[name] = plain(form)
-        defaults = {"if_not_exists": False, "schema_on_read": False, "keep_history": True, "min_interval_ms": 0}
-        self.runner.send({**defaults, "args": [], "components": [], "start": None, "end": None, **request})
+        self.runner.send(self._request(step))
         self.outstanding.append(step)
 
     def check_next(self, failure: Form = None) -> bool:
@@ -83,6 +74,20 @@ class Session:
         target = self._target if profile == self.servers.profile else None
         where: Step = {"target": target} if target else {"profile": str(profile)}
         self.call({"op": "connect", **where, "timeout_ms": {"long": str(timeout_ms)}})
+
+    def _request(self, step: Step) -> dict[str, Any]:
+        request: dict[str, Any] = {"db": self.database}
+        for name, form in step.items():
+            if name in ("query", "pattern"):
+                request[name] = form if isinstance(form, str) else edn.write(form)
+            elif name == "steps":
+                request[name] = [self._request(edn.fields(inner)) for inner in form]
+            elif name in VALUE_FIELDS and plain(step["op"]) != "log":
+                request[name] = edn.walk(form, _with_string_keys)
+            elif name not in CHECKS:
+                request[name] = plain(form)
+        defaults = {"if_not_exists": False, "schema_on_read": False, "keep_history": True, "min_interval_ms": 0}
+        return {**defaults, "args": [], "components": [], "start": None, "end": None, **request}
 
     def _check_sequence(self, name: str, snapshot: snapshots.Snapshot | None) -> None:
         previous, self._snapshots[name] = self._snapshots.get(name), snapshot
