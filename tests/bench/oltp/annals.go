@@ -18,6 +18,7 @@ const loadBatchRows = 1000
 type annalsSession struct {
 	db *annals.Database
 	tx *annals.Tx
+	id *byte // makes sessions distinct as keys of a map
 }
 
 func openAnnals(s schema) system {
@@ -39,7 +40,7 @@ func openAnnals(s schema) system {
 			}
 		}
 	}
-	return system{"annals", os.Getenv("ANNALS_PID"), func() session { return annalsSession{db: db} }}
+	return system{"annals", os.Getenv("ANNALS_PID"), func() session { return annalsSession{db: db, id: new(byte)} }}
 }
 
 func (t table) entity(row []any) annals.Entity {
@@ -79,7 +80,7 @@ func (s annalsSession) write(forms []any, _ string, _ ...any) {
 
 func (s annalsSession) transaction(body func(session)) {
 	must(s.db.RunTransaction(ctx, func(tx *annals.Tx) error {
-		return catch(func() { body(annalsSession{tx.Database(), tx}) })
+		return catch(func() { body(annalsSession{tx.Database(), tx, s.id}) })
 	}))
 }
 

@@ -31,7 +31,7 @@ func measureFloor(clients int) {
 		check(connection.Invoke(ctx, "/annals.v1.TransactService/Transact", request, &pb.TransactResponse{}))
 		return 0
 	}}
-	compare("floor", call, clients, []system{{"tonic", fmt.Sprint(server.Process.Pid), func() session { return annalsSession{} }}})
+	compare([]entry{{"floor", call, system{"tonic", fmt.Sprint(server.Process.Pid), func() session { return annalsSession{} }}}}, clients)
 	check(connection.Close())
 	check(input.Close())
 	check(server.Wait())

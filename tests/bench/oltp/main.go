@@ -35,6 +35,8 @@ type schema struct {
 	workloads []workload
 	// Each invariant is a list of queries for one number, whose sum no workload changes.
 	invariants map[string][]statement
+	// measure replaces the usual comparison of each workload, if it is set.
+	measure func(schema, []system)
 }
 
 // A table generates rows. In Annals, a column is the attribute TABLE/COLUMN.
@@ -83,11 +85,11 @@ func main() {
 	fmt.Println(header)
 	selected := regexp.MustCompile(*only)
 	if selected.MatchString("floor") {
-		for _, count := range strings.Split(*clients, ",") {
-			measureFloor(must(strconv.Atoi(count)))
+		for _, count := range clientCounts() {
+			measureFloor(count)
 		}
 	}
-	for _, s := range []schema{ledger, wholesale, ycsb, tickets, forum} {
+	for _, s := range []schema{ledger, wholesale, ycsb, tickets, forum, orders, queue} {
 		s.workloads = slices.DeleteFunc(s.workloads, func(w workload) bool { return !selected.MatchString(s.name + "/" + w.name) })
 		if len(s.workloads) > 0 {
 			s.run()
@@ -108,11 +110,26 @@ func (s schema) run() {
 			defer contender.expect(invariant, contender.sum(terms...), terms...)
 		}
 	}
+	if s.measure != nil {
+		s.measure(s, contenders)
+		return
+	}
 	for _, w := range s.workloads {
-		for _, count := range strings.Split(*clients, ",") {
-			compare(s.name+"/"+w.name, w, must(strconv.Atoi(count)), contenders)
+		var entries []entry
+		for _, contender := range contenders {
+			entries = append(entries, entry{s.name + "/" + w.name, w, contender})
+		}
+		for _, count := range clientCounts() {
+			compare(entries, count)
 		}
 	}
+}
+
+func clientCounts() (counts []int) {
+	for _, count := range strings.Split(*clients, ",") {
+		counts = append(counts, must(strconv.Atoi(count)))
+	}
+	return counts
 }
 
 // sum adds the results of queries for one number each.

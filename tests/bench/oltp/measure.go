@@ -25,10 +25,18 @@ type tally struct {
 	elapsed, server, client time.Duration
 }
 
-// compare runs a workload on each system in turns, so that a change in the speed of the host affects all of them.
-func compare(name string, w workload, clients int, contenders []system) {
-	tallies, sessions := make([]tally, len(contenders)), make([][]session, len(contenders))
-	for i, s := range contenders {
+// An entry is a workload on one system, and the name of its row.
+type entry struct {
+	name     string
+	workload workload
+	system   system
+}
+
+// compare runs the entries in turns, so that a change in the speed of the host affects all of them.
+func compare(entries []entry, clients int) []tally {
+	tallies, sessions := make([]tally, len(entries)), make([][]session, len(entries))
+	for i, e := range entries {
+		s, w := e.system, e.workload
 		for range clients {
 			client := s.connect()
 			defer client.close()
@@ -39,14 +47,15 @@ func compare(name string, w workload, clients int, contenders []system) {
 		tallies[i].added = warmUp.added
 	}
 	for range *rounds {
-		for i, s := range contenders {
-			tallies[i].turn(s, sessions[i], w, *duration/time.Duration(*rounds))
+		for i, e := range entries {
+			tallies[i].turn(e.system, sessions[i], e.workload, *duration/time.Duration(*rounds))
 		}
 	}
-	for i, s := range contenders {
-		s.expect("the number of rows after "+name, tallies[i].added, w.count)
-		fmt.Printf("| %s | %d | %s | %s |\n", name, clients, s.name, &tallies[i])
+	for i, e := range entries {
+		e.system.expect("the number of rows after "+e.name, tallies[i].added, e.workload.count)
+		fmt.Printf("| %s | %d | %s | %s |\n", e.name, clients, e.system.name, &tallies[i])
 	}
+	return tallies
 }
 
 func (t *tally) turn(s system, sessions []session, w workload, length time.Duration) {
@@ -74,11 +83,14 @@ func (t *tally) turn(s system, sessions []session, w workload, length time.Durat
 	t.server += cpuTimeWhenIdle(s.processes) - server
 }
 
+// rate returns the operations per second.
+func (t *tally) rate() float64 { return float64(len(t.latencies)) / t.elapsed.Seconds() }
+
 func (t *tally) String() string {
 	slices.Sort(t.latencies)
 	count := float64(len(t.latencies))
 	ms := func(quantile float64) float64 { return t.latencies[int(quantile*(count-1))].Seconds() * 1e3 }
-	return fmt.Sprintf("%.0f | %.2f | %.1f | %.0f | %.0f | %.0f | %d%%", count/t.elapsed.Seconds(), ms(0.5), ms(0.99), ms(1),
+	return fmt.Sprintf("%.0f | %.2f | %.1f | %.0f | %.0f | %.0f | %d%%", t.rate(), ms(0.5), ms(0.99), ms(1),
 		t.server.Seconds()*1e6/count, t.client.Seconds()*1e6/count, 100*t.fifths[4]/t.fifths[0])
 }
 
