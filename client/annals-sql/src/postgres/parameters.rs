@@ -87,6 +87,11 @@ impl Parameters {
                 parameters.0.entry(name.to_owned()).or_insert(value);
             }
         }
+        // An empty value would hide a stricter one in the environment.
+        let is_empty = |name: &&str| parameters.0.get(*name).is_some_and(String::is_empty);
+        if let Some(name) = ["sslmode", "channel_binding", "gssencmode"].into_iter().find(is_empty) {
+            return Err(invalid(&format!("has an empty {name}")));
+        }
         let is_requested = |(name, _, harmless): &(&str, &str, &[&str])| {
             parameters.get(name).is_some_and(|value| !harmless.contains(&value))
         };
@@ -146,10 +151,6 @@ impl Parameters {
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = match parameter.split_once('=') {
                 Some(("ssl", "true") | ("requiressl", "1")) => ("sslmode", "require"),
-                // It would hide a stricter value in the environment.
-                Some((name @ ("sslmode" | "channel_binding" | "gssencmode"), "")) => {
-                    return Err(invalid(&format!("has an empty {name}")));
-                }
                 Some((name, value)) if name != "password" && value.contains("password=") => {
                     return Err(invalid("has parameters that are not separated by '&'"));
                 }

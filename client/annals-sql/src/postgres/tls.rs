@@ -53,6 +53,12 @@ pub(super) fn config(parameters: &Parameters, mode: Mode) -> Result<ClientConfig
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let is =
         |name: &str, version: &str| parameters.get(name).is_some_and(|it| it.eq_ignore_ascii_case(version));
+    for name in ["ssl_min_protocol_version", "ssl_max_protocol_version"] {
+        let is_known = ["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"].iter().any(|version| is(name, version));
+        if parameters.get(name).is_some() && !is_known {
+            return Err(invalid(&format!("has an {name} that is neither TLSv1.2 nor TLSv1.3")));
+        }
+    }
     let excluded = [is("ssl_min_protocol_version", "TLSv1.3"), is("ssl_max_protocol_version", "TLSv1.2")];
     let versions = [&TLS12, &TLS13].into_iter().zip(excluded).filter(|(_, is_excluded)| !is_excluded);
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))

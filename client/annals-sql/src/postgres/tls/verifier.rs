@@ -16,7 +16,7 @@ use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureSc
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 use x509_cert::der::{Decode, Encode};
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, NameConstraints, SubjectAltName};
+use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, NameConstraints, SubjectAltName};
 use x509_cert::{Certificate, Version};
 
 /// The certificates of `sslrootcert`.
@@ -44,11 +44,6 @@ impl Roots {
         revoked: Vec<CertificateRevocationListDer<'static>>,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Roots, VerifierBuilderError> {
-        let may_issue = |root: &Certificate| {
-            let constraints = root.tbs_certificate.get::<BasicConstraints>();
-            is_current(root, UnixTime::now())
-                && constraints.is_ok_and(|found| found.is_none_or(|(_, it)| it.ca))
-        };
         let (encoded, issuers): (Vec<_>, _) = listed
             .iter()
             .filter_map(|root| Some((root.clone(), parse(root).ok().filter(may_issue)?)))
@@ -74,7 +69,7 @@ impl Roots {
             let signed = own.to_der().ok().zip(certificate.signature.as_bytes());
             let algorithms = provider.signature_verification_algorithms.all;
             issuer.tbs_certificate.subject == own.issuer
-                && matches!(issuer.tbs_certificate.get::<NameConstraints>(), Ok(None))
+                && !constrains_names(issuer)
                 && signed
                     .is_some_and(|(message, signature)| has_signed(issuer, algorithms, &message, signature))
         };
@@ -85,6 +80,21 @@ impl Roots {
             }
         }
     }
+}
+
+/// Whether OpenSSL accepts `root` as an issuer now.
+fn may_issue(root: &Certificate) -> bool {
+    let own = &root.tbs_certificate;
+    let (Ok(constraints), Ok(usage)) = (own.get::<BasicConstraints>(), own.get::<KeyUsage>()) else {
+        return false;
+    };
+    is_current(root, UnixTime::now())
+        && usage.is_none_or(|(_, usage)| usage.key_cert_sign())
+        && constraints.map_or(own.version == Version::V1 || usage.is_some(), |(_, it)| it.ca)
+}
+
+fn constrains_names(issuer: &Certificate) -> bool {
+    !matches!(issuer.tbs_certificate.get::<NameConstraints>(), Ok(None))
 }
 
 impl ServerCertVerifier for Verifier {
@@ -116,7 +126,10 @@ impl ServerCertVerifier for Verifier {
                 Err(error) => return Err(error),
             }
         }
-        if self.checks_name && !has_name(&parsed, name) {
+        // The chain's name constraints have been checked only for the alternative names.
+        let mut issuers = roots.issuers.iter().cloned().chain(intermediates.iter().flat_map(parse));
+        let counts_common_name = !issuers.any(|issuer| constrains_names(&issuer));
+        if self.checks_name && !has_name(&parsed, name, counts_common_name) {
             return Err(NotValidForName.into());
         }
         Ok(ServerCertVerified::assertion())
@@ -186,7 +199,7 @@ fn parse(certificate: &CertificateDer<'_>) -> Result<Certificate, CertificateErr
 }
 
 /// The common name counts only if no alternative name is of the same kind as `name`.
-fn has_name(certificate: &Certificate, name: &ServerName<'_>) -> bool {
+fn has_name(certificate: &Certificate, name: &ServerName<'_>, mut counts_common_name: bool) -> bool {
     let Ok(extension) = certificate.tbs_certificate.get::<SubjectAltName>() else { return false };
     let (alternatives, host) = (extension.map(|(_, names)| names.0).unwrap_or_default(), name.to_str());
     let address: Option<&[u8]> = match name {
@@ -203,7 +216,6 @@ fn has_name(certificate: &Certificate, name: &ServerName<'_>) -> bool {
             .chain([&*host])
             .any(|name| pattern.eq_ignore_ascii_case(name.as_bytes()))
     };
-    let mut counts_common_name = true;
     for alternative in &alternatives {
         match alternative {
             GeneralName::DnsName(pattern) if matches(pattern.as_bytes()) => return true,

@@ -110,7 +110,9 @@ fn only_a_ca_issues_certificates_and_they_need_no_extensions() {
             source.location
         )
     };
-    for (name, issuer, is_accepted) in [("plain", "ca", true), ("forged", "pinned", false)] {
+    for issuer in ["ca", "pinned", "signer", "bare", "limited"] {
+        let is_accepted = issuer == "ca";
+        let name = &if is_accepted { "plain".to_owned() } else { format!("by-{issuer}") };
         source.execute(&format!(
             "ALTER SYSTEM SET ssl_cert_file = '{name}.crt'; ALTER SYSTEM SET ssl_key_file = '{name}.key'; SELECT pg_reload_conf()"
         ));

@@ -44,14 +44,17 @@ impl Postgres {
     }
 
     /// Gives the server a certificate for `localhost` from the CA `ca.crt`, which has also issued `client.crt` to the user
-    /// `certified`. `own.crt` is self-signed, `plain.crt` has no extensions, and `forged.crt` is from `pinned.crt`, which
-    /// is not a CA. Returns the directory of these files, or skips the test.
+    /// `certified`. `own.crt` is self-signed, `plain.crt` has no extensions, and each `by-ROOT.crt` is from a root that
+    /// may not issue it. Returns the directory of these files, or skips the test.
     pub fn enable_tls(&self) -> Option<String> {
         let script = "issue() { name=$1 subject=$2; shift 2; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
                           -subj /CN=$subject -keyout $name.key -out $name.crt \"$@\"; }
             signed='-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE'
             cd data && issue ca ca && issue own localhost && issue server localhost $signed && issue client certified $signed &&
-            issue pinned other -addext basicConstraints=CA:FALSE && issue forged localhost -CA pinned.crt -CAkey pinned.key -addext basicConstraints=CA:FALSE &&
+            forge() { root=$1; shift; issue $root other \"$@\" &&
+                      issue by-$root localhost -CA $root.crt -CAkey $root.key -addext basicConstraints=CA:FALSE; } &&
+            forge pinned -addext basicConstraints=CA:FALSE && forge signer -addext keyUsage=digitalSignature &&
+            forge bare -config /dev/null -addext subjectAltName=DNS:other && forge limited -addext 'nameConstraints=permitted;DNS:corp.test' &&
             openssl req -new -key server.key -subj /CN=localhost | openssl x509 -req -CA ca.crt -CAkey ca.key -out plain.crt &&
             cp server.key plain.key &&
             sed -i.old '1i\\\nhostssl all certified all cert' pg_hba.conf && chown --reference=. *.crt *.key pg_hba.conf";
