@@ -19,8 +19,6 @@ const SCHEMES: [&str; 10] = [
     "cockroach",
 ];
 const HIDDEN: &str = "***";
-/// A shorter text would also match the words of a message.
-const MIN_SECRET_BYTES: usize = 3;
 
 /// `argument` without its password, if it is a connection string or an option with one as its value.
 pub fn hidden(argument: &OsString) -> OsString {
@@ -50,19 +48,32 @@ pub fn hidden(argument: &OsString) -> OsString {
 }
 
 /// `message` without the passwords in `argument`, which may be anything.
+///
+/// A password is replaced only where the text before it is quoted too. Otherwise a password such as `postgres` would
+/// garble the message, and could be read from the gaps.
 pub fn without(message: String, argument: &str) -> String {
+    // The strings of a query or a transaction are data.
+    if argument.starts_with(['[', '{', '(']) {
+        return message;
+    }
     let lowercase = argument.to_ascii_lowercase();
-    let named = lowercase
-        .match_indices("password")
-        .filter_map(|(at, name)| Some(argument[at + name.len()..].trim_start().strip_prefix('=')?.trim()));
-    let in_url =
-        argument.split_once("://").and_then(|(_, rest)| Some(rest.rsplit_once('@')?.0.split_once(':')?.1));
-    // A message can quote the whole argument, or only a word of it.
-    let words = |secret| str::split(secret, [' ', ';', '&', '\'', '"']).find(|word| !word.is_empty());
-    let secrets = named.chain(in_url).flat_map(|secret| [Some(secret), words(secret)]).flatten();
-    secrets
-        .filter(|secret| secret.len() >= MIN_SECRET_BYTES)
-        .fold(message, |message, secret| message.replace(secret, HIDDEN))
+    let names = lowercase.match_indices("password").chain(lowercase.match_indices("pwd"));
+    let named = names.filter_map(|(at, name)| {
+        let value = argument[at + name.len()..].trim_start().strip_prefix('=')?.trim_start();
+        let value = value.trim_start_matches(['\'', '"']);
+        Some((&argument[at..argument.len() - value.len()], value.trim_end(), ""))
+    });
+    let credentials = argument.split_once("://").map_or(argument, |(_, rest)| rest).rsplit_once('@');
+    let in_url = credentials.and_then(|(credentials, _)| Some((":", credentials.split_once(':')?.1, "@")));
+    named.chain(in_url).fold(message, |message, (before, secret, after)| {
+        // A message can quote the whole argument, or only up to the next separator.
+        let word = secret.split([' ', ';', '&', '\'', '"']).next().unwrap_or_default();
+        [secret, word].into_iter().filter(|secret| !secret.is_empty()).fold(message, |message, secret| {
+            let quoted = format!("{before}{secret}{after}");
+            let (escaped, hidden) = (quoted.escape_debug().to_string(), format!("{before}{HIDDEN}{after}"));
+            message.replace(&quoted, &hidden).replace(&escaped.replace("\\'", "'"), &hidden)
+        })
+    })
 }
 
 #[cfg(test)]
@@ -75,6 +86,9 @@ mod tests {
             "port=1 password = secret host=db",
             "Host=db;Password=secret;Port=1",
             "password='secret too'",
+            "password=\"secret\"",
+            "Server=db;Pwd=secret",
+            "ann:secret@db/shop",
             "DATABASE_URL=postgres://ann:secret@db/shop",
             "\"postgres://ann:secret@db\"",
         ];
@@ -82,6 +96,12 @@ mod tests {
             let message = without(format!("{argument} or {argument:?} is not valid"), argument);
             assert!(!message.contains("secret") && message.ends_with("is not valid"), "{message}");
         }
+    }
+
+    #[test]
+    fn a_password_that_is_a_word_of_the_message_leaves_it_unchanged() {
+        let message = "database \"postgres_dev\" does not exist; write postgres://USER@HOST";
+        assert_eq!(without(message.to_owned(), "postgres://postgres:postgres@db/postgres_dev"), message);
     }
 
     #[test]

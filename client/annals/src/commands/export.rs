@@ -61,6 +61,9 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     }
     drop(bar);
     warnings.into_iter().for_each(note);
+    if super::import::has_policy(client, &arguments.database).await {
+        note("warning: not exported: the bodies of functions, and the facts that your policy hides");
+    }
     if !is_output {
         note(format_args!("exported {} entities as of t {t} to {}", export.count, arguments.file.display()));
     }

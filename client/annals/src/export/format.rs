@@ -33,6 +33,14 @@ pub fn choose(arguments: &ExportArguments) -> Result<ExportFormat, Error> {
             Err(rejected(format!("the extension .{extension} contradicts --format"))
                 .hint("omit --format, or change the file name"))
         }
+        // It is a connection string, whose password must not be printed.
+        (None, _) if arguments.file.to_string_lossy().to_lowercase().replace(' ', "").contains("password=") => {
+            Err(Error::new(Code::InvalidArgument, "an export is written to a file, not to another database"))
+        }
+        (None, _) if !extension.chars().all(char::is_alphanumeric) && !is_neutral => {
+            Err(rejected("the extension is not that of an export format".to_owned())
+                .hint("use .csv, .tsv, .json, .ndjson, .edn or .parquet"))
+        }
         (None, _) if !is_neutral => Err(rejected(format!("an export cannot be written as .{extension}")).hint(
             "use .csv (which spreadsheets open), .tsv, .json, .ndjson, .edn or .parquet; to compress it or to use \
              any other name, write to standard output: annals export DATABASE --format csv | gzip > FILE.csv.gz",

@@ -102,7 +102,9 @@ fn a_name_that_is_taken_back_must_be_declared() {
 #[test]
 fn values_follow_their_renames_from_any_earlier_version() {
     let (folder, mut outcomes) = (Folder::serving(&["--memory"]), [0, 0]);
-    for seed in 0..std::env::var("ANNALS_SEEDS").map_or(6, |count| count.parse().expect("a number")) {
+    // About one seed in seven has an ambiguous version. The first two of these do.
+    for seed in (8..).take(std::env::var("ANNALS_SEEDS").map_or(6, |count| count.parse().expect("a number")))
+    {
         let rng = &mut Rng::with_seed(seed);
         let mut databases =
             ["current", "skipping", "forgetful", "late"].map(|kind| (kind, format!("{kind}-{seed}"), 0));
