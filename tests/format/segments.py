@@ -172,7 +172,7 @@ def read_header(data: Bytes) -> tuple[int, int, int]:
     if data.take(4) != b"ANSG":
         raise ValueError("this is no segment")
     version, kind, codec, _zero = data.number(1), data.number(1), data.number(1), data.number(1)
-    if version > (3 if kind == ROOT else 1):
+    if version > {ROOT: 3, SCHEMA: 2}.get(kind, 1):
         raise ValueError(f"format {version} of segments is newer than this reader")
     _incarnation, _build, decoded, _stored = data.take(16), data.number(8), data.number(4), data.number(4)
     return kind, codec, decoded
@@ -251,10 +251,12 @@ def read_schema(data: Bytes) -> dict[int, Attribute]:
         if data.number(1):
             composite = data.number(1) == 0
             _slots = [data.varint() if composite else data.number(1) for _ in range(data.varint())]
-    _idents = [(data.varint(), data.text()) for _ in range(data.varint())]
+    idents = [(data.varint(), data.text()) for _ in range(data.varint())]
     _former = [(data.text(), data.varint()) for _ in range(data.varint())]
     _predicates = [(data.varint(), data.text()) for _ in range(data.varint())]
     _always = [(data.text(), data.varint()) for _ in range(data.varint())]
+    if any(ident in ("db.ref/target", "db.ref/onDelete") for _, ident in idents):
+        _references = [[(data.varint(), data.text()) for _ in range(data.varint())] for _property in range(2)]
     return attributes
 
 

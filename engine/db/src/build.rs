@@ -382,7 +382,7 @@ impl<'j> Job<'j> {
         };
         match self.base.filter(is_current) {
             Some(base) => Ok(base.root.schema),
-            None => Ok(self.writer.seal(Kind::Schema, &SchemaSegment::encode(self.db.schema(), avet))?.hash),
+            None => Ok(self.writer.seal_schema(self.db.schema(), avet)?.hash),
         }
     }
 

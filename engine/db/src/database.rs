@@ -16,7 +16,7 @@ mod open;
 mod point;
 mod probe;
 mod provisional;
-mod recording;
+pub(crate) mod recording;
 mod restriction;
 mod search;
 mod statistics;

@@ -117,10 +117,13 @@ pub fn ident_text(text: &str) -> Option<Keyword> {
 ///
 /// # Errors
 /// `NOT_AN_ENTITY` if the form is not an identifier or refers to an unknown attribute; `INVALID_LOOKUP_REF`;
-/// `LOOKUP_REF_ATTR_NOT_UNIQUE`; store errors.
+/// `LOOKUP_REF_ATTR_NOT_UNIQUE`; `INVALID_ENTITY_ID` for a provisional id of another transaction; store errors.
 pub fn entid(db: &Db, form: &Edn) -> Result<Option<EntityId>> {
     match &form.node {
-        Node::Long(n) => EntityId::from_long(*n).map(Some).ok_or_else(|| no_identifier(form)),
+        Node::Long(n) => {
+            let e = EntityId::from_long(*n).ok_or_else(|| no_identifier(form))?;
+            db.check_not_expired(e).map(|()| Some(e)).map_err(|error| error.at(form.span))
+        }
         Node::Keyword(ident) => Ok(db.schema().entid(ident)),
         Node::Str(text) => {
             let ident = ident_text(text).ok_or_else(|| no_identifier(form))?;

@@ -66,5 +66,17 @@ pub use transaction::{TxBody, TxHead};
 pub use tx::{Call, Context, Fuel, Function, Functions, Guard, Limits, NoFunctions, transact, transact_as};
 pub use value::{Value, ValueRef, ValueType};
 
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::database::recording::{shorten_to_page, unrecorded};
+    pub use crate::schema::references::reference_property;
+
+    /// Whether a database has ever declared a checked reference, so that earlier releases cannot open it.
+    #[must_use]
+    pub fn has_checked_references(schema: &crate::Schema) -> bool {
+        schema.has_reference_properties()
+    }
+}
+
 /// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

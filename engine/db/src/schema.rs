@@ -7,6 +7,7 @@ pub mod built_in;
 mod checks;
 mod fingerprint;
 mod names;
+pub(crate) mod references;
 
 use std::sync::Arc;
 
@@ -136,6 +137,7 @@ impl Schema {
                 }
             }
         }
+        next.note_references(&body.datoms);
         changed.compact().sort_unstable();
         changed.dedup();
         for e in changed {

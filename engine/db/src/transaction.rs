@@ -3,7 +3,8 @@
 //! The encoding is frozen as format 1. Numbers are LEB128 varints, and signed ones are zigzag-encoded first:
 //!
 //! ```text
-//! u8        format: 1; 2 if it contains an excision, 4 if data was excised from it later
+//! u8        format: 1; 2 if it contains an excision, 4 if data was excised from it later, 8 if it introduces
+//!           checked references
 //! varint    t
 //! zigzag    instant, milliseconds since 1970
 //! u8        1 when a client id follows, else 0
@@ -29,6 +30,7 @@ use crate::Result;
 use crate::datoms::codec::{Reader, put_blob, put_value, put_varint, put_zigzag};
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, T};
+use crate::datoms::value::Value;
 
 /// An evaluated transaction: its row of the transaction table and its datoms. Its `:db/txInstant` is `instant`, and is
 /// not among the datoms.
@@ -76,6 +78,14 @@ const EXCISING: u8 = 2;
 /// Part of the transaction was excised. Used only in log leaves.
 const EXCISED: u8 = 4;
 
+/// The transaction installs a property of checked references. A version that would not enforce them must stop here.
+const REFERENCING: u8 = 8;
+
+/// The idents of those properties.
+pub(crate) const REFERENCE_PROPERTIES: [&str; 2] = ["db.ref/target", "db.ref/onDelete"];
+
+/// `:db/ident`
+const IDENT: AttrId = AttrId(10);
 /// `:db/excise`
 const EXCISE: AttrId = AttrId(31);
 
@@ -87,7 +97,11 @@ impl TxBody {
     /// lineage are computed over these bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_as(if self.excises() { EXCISING } else { FORMAT })
+        self.encode_as(match () {
+            () if self.datoms.iter().any(installs_reference_property) => REFERENCING,
+            () if self.excises() => EXCISING,
+            () => FORMAT,
+        })
     }
 
     /// Encodes the remainder of a partly excised transaction, which keeps its original digest.
@@ -163,7 +177,7 @@ impl TxBody {
 
 fn read_head(reader: &mut Reader<'_>) -> Result<TxHead> {
     let format = reader.u8()?;
-    if ![FORMAT, EXCISING, EXCISED].contains(&format) {
+    if ![FORMAT, EXCISING, EXCISED, REFERENCING].contains(&format) {
         let message = format!("transaction format {format} is not supported");
         return Err(Error::new(Code::FormatUnsupported, message).with("format", format));
     }
@@ -180,6 +194,11 @@ fn read_head(reader: &mut Reader<'_>) -> Result<TxHead> {
     let tempids = tempids.collect::<Result<_>>()?;
     let datom_count = reader.count(3)?;
     Ok(TxHead { t, instant, client_id, request_hash, next_counter, tempids, datom_count })
+}
+
+fn installs_reference_property(datom: &Datom) -> bool {
+    datom.a == IDENT
+        && matches!(&datom.v, Value::Keyword(ident) if REFERENCE_PROPERTIES.contains(&ident.as_str()))
 }
 
 fn read_datoms(reader: &mut Reader<'_>, t: T, count: usize) -> Result<Vec<Datom>> {

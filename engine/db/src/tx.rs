@@ -5,6 +5,7 @@
 //! rejected or a read from the store fails. It always terminates: limits bound the expansion, and all later stages are
 //! linear in its size.
 
+mod delete;
 mod ensure;
 mod excise;
 mod expand;
@@ -18,6 +19,7 @@ mod paths;
 mod places;
 mod predicates;
 mod principal;
+mod references;
 mod refusal;
 mod resolve;
 mod sequence;
@@ -59,10 +61,11 @@ pub struct Context<'a> {
 
 /// Evaluates `tx_data` against `db`. Apply the result to `db` to get the database after the transaction.
 ///
-/// The stages are: forms to operations ([`expand`]); operations to facts about entities ([`resolve`]); value checks
-/// ([`predicates`]); facts to non-redundant datoms ([`settle`]), plus those of new attributes ([`mint`]) and excisions
-/// ([`excise`]); schema checks ([`install`]); entity specs ([`ensure`]). Every stage except the last sees only
-/// db-before. O(datoms · log n). Any order of the forms produces the same datoms or the same error code.
+/// The stages are: forms to operations ([`expand`]); operations to facts about entities ([`resolve`]), plus those of
+/// cascades ([`delete`]); value checks ([`predicates`]); facts to non-redundant datoms ([`settle`]), plus those of new
+/// attributes ([`mint`]) and excisions ([`excise`]); schema checks ([`install`]); checked references ([`references`]);
+/// entity specs ([`ensure`]). Every stage except the last two sees only db-before. O(datoms · log n). Any order of the
+/// forms produces the same datoms or the same error code.
 ///
 /// # Errors
 /// The reason for the rejection, with its code, the index and path of the form, the attribute and the value.
@@ -93,11 +96,12 @@ fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) 
         ));
     }
     let made = mint::NewAttributes::new();
-    let expanded = expand::expand(db, tx_data, context, &made, caller)?;
+    let (expanded, deletions) = expand::expand(db, tx_data, context, &made, caller)?;
     let extended = (!made.is_empty()).then(|| db.with_attributes(&made));
     let seen = extended.as_ref().unwrap_or(db);
     let readable = caller.readable(seen);
     let mut resolved = resolve::resolve(readable, expanded, context)?;
+    deletions.cascade(readable, &mut resolved, (caller, &context.limits))?;
     let recorded = principal::attribute(db.schema());
     recorded.map_or(Ok(()), |a| principal::check_stated(db, a, &resolved))?;
     if caller.guard.is_none() {
@@ -129,7 +133,8 @@ fn evaluate(db: &Db, tx_data: &Edn, context: &Context<'_>, caller: &Caller<'_>) 
     excise::end_excised(db, &mut body.datoms)?;
     excise::complete(db, &mut body.datoms, &places, &context.limits)?;
     excise::check_new_tuples(db, &body, &places)?;
-    install::install(db, &mut body, &places)?;
+    let altered = install::install(db, &mut body, &places)?;
+    references::check((db, readable), altered.as_ref(), &body, &places, caller.guard.is_some())?;
     let body = Arc::new(body);
     ensure::ensure(db, seen.schema(), &body, &resolved.ensures, &places, caller)?;
     Ok(body)

@@ -188,6 +188,11 @@ fn retry_info(delay_ms: u32) -> Any {
 /// The detail that identifies the request in the server's log and traces.
 pub const REQUEST_ID: &str = "request_id";
 
+/// The detail of an error that depends on a state of the database. It has the read token of that state.
+pub const READ_TOKEN: &str = "read_token";
+/// The detail of a `TX_CONFLICT` with the t of the first transactions that changed what was read, separated by spaces.
+pub const CONFLICTS: &str = "conflicts";
+
 /// Encodes an error as a `google.rpc.Status`, for embedding in a response message.
 #[must_use]
 pub fn encode_error(error: &Error) -> Bytes {
@@ -214,11 +219,13 @@ fn metadata(error: &Error) -> BTreeMap<String, String> {
     let mut facts: BTreeMap<String, String> = error
         .details()
         .iter()
-        .filter(|(name, _)| !error_location::is_location(name))
+        .filter(|(name, _)| !error_location::is_location(name) && name != READ_TOKEN)
         .filter(|(name, _)| name != Subcode::DETAIL || error.subcode().is_none())
         .take(FACTS_MAX)
         .map(|(name, value)| (name.to_string(), cut(value, FACT_BYTES_MAX).to_owned()))
         .collect();
+    facts
+        .extend(error.detail(READ_TOKEN).map(|token| (READ_TOKEN.into(), cut(token, NAME_BYTES_MAX).into())));
     facts.insert("anomaly".into(), error.kind().name().into());
     if is_too_demanding(error) {
         facts.insert(RETRYABLE.into(), "false".into());

@@ -9,11 +9,12 @@ mod segment_store;
 mod store_marker;
 
 use std::collections::HashSet;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use annals_db::internal::has_checked_references;
 use annals_db::segment::{Base, Hash};
 use annals_db::tx::recorded_principal;
 use annals_db::{Db, Functions, Incarnation, Index, Limits, Options, T, TxBody};
@@ -31,7 +32,7 @@ use super::Receipt;
 use super::job_progress::JobProgress;
 use super::{Author, CommittedRequest, DatabaseSize, Decision, Engine, IndexJob, Request, SegmentStore};
 use crate::config::Config;
-use crate::machine::{RootRef, Tx, WORD_INDEX_VERSION};
+use crate::machine::{REFERENCES_VERSION, RootRef, Tx, WORD_INDEX_VERSION};
 use index_jobs::IndexJobs;
 use maintenance::Maintenance;
 use rate_limiter::RateLimiter;
@@ -68,13 +69,13 @@ pub struct DbEngine {
     function_timeout: Option<Duration>,
     /// The databases whose names this process has written to the store. Repeating that takes five requests.
     named: Mutex<HashSet<Incarnation>>,
-    /// Whether the cluster version allows word indexes.
-    has_word_indexes: AtomicBool,
+    /// The cluster version, which decides what may be written.
+    cluster_version: AtomicU32,
 }
 
 annals_db::thread_safe! {
     DbEngine: limits, functions, store, others, marker, probe, rate_limiter, index_jobs, maintenance, policies,
-    function_timeout, named, has_word_indexes
+    function_timeout, named, cluster_version
 }
 
 impl Default for DbEngine {
@@ -91,7 +92,7 @@ impl Default for DbEngine {
             maintenance: Maintenance::default(),
             policies: Policies::default(),
             named: Mutex::default(),
-            has_word_indexes: AtomicBool::new(false),
+            cluster_version: AtomicU32::new(1),
             function_timeout: None,
         }
     }
@@ -162,9 +163,24 @@ impl DbEngine {
         };
         let Evaluated { after, body, encoded } =
             evaluator.evaluate(value, request, author, now_ms).map_err(with_progress)?;
+        self.check_supported(after.schema())?;
         let tx = Tx { instant: body.instant, next_counter: body.next_counter, body: encoded };
         // The transaction's instant is a datom too.
         Ok(Decision { after, t: body.t.0, tx, datoms: body.datoms.len() + 1 })
+    }
+
+    fn has_word_indexes(&self) -> bool {
+        self.cluster_version.load(Relaxed) >= WORD_INDEX_VERSION
+    }
+
+    /// Rejects a schema that a member of an earlier release could not read.
+    fn check_supported(&self, schema: &annals_db::Schema) -> Result<(), Error> {
+        if self.cluster_version.load(Relaxed) >= REFERENCES_VERSION || !has_checked_references(schema) {
+            return Ok(());
+        }
+        let message = format!("checked references need cluster version {REFERENCES_VERSION}");
+        Err(Error::new(Code::ClusterVersion, message)
+            .hint("upgrade all servers, then run 'annals cluster finalize'"))
     }
 
     /// Reserves the memory that evaluating `request` takes. Its datoms are about as large as its forms.
@@ -264,12 +280,11 @@ impl Engine for DbEngine {
     }
 
     fn awaits_index(&self, value: &Db) -> bool {
-        annals_transactions::awaits_index(value)
-            || (self.has_word_indexes.load(Relaxed) && value.lacks_word_index())
+        annals_transactions::awaits_index(value) || (self.has_word_indexes() && value.lacks_word_index())
     }
 
     fn set_cluster_version(&self, version: u32) {
-        self.has_word_indexes.store(version >= WORD_INDEX_VERSION, Relaxed);
+        self.cluster_version.store(version, Relaxed);
     }
 
     fn novelty_datoms(&self, value: &Db) -> u64 {
@@ -305,7 +320,7 @@ impl Engine for DbEngine {
 
     fn build_all(&self, jobs: &[(Db, IndexJob)]) -> Vec<Result<RootRef, Error>> {
         let built = match self.store() {
-            Ok(store) => batch::build(store, jobs, self.has_word_indexes.load(Relaxed)),
+            Ok(store) => batch::build(store, jobs, self.has_word_indexes()),
             Err(error) => return vec![Err(error); jobs.len()],
         };
         // This thread may now be idle, and the allocator would keep the buffers of the jobs.

@@ -23,6 +23,8 @@ pub const ACCESS_VERSION: u32 = 2;
 pub(crate) const TENANTS_VERSION: u32 = 3;
 /// The first cluster version whose roots may have word indexes.
 pub(crate) const WORD_INDEX_VERSION: u32 = 3;
+/// The first cluster version in which a database can have checked references.
+pub(crate) const REFERENCES_VERSION: u32 = 4;
 
 /// The keys, grants and revoked certificates of a cluster, and its version. Clones share the individual rules.
 #[derive(Clone, PartialEq)]

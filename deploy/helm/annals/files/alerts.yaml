@@ -146,8 +146,8 @@ groups:
         annotations:
           summary: Cluster {{ $labels.annals }} is running mixed versions after an incomplete upgrade
       - alert: AnnalsUpgradeNotFinalized
-        # 3 is the latest cluster version of this release.
-        expr: max by (namespace, annals) (annals_cluster_version) < 3
+        # 4 is the latest cluster version of this release.
+        expr: max by (namespace, annals) (annals_cluster_version) < 4
         for: 24h
         labels: {severity: warning}
         annotations:

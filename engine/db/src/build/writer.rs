@@ -1,15 +1,16 @@
 //! Splits rows into leaves, within the size limits of a leaf.
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Result;
 use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
+use crate::schema::Schema;
 use crate::segment::envelope::{self, Compression, FORMAT_VERSION};
 use crate::segment::inner::MAX_INNER_ENTRIES;
 use crate::segment::leaf_writer::{LeafRow, OwnedRow, encode_leaf, span, weight};
 use crate::segment::sep::Sep;
-use crate::segment::{Build, Entry, Hash, Kind, MAX_LEAF_ROWS, Root, Span};
+use crate::segment::{Build, Entry, Hash, Kind, MAX_LEAF_ROWS, Root, SchemaSegment, Span};
 
 use super::SegmentSink;
 use super::directory::DirectoryChild;
@@ -73,6 +74,14 @@ impl<'a> Writer<'a> {
     fn seal_with(&mut self, compression: Compression, kind: Kind, payload: &[u8]) -> Result<Entry> {
         self.pace.pause();
         let (hash, stored) = envelope::seal_as(FORMAT_VERSION, kind, self.build, payload, compression);
+        self.put(hash, &stored)
+    }
+
+    /// Seals and writes a schema.
+    pub(crate) fn seal_schema(&mut self, schema: &Schema, avet: &FxHashSet<AttrId>) -> Result<Entry> {
+        let (version, payload) = (SchemaSegment::version(schema), SchemaSegment::encode(schema, avet));
+        let (hash, stored) =
+            envelope::seal_as(version, Kind::Schema, self.build, &payload, Compression::Size);
         self.put(hash, &stored)
     }
 

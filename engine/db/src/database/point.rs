@@ -245,7 +245,17 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn referrers(&self, target: EntityId) -> Result<Vec<(AttrId, EntityId, T)>> {
-        let refs = self.schema().attributes().filter(|attribute| attribute.is_ref());
+        self.referrers_through(target, |_| true)
+    }
+
+    /// [`Db::referrers`] for some attributes.
+    pub(crate) fn referrers_through(
+        &self,
+        target: EntityId,
+        is_wanted: impl Fn(AttrId) -> bool,
+    ) -> Result<Vec<(AttrId, EntityId, T)>> {
+        let refs =
+            self.schema().attributes().filter(|attribute| attribute.is_ref() && is_wanted(attribute.id));
         let mut attrs: SmallVec<[AttrId; 16]> = refs.map(|attribute| attribute.id).collect();
         attrs.compact().sort_unstable();
         let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! Constraints beyond value types: attribute predicates, and entity specs that are always enforced.
+//! Constraints beyond value types: attribute predicates, entity specs that are always enforced, and checked references.
 
 use std::sync::Arc;
 
@@ -9,11 +9,13 @@ use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::{AttrId, EntityId};
 use crate::datoms::value::Value;
 
-/// The checks of one schema, both lists ascending. Versions of a schema share them until one changes.
+/// The checks of one schema, each list ascending. Versions of a schema share them until one changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Checks {
     predicates: Arc<Vec<(AttrId, Symbol)>>,
     always: Arc<Vec<(Keyword, EntityId)>>,
+    /// the values of `:db.ref/target`, and those of `:db.ref/onDelete`
+    references: [Arc<Vec<(AttrId, Keyword)>>; 2],
 }
 
 impl Checks {
@@ -48,11 +50,26 @@ impl Checks {
         &self.always
     }
 
+    /// Applies a fact of the first or the second property of references.
+    pub(crate) fn note_reference(&mut self, property: usize, fact: (AttrId, Keyword), added: bool) {
+        change(&mut self.references[property], fact, added);
+    }
+
+    /// For each property of references, the attributes that have it, with their values.
+    pub(crate) fn references(&self) -> [&[(AttrId, Keyword)]; 2] {
+        self.references.each_ref().map(|facts| &facts[..])
+    }
+
+    /// The value that attribute `a` has for each property of references.
+    pub(crate) fn reference_of(&self, a: AttrId) -> [Option<&Keyword>; 2] {
+        self.references().map(|facts| Some(&facts[facts.binary_search_by_key(&a, |(of, _)| *of).ok()?].1))
+    }
+
     /// Builds the checks from their stored lists.
     pub(crate) fn of(mut predicates: Vec<(AttrId, Symbol)>, mut always: Vec<(Keyword, EntityId)>) -> Checks {
         predicates.compact().sort_unstable();
         always.compact().sort_unstable();
-        Checks { predicates: Arc::new(predicates), always: Arc::new(always) }
+        Checks { predicates: Arc::new(predicates), always: Arc::new(always), ..Checks::default() }
     }
 }
 

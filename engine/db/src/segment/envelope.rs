@@ -22,7 +22,7 @@ use crate::Result;
 use crate::datoms::codec::{Reader, damaged};
 use crate::datoms::identity::Incarnation;
 
-/// The format version of all segments except some roots.
+/// The format version of all segments except some roots and schemas.
 pub const FORMAT_VERSION: u8 = 1;
 
 /// The format version of a root whose symbols are sorted like keywords. In other roots that may contain symbols, they
@@ -31,6 +31,10 @@ pub const SYMBOLS_VERSION: u8 = 2;
 
 /// The format version of a root that has word indexes. Its symbols are sorted like keywords.
 pub(crate) const WORDS_VERSION: u8 = 3;
+
+/// The format version of a schema that can have checked references.
+pub(crate) const REFERENCES_VERSION: u8 = 2;
+
 /// The maximum decoded size of a payload, in bytes. It bounds the memory that malicious input can make a reader
 /// allocate.
 pub const MAX_PAYLOAD_BYTES: usize = 64 << 20;
@@ -145,7 +149,11 @@ pub(crate) fn open_unchecked(stored: &[u8]) -> Result<Opened<'_>> {
         return Err(damaged("invalid magic number"));
     }
     let (version, tag) = (reader.u8()?, reader.u8()?);
-    let newest = if tag == Kind::Root as u8 { WORDS_VERSION } else { FORMAT_VERSION };
+    let newest = match kind(tag) {
+        Ok(Kind::Root) => WORDS_VERSION,
+        Ok(Kind::Schema) => REFERENCES_VERSION,
+        _ => FORMAT_VERSION,
+    };
     if !(FORMAT_VERSION..=newest).contains(&version) {
         let message =
             format!("segment format {version} is not supported; this version reads format {FORMAT_VERSION}");

@@ -12,6 +12,7 @@
 //! varint further idents that still resolve, by text: text ident, varint entity
 //! varint predicates, by attribute: varint attribute, text symbol
 //! varint specs that are always on, by text: text ident of an attribute, varint spec
+//! in format 2, for :db.ref/target and then :db.ref/onDelete: varint facts, by attribute: varint attribute, text keyword
 //! ```
 
 use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
@@ -19,6 +20,7 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 use annals_edn::{Keyword, Symbol};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::envelope::{FORMAT_VERSION, REFERENCES_VERSION};
 use super::hash::Hash;
 use crate::Result;
 use crate::datoms::codec::{Reader, damaged, put_blob, put_varint};
@@ -90,7 +92,15 @@ impl SchemaSegment {
             put_varint(&mut out, e.0);
         }
         put_checks(&mut out, &schema.checks);
+        if schema.has_reference_properties() {
+            put_references(&mut out, &schema.checks);
+        }
         out
+    }
+
+    /// The format version of the segment for `schema`.
+    pub(crate) fn version(schema: &Schema) -> u8 {
+        if schema.has_reference_properties() { REFERENCES_VERSION } else { FORMAT_VERSION }
     }
 
     /// Decodes a payload. Equal payloads share one schema in memory, because the databases of an application's tenants
@@ -137,6 +147,9 @@ impl SchemaSegment {
             schema.names.remember(e, ident);
         }
         schema.checks = read_checks(&mut reader)?;
+        if schema.has_reference_properties() {
+            read_references(&mut reader, &mut schema.checks)?;
+        }
         add_built_in(&mut schema, &mut avet);
         match reader.left() {
             0 => Ok(SchemaSegment { schema: Arc::new(schema), avet: Arc::new(avet) }),
@@ -257,6 +270,25 @@ fn read_checks(reader: &mut Reader<'_>) -> Result<Checks> {
         always.push((ident, EntityId(reader.varint()?)));
     }
     Ok(Checks::of(predicates, always))
+}
+
+fn put_references(out: &mut Vec<u8>, checks: &Checks) {
+    for facts in checks.references() {
+        put_varint(out, facts.len() as u64);
+        for (a, name) in facts {
+            put_varint(out, u64::from(a.0));
+            put_blob(out, name.as_str().as_bytes());
+        }
+    }
+}
+
+fn read_references(reader: &mut Reader<'_>, checks: &mut Checks) -> Result<()> {
+    for property in 0..checks.references().len() {
+        for _ in 0..reader.count(2)? {
+            checks.note_reference(property, (AttrId(small(reader)?), Keyword::new(reader.text()?)), true);
+        }
+    }
+    Ok(())
 }
 
 fn read_type(reader: &mut Reader<'_>) -> Result<ValueType> {

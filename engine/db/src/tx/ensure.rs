@@ -164,7 +164,8 @@ impl Ensurer<'_> {
     }
 }
 
-fn has_after(db: &Db, datoms: &[Datom], e: EntityId, a: AttrId) -> Result<bool> {
+/// Whether `e` has a value of `a` once the sorted `datoms` are applied to `db`.
+pub(super) fn has_after(db: &Db, datoms: &[Datom], e: EntityId, a: AttrId) -> Result<bool> {
     let start = datoms.partition_point(|datom| (datom.e, datom.a) < (e, a));
     let own = || datoms[start..].iter().take_while(|datom| (datom.e, datom.a) == (e, a));
     if own().any(|datom| datom.added) {

@@ -258,7 +258,12 @@ impl ExcisionRequest<'_> {
         let attribute = e.as_attr().filter(|a| self.db.schema().attribute(*a).is_some());
         let name = self.db.schema().ident(e).map_or_else(|| e.to_string(), ToString::to_string);
         match attribute {
-            Some(a) if !excision::stays_everywhere(a) => Ok(()),
+            Some(a)
+                if !excision::stays_everywhere(a)
+                    && !self.db.schema().reference_properties().contains(&Some(a)) =>
+            {
+                Ok(())
+            }
             None if e.partition() != Partition::DB => {
                 Err(Error::new(Code::NotAnAttribute, format!("{name} is not an attribute")).with("entity", e))
             }

@@ -18,6 +18,7 @@ use crate::identify::{show, unwrapped_lookup_ref};
 use crate::schema::bootstrap::{self, attr};
 use crate::schema::{Attribute, Schema, TupleKind, Unique};
 use crate::tx::Context;
+use crate::tx::delete::Deletions;
 use crate::tx::functions::Caller;
 use crate::tx::guard;
 use crate::tx::mint::{self, AttributeMint};
@@ -39,7 +40,7 @@ pub(super) fn expand(
     context: &Context<'_>,
     made: &mint::NewAttributes,
     caller: &Caller<'_>,
-) -> Result<Expanded> {
+) -> Result<(Expanded, Deletions)> {
     let mut expander = Expander {
         db: caller.readable(db),
         whole: db,
@@ -49,6 +50,7 @@ pub(super) fn expand(
         caller,
         t: T(db.basis().0 + 1),
         out: Expanded::default(),
+        deletions: Deletions::default(),
         here: FormPosition { place: Paths::form(0), attribute: None },
         bytes: 0,
         nesting: 0,
@@ -66,7 +68,7 @@ pub(super) fn expand(
         }
     }
     refusals.finish()?;
-    Ok(expander.out)
+    Ok((expander.out, expander.deletions))
 }
 
 /// tx-data is a list or a vector; nil is the empty one.
@@ -102,6 +104,7 @@ struct Expander<'a> {
     /// the t of the transaction
     t: T,
     out: Expanded,
+    deletions: Deletions,
     here: FormPosition,
     /// size so far, for the limit
     bytes: usize,

@@ -16,6 +16,7 @@ use crate::datoms::range::{Batch, Columns, Range};
 use crate::datoms::value::Value;
 use crate::schema::Attribute;
 use crate::schema::bootstrap::{self, attr};
+use crate::schema::references::reference_property;
 
 /// A write predicate. Its arguments are the value that it reads as `$`, db-before and db-after, and the datoms to
 /// judge. It returns one verdict per datom.
@@ -77,7 +78,8 @@ impl Guard<'_> {
 
 /// Built-in attributes define the schema, idents, functions, specs, partitions, excisions and transaction times.
 pub(super) fn check_attribute(attribute: &Attribute) -> Result<()> {
-    if attribute.id.0 >= bootstrap::FIRST_ELEMENT || matches!(attribute.id, attr::DOC | attr::ENSURE) {
+    let is_own = attribute.id.0 >= bootstrap::FIRST_ELEMENT && reference_property(&attribute.ident).is_none();
+    if is_own || matches!(attribute.id, attr::DOC | attr::ENSURE) {
         return Ok(());
     }
     Err(denied(&format!("changing the built-in attribute {}", attribute.ident))

@@ -4,6 +4,7 @@
 
 mod alter;
 mod names;
+mod references;
 
 use annals_edn::{Code, Error, Keyword};
 
@@ -13,19 +14,22 @@ use crate::datoms::datom::Datom;
 use crate::datoms::id::{AttrId, EntityId, Partition};
 use crate::datoms::value::{Value, ValueType};
 use crate::schema::bootstrap::{self, attr};
+use crate::schema::references::reference_property;
 use crate::schema::{Attribute, Cardinality, Schema, TupleKind, makes_sense};
 use crate::transaction::TxBody;
 use crate::tx::places::FactPlaces;
 use crate::tx::refusal::{Refusals, attribute_name, show_value};
 use crate::tx::{principal, settle};
 
-/// Validates the schema changes in `body`, and adds the derived `:db.install/…` and `:db.alter/…` facts.
+/// Validates the schema changes in `body`, and adds the derived `:db.install/…` and `:db.alter/…` facts. Returns
+/// the new schema, if there is one.
 ///
 /// # Errors
 /// `INVALID_INSTALL_ATTRIBUTE`, `INVALID_ALTER_ATTRIBUTE` and related codes, `RESERVED_NAMESPACE`, and store errors.
-pub(super) fn install(db: &Db, body: &mut TxBody, places: &FactPlaces) -> Result<()> {
-    if !body.datoms.iter().any(concerns_schema) {
-        return Ok(());
+pub(super) fn install(db: &Db, body: &mut TxBody, places: &FactPlaces) -> Result<Option<Schema>> {
+    let properties = db.schema().reference_properties();
+    if !body.datoms.iter().any(|datom| concerns_schema(datom) || properties.contains(&Some(datom.a))) {
+        return Ok(None);
     }
     let mut refusals = Refusals::default();
     for datom in body.datoms.iter().filter(|datom| concerns_schema(datom)) {
@@ -34,7 +38,11 @@ pub(super) fn install(db: &Db, body: &mut TxBody, places: &FactPlaces) -> Result
     }
     refusals.finish()?;
     let after = db.schema().apply(body).map_err(|error| unreadable(db, body, places, &error))?;
-    let Some(after) = after else { return Ok(()) };
+    for datom in &body.datoms {
+        let checked = references::check(db.schema(), after.as_ref().unwrap_or(db.schema()), datom);
+        checked.map_err(|error| places.of_datom(db, error, datom))?;
+    }
+    let Some(after) = after else { return Ok(None) };
     let mut installer = Installer { db, before: db.schema(), after: &after, body, facts: Vec::new() };
     let mut refusals = Refusals::default();
     for e in installer.elements() {
@@ -50,7 +58,7 @@ pub(super) fn install(db: &Db, body: &mut TxBody, places: &FactPlaces) -> Result
         body.datoms.extend(facts);
         settle::sort(&mut body.datoms);
     }
-    Ok(())
+    Ok(Some(after))
 }
 
 /// The error for facts that do not form a valid schema. Reports the first invalid property.
@@ -114,7 +122,11 @@ fn check_ident(schema: &Schema, datom: &Datom) -> Result<()> {
         return Err(built_in(schema, datom.e));
     }
     let Value::Keyword(ident) = &datom.v else { return Ok(()) };
-    if bootstrap::is_reserved(ident) && datom.added && !principal::can_name(schema, datom.e, ident) {
+    let is_new =
+        schema.entid(ident).is_none() && datom.e.as_attr().is_some_and(|a| a.0 >= schema.next_element());
+    // Earlier values of an attribute that gets the name of a principal could be forged.
+    let is_optional = is_new && (principal::is_ident(ident) || reference_property(ident).is_some());
+    if bootstrap::is_reserved(ident) && datom.added && !is_optional {
         let message = format!("{ident} is in a reserved namespace");
         return Err(Error::new(Code::ReservedNamespace, message).with("ident", ident));
     }

@@ -3,6 +3,8 @@
 //! An unknown ident in attribute position becomes a cardinality-one attribute whose values keep their literal types. It
 //! exists from this transaction on: later stages read a database value whose schema includes it, but functions do not.
 //! The order of the forms affects the ids of the new attributes, but not which ones are created.
+//!
+//! In every database, the properties of checked references are created in the same way.
 
 use annals_edn::{Code, Error, Keyword};
 use rustc_hash::FxHashMap;
@@ -14,6 +16,7 @@ use crate::datoms::id::{AttrId, T};
 use crate::datoms::value::Value;
 use crate::schema::Attribute;
 use crate::schema::bootstrap::{self, attr};
+use crate::schema::references::reference_property;
 use crate::tx::refusal::Refusals;
 use crate::tx::settle;
 
@@ -32,15 +35,15 @@ impl<'a> AttributeMint<'a> {
         AttributeMint { db, made, by_ident: FxHashMap::default() }
     }
 
-    /// Returns the new attribute for an unknown ident, creating it on first use. `None` if the database requires
-    /// declarations, or the ident is reserved or names another entity.
+    /// Returns the new attribute for an unknown ident, creating it on first use. `None` if the ident names another entity,
+    /// or if it is not a property of references and is reserved or must be declared.
     ///
     /// # Errors
     /// `INVALID_INSTALL_ATTRIBUTE` if the maximum number of schema elements is reached.
     pub(super) fn attribute(&mut self, ident: &Keyword) -> Result<Option<&'a Attribute>> {
-        let schema = self.db.schema();
-        if self.db.options().schema_on_write || bootstrap::is_reserved(ident) || schema.entid(ident).is_some()
-        {
+        let (schema, property) = (self.db.schema(), reference_property(ident));
+        let is_free = !self.db.options().schema_on_write && !bootstrap::is_reserved(ident);
+        if !(is_free || property.is_some()) || schema.entid(ident).is_some() {
             return Ok(None);
         }
         if let Some(made) = self.by_ident.get(ident) {
@@ -50,7 +53,8 @@ impl<'a> AttributeMint<'a> {
         if id >= bootstrap::MAX_ELEMENTS {
             return Err(bootstrap::no_more_elements().with("attribute", ident));
         }
-        let at = self.made.push(Attribute::free(AttrId(id), ident.clone()));
+        let value_type = property.and_then(|property| property.value_type);
+        let at = self.made.push(Attribute { value_type, ..Attribute::free(AttrId(id), ident.clone()) });
         self.by_ident.insert(ident.clone(), &self.made[at]);
         Ok(Some(&self.made[at]))
     }
@@ -83,6 +87,9 @@ pub(super) fn install(db: &Db, made: &NewAttributes, datoms: &mut Vec<Datom>) ->
         let mut fact = |a, v| datoms.push(Datom { e, a, v, t, added: true });
         fact(attr::IDENT, ident);
         fact(attr::CARDINALITY, Value::Ref(bootstrap::CARDINALITY_ONE));
+        if let Some(ty) = attribute.value_type {
+            fact(attr::VALUE_TYPE, Value::Ref(bootstrap::type_entity(ty)));
+        }
     }
     settle::sort(datoms);
     Ok(())

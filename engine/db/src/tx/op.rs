@@ -68,7 +68,6 @@ pub(super) struct Expanded {
     pub(super) ops: Vec<Op>,
     pub(super) temps: Temps,
     pub(super) ensures: Vec<Ensure<Subject>>,
-
     pub(super) replaced: Replaced,
     pub(super) paths: Paths,
 }

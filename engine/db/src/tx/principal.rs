@@ -52,11 +52,9 @@ pub(super) fn record(a: AttrId, actor: &Actor, t: T, datoms: &mut Vec<Datom>) {
     datoms.insert(at, Datom { e, a, v: Value::String(actor.principal.clone()), t, added: true });
 }
 
-/// Whether `e` can get this reserved ident. It must be a new element, because earlier values could be forged.
-pub(super) fn can_name(schema: &Schema, e: EntityId, ident: &Keyword) -> bool {
+/// Whether `ident` is `:annals/principal`.
+pub(super) fn is_ident(ident: &Keyword) -> bool {
     *ident == *IDENT
-        && schema.entid(ident).is_none()
-        && e.as_attr().is_some_and(|a| a.0 >= schema.next_element())
 }
 
 /// Checks that the attribute, if `schema` has the ident, accepts the principal of every transaction.

@@ -7,6 +7,7 @@ mod garbage;
 mod invariants;
 mod model;
 mod properties;
+mod references;
 mod refusals;
 mod schema;
 mod sequences;

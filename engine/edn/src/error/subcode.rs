@@ -10,6 +10,12 @@ pub enum Subcode {
     TransactionConflict,
     /// The entity of a `:db/patch` does not exist.
     EntityNotFound,
+    /// A checked reference has no target of the required kind.
+    ReferenceNotFound,
+    /// A checked reference would lose its target.
+    EntityReferenced,
+    /// A serializable transaction conflicts with a commit that its own function has made.
+    NestedCommit,
 }
 
 /// A code or a subcode, as users see it.
@@ -29,7 +35,13 @@ pub struct CodeInfo {
 impl Subcode {
     /// The detail of an error that holds the name of its subcode.
     pub const DETAIL: &'static str = "code";
-    const ALL: [Subcode; 2] = [Subcode::TransactionConflict, Subcode::EntityNotFound];
+    const ALL: [Subcode; 5] = [
+        Subcode::TransactionConflict,
+        Subcode::EntityNotFound,
+        Subcode::ReferenceNotFound,
+        Subcode::EntityReferenced,
+        Subcode::NestedCommit,
+    ];
 
     /// Looks up a subcode by its stable name.
     #[must_use]
@@ -43,6 +55,8 @@ impl Subcode {
         match self {
             Subcode::TransactionConflict => Code::CasFailed,
             Subcode::EntityNotFound => Code::NotAnEntity,
+            Subcode::ReferenceNotFound | Subcode::EntityReferenced => Code::EntityAttr,
+            Subcode::NestedCommit => Code::InvalidArgument,
         }
     }
 
@@ -60,6 +74,26 @@ impl Subcode {
                 kind: Kind::NotFound,
                 meaning: "The entity that the transaction patches does not exist.",
                 remedy: "Check the identifier. To create the entity if it is missing, write an entity map instead.",
+            },
+            Subcode::ReferenceNotFound => CodeInfo {
+                name: "REFERENCE_NOT_FOUND",
+                kind: Kind::Conflict,
+                meaning: "A checked reference points to an entity that does not exist, or is not of the required kind.",
+                remedy: "Check the identifier, or create the target in the same transaction. It may have been deleted.",
+            },
+            Subcode::EntityReferenced => CodeInfo {
+                name: "ENTITY_REFERENCED",
+                kind: Kind::Conflict,
+                meaning: "The transaction deletes an entity, or removes its identifying attribute, while a checked \
+                          reference points to it.",
+                remedy: "Delete or change the referring entities first, or in the same transaction.",
+            },
+            Subcode::NestedCommit => CodeInfo {
+                name: "NESTED_COMMIT",
+                kind: Kind::Incorrect,
+                meaning: "A serializable transaction conflicts with a commit that its own function has made.",
+                remedy: "Write through the transaction's handle, and pass it to the functions that you call. The inner \
+                         commit remains, and the transaction's own writes are not committed.",
             },
         }
     }

@@ -17,6 +17,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use annals_db::identify::{keyword, slot_types};
+use annals_db::internal::reference_property;
 use annals_db::{Attribute, Cardinality, Db, EntityId, Partition, ValueType};
 use annals_edn::reader::parse_uuid;
 use annals_edn::{Code, Edn, Error, Keyword, Node};
@@ -162,6 +163,10 @@ impl<'a> Untyped<'a> {
         }
         // The map of a declaration takes the place of an entity.
         let Some((entity, rest)) = arguments.split_first_mut() else { return Ok(()) };
+        if self.converts && entity.is_nil() && rest.is_empty() && operation == Operation::OnExistingEntity {
+            return Err(Error::new(Code::NotAnEntity, "nil is not a valid entity identifier")
+                .hint("check that the entity was found before you delete it"));
+        }
         self.in_entity(entity, operation == Operation::OnExistingEntity)?;
         if let [Edn { node: Node::Map(patch), .. }] = rest {
             patch
@@ -241,6 +246,9 @@ impl<'a> Untyped<'a> {
 
     /// Resolves a value of `attribute`, or an element of its tuple, whose type is `ty`.
     fn in_slot(self, attribute: &Attribute, ty: ValueType, form: &mut Edn) -> Result<(), Error> {
+        if ty == ValueType::Float && self.converts && self.tempids.is_some() {
+            scalars::check_float(attribute, &form.node)?;
+        }
         match (ty, &mut form.node) {
             (ValueType::Ref, _) => self.in_entity(form, false),
             (ValueType::Tuple, Node::Vector(slots) | Node::List(slots))
@@ -404,7 +412,10 @@ impl<'a> Untyped<'a> {
         };
         let found = match id {
             Some(id) => schema.attribute(EntityId::from_long(id)?.as_attr()?),
-            None => schema.attribute_of(&name(form)?),
+            None => {
+                let ident = name(form)?;
+                return schema.attribute_of(&ident).map(|it| &**it).or_else(|| reference_property(&ident));
+            }
         };
         found.map(|attribute| &**attribute)
     }

@@ -4740,6 +4740,12 @@ pub enum ErrorCode {
     TxConflict = 130,
     /// The entity that the transaction patches does not exist.
     EntityNotFound = 131,
+    /// A checked reference points to an entity that does not exist, or is not of the required kind.
+    ReferenceNotFound = 132,
+    /// The transaction deletes an entity, or removes its identifying attribute, while a checked reference points to it.
+    EntityReferenced = 133,
+    /// A serializable transaction conflicts with a commit that its own function has made.
+    NestedCommit = 134,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4880,6 +4886,9 @@ impl ErrorCode {
             Self::ClusterVersion => "ERROR_CODE_CLUSTER_VERSION",
             Self::TxConflict => "ERROR_CODE_TX_CONFLICT",
             Self::EntityNotFound => "ERROR_CODE_ENTITY_NOT_FOUND",
+            Self::ReferenceNotFound => "ERROR_CODE_REFERENCE_NOT_FOUND",
+            Self::EntityReferenced => "ERROR_CODE_ENTITY_REFERENCED",
+            Self::NestedCommit => "ERROR_CODE_NESTED_COMMIT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5017,6 +5026,9 @@ impl ErrorCode {
             "ERROR_CODE_CLUSTER_VERSION" => Some(Self::ClusterVersion),
             "ERROR_CODE_TX_CONFLICT" => Some(Self::TxConflict),
             "ERROR_CODE_ENTITY_NOT_FOUND" => Some(Self::EntityNotFound),
+            "ERROR_CODE_REFERENCE_NOT_FOUND" => Some(Self::ReferenceNotFound),
+            "ERROR_CODE_ENTITY_REFERENCED" => Some(Self::EntityReferenced),
+            "ERROR_CODE_NESTED_COMMIT" => Some(Self::NestedCommit),
             _ => None,
         }
     }

@@ -1,11 +1,10 @@
 //! [`SegmentStore`] for [`DbEngine`], on top of [`Store`].
 
 use std::sync::atomic::Ordering;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use annals_db::segment::{Build, Hash};
-use annals_db::{Incarnation, Lineage};
+use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::{Code, Error};
 use annals_store::{Collected, Probe, Store, internal};
 use annals_transport::SegmentSource;
@@ -121,10 +120,11 @@ impl SegmentStore for DbEngine {
         let (store, root) = (self.store()?, Hash(*root));
         store.fill(root, true)?;
         let (hash, said) = store.put_root_of(Build { incarnation, raft_index: 0 }, root)?;
-        if said.words().is_some() && !self.has_word_indexes.load(Relaxed) {
+        if said.words().is_some() && !self.has_word_indexes() {
             let message = "the database has word indexes, which need cluster version 3";
             return Err(Error::new(Code::ClusterVersion, message).hint("run 'annals cluster finalize' first"));
         }
+        self.check_supported(Db::open(store.open_root(incarnation, hash)?.0).schema())?;
         let lineage = Lineage(said.lineage);
         Ok(Restored {
             root: RootRef { number: 1, hash: hash.0, covers_t: said.t.0, lineage },

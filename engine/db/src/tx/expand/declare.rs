@@ -11,9 +11,11 @@ use super::place::key_ident;
 use crate::Result;
 use crate::datoms::range::{Batch, Columns, Range};
 use crate::datoms::value::Value;
-use crate::identify::show;
+use crate::identify::{keyword, show};
 use crate::schema::bootstrap::attr;
+use crate::schema::references::OnDelete;
 use crate::schema::{Attribute, TupleKind};
+use crate::transaction::REFERENCE_PROPERTIES;
 use crate::tx::op::{Object, Subject};
 
 /// The properties that determine what reads and writes of an attribute do.
@@ -64,6 +66,7 @@ impl Expander<'_> {
         for name in BEHAVIOR {
             property(name).map_or(Ok(()), |value| self.check_property(attribute, name, value))?;
         }
+        self.check_reference(attribute, REFERENCE_PROPERTIES.map(property))?;
         if property("db/index").and_then(Edn::as_bool) == Some(true) && !attribute.in_avet() {
             let index = self.schema.attribute(attr::INDEX).expect("it is built in");
             self.push(Subject::Id(attribute.id.entity()), index, Object::Value(Value::Boolean(true)), true)?;
@@ -103,21 +106,38 @@ impl Expander<'_> {
                 Object::Temp(_) | Object::Tuple(_) => false,
             },
         };
-        if holds {
-            return Ok(());
+        if holds { Ok(()) } else { Err(differs(attribute, name, declared)) }
+    }
+
+    /// A former name of the target is as good as its current one.
+    fn check_reference(&self, attribute: &Attribute, declared: [Option<&Edn>; 2]) -> Result<()> {
+        let rule = self.schema.reference_rule(attribute.id);
+        let [target, on_delete] = declared.map(|value| value.and_then(keyword));
+        let holds = [
+            rule.is_some_and(|rule| {
+                target.and_then(|name| self.schema.reference_target(&name)) == Some(rule.target)
+            }),
+            rule.is_some_and(|rule| on_delete.and_then(|name| OnDelete::of(&name)) == Some(rule.on_delete)),
+        ];
+        match (0..holds.len()).find_map(|at| Some((at, declared[at].filter(|_| !holds[at])?))) {
+            Some((at, value)) => Err(differs(attribute, REFERENCE_PROPERTIES[at], value)),
+            None => Ok(()),
         }
-        let message = format!(
-            "{} is declared with :{name} {}, which it does not have",
-            attribute.ident,
-            show(declared)
-        );
-        Err(Error::new(Code::InvalidAlterAttribute, message)
-            .at(declared.span)
-            .with("attribute", &attribute.ident)
-            .hint(format!("correct the declaration, or {APPLY}")))
     }
 
     fn installed(&self, name: &Edn) -> Option<&Attribute> {
         self.schema.attribute_of(&key_ident(name)?).map(|attribute| &**attribute)
     }
+}
+
+fn differs(attribute: &Attribute, property: &str, declared: &Edn) -> Error {
+    let message = format!(
+        "{} is declared with :{property} {}, which it does not have",
+        attribute.ident,
+        show(declared)
+    );
+    Error::new(Code::InvalidAlterAttribute, message)
+        .at(declared.span)
+        .with("attribute", &attribute.ident)
+        .hint(format!("correct the declaration, or {APPLY}"))
 }

@@ -1,13 +1,11 @@
 //! Functions: the built-in ones, and calls of stored ones. All see db-before only.
 
 use annals_edn::{Code, Edn, Error, Keyword, Node};
-use rustc_hash::FxHashSet;
 
 use super::Expander;
 use super::place::{key_ident, literal_tempid, not_found};
 use crate::Result;
-use crate::datoms::id::{AttrId, EntityId, Partition};
-use crate::datoms::range::{Batch, Columns, Range};
+use crate::datoms::id::{EntityId, Partition};
 use crate::datoms::value::Value;
 use crate::identify::show;
 use crate::schema::bootstrap::{self, attr};
@@ -157,39 +155,14 @@ impl Expander<'_> {
             return Ok(());
         }
         let Some(root) = self.existing(form)? else { return Ok(()) };
-        self.db.check_not_expired(root)?;
         self.caller.guard.map_or(Ok(()), |guard| guard.check_known(root))?;
-        let mut seen = FxHashSet::default();
-        let mut todo = vec![root];
-        while let Some(e) = todo.pop() {
-            if !seen.insert(e) {
-                continue;
-            }
-            for (a, value) in self.facts_of(e)? {
-                let Some(attribute) = self.schema.attribute(a) else { continue };
-                if let (true, Value::Ref(part)) = (attribute.component, &value) {
-                    todo.push(*part);
-                }
-                if !is_composite(attribute) {
-                    self.push(Subject::Id(e), attribute, Object::Value(value), false)?;
-                }
-            }
-            for (a, owner, _) in self.db.referrers(e)? {
-                let Some(attribute) = self.schema.attribute(a) else { continue };
-                self.push(Subject::Id(owner), attribute, Object::Value(Value::Ref(e)), false)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn facts_of(&self, e: EntityId) -> Result<Vec<(AttrId, Value)>> {
-        let mut facts = Vec::new();
-        let mut batch = Batch::new(None);
-        let mut scan = self.db.scan(&Range::entity(e), Columns::A.with(Columns::V));
-        while scan.next(&mut batch)? {
-            facts.extend((0..batch.rows).map(|row| (AttrId(batch.a[row]), batch.v.get(row).to_value())));
-        }
-        Ok(facts)
+        let mut deletions = std::mem::take(&mut self.deletions);
+        let deleted =
+            deletions.delete((self.db, self.schema), (root, self.here.place), |e, attribute, value| {
+                self.push(Subject::Id(e), attribute, Object::Value(value), false)
+            });
+        self.deletions = deletions;
+        deleted
     }
 
     /// One entry of `:db/force-partition` (`force`) or `:db/match-partition`.

@@ -1,4 +1,4 @@
-//! Keeps the names in stored functions and entity specs from changing their meaning.
+//! Keeps the names in stored functions, entity specs and checked references from changing their meaning.
 //!
 //! A former name resolves to its entity until another one takes it. That would silently point a policy or a constraint at
 //! the wrong attribute, so it is rejected while one of them uses the name.
@@ -66,9 +66,10 @@ fn is_referred_to_after(db: &Db, body: &TxBody, e: EntityId) -> Result<bool> {
     Ok(db.referrers(e)?.into_iter().any(|(a, from, _)| !is_retracted(from, a)))
 }
 
-/// A function or spec that uses `name`, and that the transaction does not change in this respect.
+/// A function, spec or reference that uses `name`, and that the transaction does not change in this respect.
 fn user_of(db: &Db, body: &TxBody, name: &Keyword) -> Result<Option<EntityId>> {
-    for a in [attr::FN, attr::ENTITY_ATTRS, attr::ENTITY_ALWAYS] {
+    let [target, _] = db.schema().reference_properties();
+    for a in [attr::FN, attr::ENTITY_ATTRS, attr::ENTITY_ALWAYS].into_iter().chain(target) {
         let (mut scan, mut batch) = (db.scan(&Range::attr(a), Columns::E.with(Columns::V)), Batch::new(None));
         while scan.next(&mut batch)? {
             for row in 0..batch.rows {

@@ -59,6 +59,19 @@ pub(super) fn converted(ty: ValueType, node: &Node, is_key: bool) -> Option<Node
     }
 }
 
+/// Rejects a finite number that a float attribute would store as infinity.
+pub(super) fn check_float(attribute: &Attribute, node: &Node) -> Result<(), Error> {
+    match (node, Literal::of(node)) {
+        (&Node::Double(x), _) | (_, Some(Literal::Number(x)))
+            if x.is_finite() && (x as f32).is_infinite() =>
+        {
+            let cause = Error::new(Code::ValueOutOfRange, format!("{x:e} is out of range for a float"));
+            Err(for_attribute(attribute, &cause.hint("store numbers beyond 3.4e38 in a double attribute")))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Rejects an end of a range that cannot be compared with the values of `attribute`.
 pub(super) fn check_bound(attribute: Option<&Attribute>, form: &Edn) -> Result<(), Error> {
     use ValueType::{BigDec, BigInt, Double, Float, Long, Ref, Tuple};
@@ -148,7 +161,7 @@ fn from_text(ty: ValueType, given: &str) -> Result<Node, Error> {
             check_symbol(name).ok().map(|()| Node::Symbol(Symbol::new(name)))
         }
         ValueType::Instant => parse_instant(text).map(Node::Instant),
-        ValueType::Uuid => parse_uuid(text).map(|bits| Node::Uuid(bits.into())),
+        ValueType::Uuid => parse_any_uuid(text).map(|bits| Node::Uuid(bits.into())),
         ValueType::Bytes => {
             let digits = text.trim_end_matches('=');
             let bytes = STANDARD_NO_PAD.decode(digits).or_else(|_| URL_SAFE_NO_PAD.decode(digits));
@@ -164,6 +177,13 @@ fn from_text(ty: ValueType, given: &str) -> Result<Node, Error> {
         ValueType::String | ValueType::Ref | ValueType::Tuple => None,
     };
     node.ok_or_else(|| wrong_type(ty, &Edn::string(given)))
+}
+
+/// Like PostgreSQL, this also accepts braces, and digits without hyphens.
+fn parse_any_uuid(text: &str) -> Option<u128> {
+    let text = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(text);
+    let is_bare = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if is_bare { u128::from_str_radix(text, 16).ok() } else { parse_uuid(text) }
 }
 
 fn non_finite(text: &str) -> Option<f64> {
