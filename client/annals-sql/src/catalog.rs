@@ -157,6 +157,29 @@ pub(crate) struct ForeignKey {
     pub comparisons: Vec<Comparison>,
     /// The oids of the partitions that have the constraint, unless the whole table has it.
     pub partitions: Option<String>,
+    pub on_delete: OnDelete,
+}
+
+/// The `ON DELETE` rule of a foreign key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnDelete {
+    /// `RESTRICT` or `NO ACTION`
+    Restrict,
+    Cascade,
+    SetNull,
+    SetDefault,
+}
+
+impl OnDelete {
+    /// Reads the words of SQLite, or the letter of PostgreSQL.
+    pub fn of(text: &str) -> OnDelete {
+        match text {
+            "CASCADE" | "c" => OnDelete::Cascade,
+            "SET NULL" | "n" => OnDelete::SetNull,
+            "SET DEFAULT" | "d" => OnDelete::SetDefault,
+            _ => OnDelete::Restrict,
+        }
+    }
 }
 
 /// The SQL between a referenced column and a column that refers to it.

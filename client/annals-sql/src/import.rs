@@ -100,7 +100,7 @@ impl Import {
         }
         let plan = mapping::plan(&selection, &surveys, &omitted, options);
         for attribute in plan.tables.iter().flat_map(|table| &table.attributes) {
-            digest.update(format!("{} {}\0", attribute.ident, attribute.summary()).as_bytes());
+            digest.update(format!("{} {}\0", attribute.ident, attribute.summary_of_values()).as_bytes());
         }
         Ok(Import { source, name, selection, plan, digest: digest.finalize() })
     }

@@ -34,4 +34,5 @@ pub use options::Options;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::mapping::differences::exceptions;
+    pub use crate::mapping::foreign_keys::reference_rules;
 }

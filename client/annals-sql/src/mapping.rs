@@ -1,6 +1,7 @@
 //! Maps tables to attributes: columns, references, keys, indexes and join tables.
 
 pub(crate) mod differences;
+pub(crate) mod foreign_keys;
 mod table;
 mod warnings;
 
@@ -58,6 +59,7 @@ pub struct Attribute {
     unique: Option<Unique>,
     is_indexed: bool,
     doc: String,
+    rule: Option<foreign_keys::Rule>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -87,6 +89,7 @@ impl Attribute {
             unique: None,
             is_indexed: false,
             doc: String::new(),
+            rule: None,
         }
     }
 
@@ -99,6 +102,12 @@ impl Attribute {
     /// Its type and properties in words, such as `long, identity`.
     #[must_use]
     pub fn summary(&self) -> String {
+        let rule = self.rule.as_ref().map(|rule| format!(", on delete {}", rule.on_delete));
+        self.summary_of_values() + &rule.unwrap_or_default()
+    }
+
+    /// The part of [`Attribute::summary`] that the imported rows depend on.
+    pub(crate) fn summary_of_values(&self) -> String {
         let value_type = match &self.origin {
             Origin::Link(_, target) => format!("ref to {target}"),
             Origin::Composite(_) => "composite".to_owned(),
@@ -221,6 +230,9 @@ pub(crate) fn plan(
         let attribute = Attribute::new(ident, columns, Origin::Link(other, target.label()));
         plan.tables[at].attributes.push(Attribute { is_many: true, doc: table.comment.clone(), ..attribute });
         plan.tables[at].owner = Some(owner);
+    }
+    if options.checks_foreign_keys {
+        foreign_keys::add_rules(selection, &mut plan);
     }
     warnings::of_database(selection, omitted, options, &mut plan.differences);
     plan.warnings = std::mem::take(&mut plan.differences.warnings);

@@ -14,6 +14,8 @@ pub struct Options {
     pub types: Vec<(String, Type)>,
     /// The server accepts larger values and transactions than by default.
     pub has_raised_limits: bool,
+    /// Foreign keys become checked references.
+    pub checks_foreign_keys: bool,
 }
 
 impl Options {

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Error};
 
-use crate::catalog::{Comparison, ForeignKey, Source, Table, quoted};
+use crate::catalog::{Comparison, ForeignKey, OnDelete, Source, Table, quoted};
 use crate::options::Options;
 use crate::value::{Form, Scalar};
 
@@ -23,6 +23,8 @@ pub(crate) struct Link {
     pub columns: Vec<usize>,
     /// An index into the selected tables.
     pub target: usize,
+    pub target_columns: Vec<String>,
+    pub on_delete: OnDelete,
 }
 
 /// # Errors
@@ -125,7 +127,12 @@ fn join(
         } else {
             outputs.push(format!("(SELECT {output} FROM {keys} WHERE {equal})"));
         }
-        links.push(Link { columns, target });
+        links.push(Link {
+            columns,
+            target,
+            target_columns: key.target_columns.clone(),
+            on_delete: key.on_delete,
+        });
     }
     let query = format!("SELECT {} FROM {}{joins} ORDER BY {}", outputs.join(", "), table.from, order(table));
     Ok((links, query, omitted))

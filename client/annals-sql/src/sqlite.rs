@@ -10,8 +10,8 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, ErrorCode};
 
 use crate::catalog::{
-    Catalog, Column, Comparison, ForeignKey, Index, IndexKind, NOT_TABLES, Rows, SEQUENCES, Source, Table,
-    quoted,
+    Catalog, Column, Comparison, ForeignKey, Index, IndexKind, NOT_TABLES, OnDelete, Rows, SEQUENCES, Source,
+    Table, quoted,
 };
 use crate::options::Options;
 use crate::value::{Cell, Form, Scalar};
@@ -167,7 +167,7 @@ impl Sqlite {
     /// Names are spelled as in the tables, because SQLite ignores their case.
     fn foreign_keys(&mut self, table: &Table, tables: &[Table]) -> Result<Vec<ForeignKey>, Error> {
         let query = format!(
-            "SELECT id, \"table\", \"from\", \"to\" FROM pragma_foreign_key_list({}) ORDER BY id DESC, seq",
+            "SELECT id, \"table\", \"from\", \"to\", on_delete FROM pragma_foreign_key_list({}) ORDER BY id DESC, seq",
             literal(&table.name)
         );
         let spelled = |table: &Table, name: &String| {
@@ -193,7 +193,14 @@ impl Sqlite {
                 .flat_map(|target| target_columns.iter().map(|name| self.comparison(target, name)));
             let comparisons = comparisons.collect();
             let target = target.map_or_else(|| parts[0][1].clone(), Table::label);
-            ForeignKey { columns, target, target_columns, comparisons, partitions: None }
+            ForeignKey {
+                columns,
+                target,
+                target_columns,
+                comparisons,
+                partitions: None,
+                on_delete: OnDelete::of(&parts[0][4]),
+            }
         };
         Ok(rows.chunk_by(|one, other| one[0] == other[0]).map(key).collect())
     }

@@ -50,7 +50,7 @@ pub use servers::{
 
 const LONG_VERSION: &str = concat!(
     env!("CARGO_PKG_VERSION"),
-    "\nprotocol annals.v1\ncluster version 3\ndata directory format 4\nraft entry format 1\nsegment format 1",
+    "\nprotocol annals.v1\ncluster version 4\ndata directory format 5\nraft entry format 1\nsegment format 1",
     "\nresume token format 3"
 );
 

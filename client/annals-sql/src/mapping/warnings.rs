@@ -99,15 +99,17 @@ pub(super) fn of_database(
     differences: &mut Differences,
 ) {
     let any = |test: fn(&Column) -> bool| selection.iter().flat_map(|it| &it.table.columns).any(test);
+    let omits_foreign_keys = !options.checks_foreign_keys && selection.iter().any(|it| !it.links.is_empty());
     let rules = [
         (any(|column| column.is_required), "NOT NULL"),
         (any(|column| column.is_limited), "limits of length and precision"),
         (any(|column| column.has_default), "defaults, sequences and generated columns"),
-        (selection.iter().any(|selected| !selected.links.is_empty()), "foreign key checks and ON DELETE"),
+        (omits_foreign_keys, "foreign key checks and ON DELETE"),
     ];
     let rules: Vec<&str> = rules.into_iter().filter(|(is_used, _)| *is_used).map(|(_, rule)| rule).collect();
     if !rules.is_empty() {
-        differences.warnings.push(format!("not applied to later writes: {}", rules.join("; ")));
+        let offer = if omits_foreign_keys { ", which --foreign-keys applies" } else { "" };
+        differences.warnings.push(format!("not applied to later writes: {}{offer}", rules.join("; ")));
     }
     rules.into_iter().for_each(|rule| differences.name(OmittedRule, rule.to_owned()));
     for Omitted { heading, names } in omitted {

@@ -7,8 +7,8 @@ use annals_files::spelling::array::elements;
 
 use super::types;
 use crate::catalog::{
-    Catalog, Column, Comparison, ForeignKey, Index, IndexKind, NOT_TABLES, SEQUENCES, Source, Table, label,
-    quoted,
+    Catalog, Column, Comparison, ForeignKey, Index, IndexKind, NOT_TABLES, OnDelete, SEQUENCES, Source,
+    Table, label, quoted,
 };
 use crate::options::Options;
 
@@ -54,7 +54,8 @@ const FOREIGN_KEYS: &str = "
            o.oprnamespace <> 'pg_catalog'::regnamespace OR NOT coalesce(l.collisdeterministic, true) OR a.atttypid <> b.atttypid,
            (SELECT format('::%s.%I', typnamespace::regnamespace, typname) FROM pg_type WHERE oid = o.oprleft AND typtype <> 'p'),
            (SELECT format('::%s.%I', typnamespace::regnamespace, typname) FROM pg_type WHERE oid = o.oprright AND typtype <> 'p'),
-           (SELECT string_agg(relid::oid::text, ',') FROM pg_partition_tree(c.conrelid) WHERE pg_partition_root(c.conrelid) <> c.conrelid)
+           (SELECT string_agg(relid::oid::text, ',') FROM pg_partition_tree(c.conrelid) WHERE pg_partition_root(c.conrelid) <> c.conrelid),
+           c.confdeltype::text
     FROM pg_constraint c JOIN pg_class t ON t.oid = c.confrelid JOIN pg_namespace n ON n.oid = t.relnamespace
       CROSS JOIN unnest(c.conkey, c.confkey, c.conpfeqop) WITH ORDINALITY k (own, other, operator, at)
       JOIN pg_attribute a ON a.attrelid = c.conrelid AND a.attnum = k.own
@@ -228,7 +229,14 @@ fn add_foreign_key(table: &mut Table, row: &[String]) {
         let target = label(Some(row[2].as_str()).filter(|schema| *schema != "public"), &row[3]);
         let (columns, target_columns, comparisons) = Default::default();
         let partitions = Some(row[11].clone()).filter(|oids| !oids.is_empty());
-        table.foreign_keys.push(ForeignKey { columns, target, target_columns, comparisons, partitions });
+        table.foreign_keys.push(ForeignKey {
+            columns,
+            target,
+            target_columns,
+            comparisons,
+            partitions,
+            on_delete: OnDelete::of(&row[12]),
+        });
     }
     let Some(key) = table.foreign_keys.last_mut() else { return };
     let identity = (row[8] == "t").then_some(["", "::text COLLATE \"C\" = ", "::text"]);

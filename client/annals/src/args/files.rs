@@ -75,6 +75,9 @@ pub struct ImportArguments {
     /// Send values of a SQL database that exceed the default limits, because the server's limits are higher
     #[arg(long)]
     pub large_values: bool,
+    /// Enforce the foreign keys of a SQL database, with their ON DELETE rules, as checked references
+    #[arg(long)]
+    pub foreign_keys: bool,
     /// The column or columns that identify an entity: a row with an existing value updates that entity
     #[arg(long, value_name = "COLUMN,…")]
     pub key: Option<String>,

@@ -9,8 +9,10 @@ use super::reader::Reader;
 
 pub const PREDICATES: &str = "db.attr/preds";
 pub const ALWAYS: &str = "db.entity/always";
-/// Both have cardinality many.
-pub const CONSTRAINTS: [&str; 2] = [PREDICATES, ALWAYS];
+pub const TARGET: &str = "db.ref/target";
+pub const ON_DELETE: &str = "db.ref/onDelete";
+/// The first two have cardinality many. A database has the other two only once it has used them.
+pub const CONSTRAINTS: [&str; 4] = [PREDICATES, ALWAYS, TARGET, ON_DELETE];
 
 /// The values of one of [`CONSTRAINTS`] for one entity.
 pub struct Constraint {
@@ -24,14 +26,24 @@ pub struct Constraint {
 /// # Errors
 /// A datoms request fails.
 pub async fn read(reader: &Reader<'_>) -> Result<Vec<Constraint>, Error> {
-    let mut all: Vec<Constraint> = Vec::new();
+    let mut all = Vec::new();
     for attribute in CONSTRAINTS {
-        let mut facts = reader.scan(Some(&Keyword::new(attribute))).await?;
-        while let Some((entity, attribute, value)) = facts.next().await? {
-            match all.last_mut().filter(|last| (last.entity, &last.attribute) == (entity, &attribute)) {
-                Some(last) => last.values.push(value),
-                None => all.push(Constraint { entity, attribute, values: vec![value] }),
-            }
+        all.extend(of_attribute(reader, attribute).await?);
+    }
+    Ok(all)
+}
+
+/// The constraints that one of [`CONSTRAINTS`] states.
+///
+/// # Errors
+/// A datoms request fails.
+pub async fn of_attribute(reader: &Reader<'_>, attribute: &str) -> Result<Vec<Constraint>, Error> {
+    // The scan of an unknown attribute is empty.
+    let (mut facts, mut all) = (reader.scan(Some(&Keyword::new(attribute))).await?, Vec::<Constraint>::new());
+    while let Some((entity, attribute, value)) = facts.next().await? {
+        match all.last_mut().filter(|last| last.entity == entity) {
+            Some(last) => last.values.push(value),
+            None => all.push(Constraint { entity, attribute, values: vec![value] }),
         }
     }
     Ok(all)

@@ -6,7 +6,7 @@ use annals_edn::{Edn, Error, Keyword};
 use annals_files::plan::ALIAS;
 use annals_files::{Attribute, Type};
 
-use super::constraints::{CONSTRAINTS, Constraint, PREDICATES};
+use super::constraints::{CONSTRAINTS, Constraint, ON_DELETE, PREDICATES, TARGET};
 use super::idents::Resolved;
 use super::omissions::{Omission, Omissions};
 use super::reader::{Facts, Reader};
@@ -152,18 +152,23 @@ impl<'a> Entities<'a> {
     /// Why a fact is not exported; `None` if it is exported, derived, built in or not requested.
     fn omission(&self, id: i64, attribute: &Keyword) -> Option<Omission> {
         let declared = self.attributes.get(attribute);
-        if declared.map_or(self.references.is_partial, |attribute| attribute.composite) {
+        let name = attribute.as_str();
+        let is_rule = [TARGET, ON_DELETE].contains(&name) && self.references.is_annotated(id);
+        if declared.map_or(self.references.is_partial && !is_rule, |attribute| attribute.composite) {
             return None;
         }
-        let name = attribute.as_str();
-        let is_constraint =
-            || CONSTRAINTS.contains(&name) && self.references.constraints.iter().any(|it| it.entity == id);
+        let is_constraint = || {
+            CONSTRAINTS.contains(&name)
+                && self.references.constraints.iter().any(|it| (it.entity, &it.attribute) == (id, attribute))
+        };
         match () {
             () if self.is_wanted(id, attribute) || is_constraint() => None,
             () if is_users(id) => (declared.is_none() && !is_system(name)).then_some(Omission::System),
             // Imports use the documentation of their transactions for bookkeeping.
             () if is_transaction(id) => declared.map(|_| Omission::Transaction),
-            () if declared.is_some() || name == PREDICATES => Some(Omission::Schema),
+            () if declared.is_some() || [PREDICATES, TARGET, ON_DELETE].contains(&name) => {
+                Some(Omission::Schema)
+            }
             () if is_built_in(id) => None,
             () => (!self.references.is_attribute(id) || !is_property(name)).then_some(Omission::Schema),
         }

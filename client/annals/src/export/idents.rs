@@ -9,6 +9,7 @@ use annals_client::{Edn, Kind, Read};
 use annals_edn::{Error, Keyword, Node};
 use annals_wire::v1;
 
+use super::constraints::{self, TARGET};
 use super::reader::Reader;
 
 /// The attribute that lists the members of a composite.
@@ -129,13 +130,16 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Adds the names that functions, predicates and specs use.
+    /// Adds the names that functions, predicates, specs and checked references use.
     async fn add_names_in_code(&self, names: &mut BTreeSet<Keyword>) -> Result<(), Error> {
         for attribute in CODE {
             for (_, value, _) in self.facts(attribute, "", false).await? {
                 let body = value.as_str().and_then(|body| annals_edn::read_one(body).ok());
                 collect_names(body.as_ref().unwrap_or(&value), names);
             }
+        }
+        for constraint in constraints::of_attribute(self, TARGET).await? {
+            constraint.values.iter().for_each(|target| collect_names(target, names));
         }
         Ok(())
     }

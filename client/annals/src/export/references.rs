@@ -6,7 +6,7 @@ use annals_edn::{Edn, Error, Keyword};
 use annals_files::plan::NAME_TAG;
 use annals_files::{Attribute, Type};
 
-use super::constraints::{self, Constraint};
+use super::constraints::{self, Constraint, ON_DELETE, TARGET};
 use super::reader::Reader;
 
 /// An identifier of an entity that is valid in any database.
@@ -162,6 +162,8 @@ impl References {
         }
         for constraint in constraints::read(reader).await? {
             let is_exported = match ident(&constraint.entity) {
+                // The targets may be among what is omitted.
+                _ if self.is_partial && [TARGET, ON_DELETE].contains(&constraint.attribute.as_str()) => false,
                 // An attribute without a type is created by its first value.
                 Some((ident, is_typed)) => {
                     *is_typed || reader.scan(Some(ident)).await?.next().await?.is_some()

@@ -4,6 +4,7 @@ use annals_client::{Client, Edn};
 use annals_edn::{Error, Node};
 use annals_files::{Attribute, Schema};
 
+use super::constraints::{ON_DELETE, TARGET};
 use super::idents::{Idents, MEMBERS, Scope};
 use super::reader::Reader;
 
@@ -21,7 +22,17 @@ const OURS: [&str; 2] = ["db", "annals"];
 pub async fn known(client: &Client, database: &str) -> Result<Schema, Error> {
     let reader = Reader::latest(client, database);
     let idents = Idents::read(&reader, Scope::Attributes).await?;
-    let mut schema = Schema::of(&maps(&reader, &idents).await?);
+    let mut maps = maps(&reader, &idents).await?;
+    // These are installed by their first use.
+    for property in [TARGET, ON_DELETE] {
+        let entries = [
+            ("db/ident", property),
+            ("db/valueType", "db.type/keyword"),
+            ("db/cardinality", "db.cardinality/one"),
+        ];
+        maps.push(Edn::map(entries.map(|(key, value)| (Edn::keyword(key), Edn::keyword(value))).into()));
+    }
+    let mut schema = Schema::of(&maps);
     idents.aliases.into_iter().for_each(|alias| schema.add_former_ident(alias.name, alias.current));
     Ok(schema)
 }

@@ -8,7 +8,7 @@ use annals_files::plan::{ALIAS, ID, NAME_TAG};
 use annals_files::{Attribute, Type, Unique, cell};
 use annals_formats::csv::cell_text;
 
-use super::constraints::{CONSTRAINTS, PREDICATES};
+use super::constraints::{ALWAYS, PREDICATES};
 use super::entities::Entity;
 use super::references::{PARTITIONS, References, SYSTEM};
 use crate::args::FileFormat;
@@ -111,7 +111,7 @@ impl<'a, W: Write> Writer<'a, W> {
 
     fn is_many(&self, ident: &str) -> bool {
         SYSTEM.contains(&(ident, true))
-            || CONSTRAINTS.contains(&ident)
+            || [PREDICATES, ALWAYS].contains(&ident)
             || ident == PARTITIONS
             || self
                 .attributes

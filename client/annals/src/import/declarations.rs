@@ -10,7 +10,7 @@ use super::file::ImportFile;
 use super::runs;
 use super::send::is_about_the_data;
 use super::stages::KeyMembers;
-use crate::export::constraints::{self, CONSTRAINTS, PREDICATES};
+use crate::export::constraints::{self, ALWAYS, CONSTRAINTS};
 use crate::export::idents::{Idents, Scope};
 use crate::export::reader::Reader;
 use crate::export::schema;
@@ -126,6 +126,9 @@ impl<'a> Declarer<'a> {
     async fn suspend_constraints(&mut self, file: &ImportFile) -> Result<(), Error> {
         let mut retractions = String::new();
         for attribute in CONSTRAINTS.into_iter().filter(|_| !file.schema.trailing.is_empty()) {
+            if constraints::of_attribute(&self.reader, attribute).await?.is_empty() {
+                continue;
+            }
             let query =
                 format!("[:find ?ident ?value :where [?e :{attribute} ?value] [?e :db/ident ?ident]]");
             let stated =
@@ -136,8 +139,7 @@ impl<'a> Declarer<'a> {
                     stated.get(holder).is_some_and(|it| constraints::items(it).contains(&row[1]))
                 };
                 let Some(holder) = row[0].as_keyword().filter(is_stated) else { continue };
-                let guarded =
-                    if attribute == PREDICATES { holder } else { row[1].as_keyword().unwrap_or(holder) };
+                let guarded = row[1].as_keyword().filter(|_| attribute == ALWAYS).unwrap_or(holder);
                 if !self.has_values(guarded).await? {
                     retractions += &format!("[:db/retract {holder} :{attribute} {}]", row[1]);
                 }
@@ -151,7 +153,7 @@ impl<'a> Declarer<'a> {
             suspended => {
                 suspended?;
                 note(format_args!(
-                    "{}: the predicates and specs that it adds are suspended until it is imported",
+                    "{}: the constraints that it adds are suspended until it is imported",
                     file.path.display()
                 ));
             }

@@ -60,8 +60,10 @@ pub async fn run(client: &Client, arguments: &ImportArguments, source: Database)
     let mut run = Run { client, database, digest: import.digest(), range: 0, batch_rows: arguments.batch };
     let is_resumed = exists && run.find_range().await?;
     if is_resumed && run.is_committed(run.id("verified")).await? {
-        return report(format!("{database} has these rows from an earlier import; nothing is written"))
-            .map(|()| 0);
+        let datoms = if arguments.dry_run { 0 } else { run.check_references(import.plan()).await? };
+        let outcome = if datoms > 0 { "its foreign keys are now enforced" } else { "nothing is written" };
+        return report(format!("{database} has these rows from an earlier import; {outcome}"))
+            .map(|()| datoms);
     }
     if exists && !is_resumed {
         run.check_unused(import.plan()).await?;
@@ -84,6 +86,7 @@ pub async fn run(client: &Client, arguments: &ImportArguments, source: Database)
     let (import, checksums, datoms) = run.load(import, committed).await?;
     run.verify(&import, &checksums).await?;
     client.transact_as(database, "[]", run.id("verified"), DEFAULT_TIMEOUT).await?;
+    let datoms = datoms + run.check_references(import.plan()).await?;
     let seconds = started.elapsed().as_secs_f64();
     report(format!(
         "{rows} of {tables} in {seconds:.1} s; counts and checksums match the source{exceptions}"
@@ -120,6 +123,7 @@ async fn survey(arguments: &ImportArguments, source: Database) -> Result<Import,
     options.tables.clone_from(&arguments.tables);
     options.excluded.clone_from(&arguments.excluded);
     options.types.clone_from(&arguments.types);
+    options.checks_foreign_keys = arguments.foreign_keys;
     options.has_raised_limits = arguments.large_values;
     let progress = Progress::start(None, "{msg} {pos} rows{pace}", "examining".to_owned());
     let (bar, mut rows) = (progress.clone(), 0_u64);
@@ -268,6 +272,20 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Adds the rules of the foreign keys, unless an earlier run has. They come last, because rows arrive in any order.
+    /// Returns the number of datoms.
+    async fn check_references(&self, plan: &Plan) -> Result<u64, Error> {
+        let mut datoms = 0;
+        for (number, forms) in annals_sql::internal::reference_rules(plan).chunks(DEFINITIONS).enumerate() {
+            let (id, tx_data) =
+                (self.id(&format!("references {number}")), Edn::vector(forms.to_vec()).to_string());
+            let report = self.client.transact_as(self.database, &tx_data, id, TIMEOUT).await;
+            let report = report.map_err(Error::without_span)?;
+            datoms += if report.replayed { 0 } else { report.datom_count };
+        }
+        Ok(datoms)
     }
 
     /// Batches are committed in order, so this is a search for the first one that is not.

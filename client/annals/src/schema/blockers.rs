@@ -7,7 +7,8 @@ use annals_edn::{Edn, Error, Keyword};
 
 use super::changes::Pairs;
 use super::definition::{
-    ALWAYS, ATTRIBUTE_PREDICATES, Definition, ENTITY_PREDICATES, FUNCTION, MEMBERS, REQUIRED, UNIQUE,
+    ALWAYS, ATTRIBUTE_PREDICATES, Definition, ENTITY_PREDICATES, FUNCTION, MEMBERS, ON_DELETE, REQUIRED,
+    TARGET, UNIQUE,
 };
 use crate::export::reader::Reader;
 
@@ -72,6 +73,7 @@ pub fn of_constraints(pairs: &Pairs<'_>, unfilled: &[Keyword]) -> Vec<Check> {
         if want.has(UNIQUE) && (have.is_some() || want.has(MEMBERS)) && is_unchecked {
             checks.push(duplicates(want));
         }
+        checks.extend(have.and_then(|have| dangling_references(want, have, &meanings)));
         checks.extend(unchecked(ATTRIBUTE_PREDICATES, false).into_iter().map(|predicate| Check {
             violation: format!("these values of {} do not satisfy {predicate}", want.ident),
             query: format!("[:find ?e ?v :where [?e {} ?v] {}", want.ident, fails(predicate, "?v")),
@@ -90,6 +92,23 @@ pub fn of_constraints(pairs: &Pairs<'_>, unfilled: &[Keyword]) -> Vec<Check> {
         }
     }
     checks
+}
+
+/// The check of a reference that gets a rule, or another target.
+fn dangling_references(want: &Definition, have: &Definition, meanings: &Meanings<'_>) -> Option<Check> {
+    let is_checked = |it: &Definition| it.has(TARGET) || it.has(ON_DELETE);
+    if !is_checked(want) || (is_checked(have) && want.get(TARGET) == have.get(TARGET)) {
+        return None;
+    }
+    let (lack, clause) =
+        match want.get(TARGET).filter(|it| it.as_keyword().is_some_and(|it| it.as_str() != "db/id")) {
+            Some(target) => (format!("has no {target}"), has(target, meanings)),
+            None => ("does not exist".to_owned(), "[?e _ _]".to_owned()),
+        };
+    Some(Check {
+        violation: format!("{} of these entities refers to one that {lack}", want.ident),
+        query: format!("[:find ?referrer ?e :where [?referrer {} ?e] (not {clause})", want.ident),
+    })
 }
 
 /// Adds the stored functions that call one of `functions`, directly or not.

@@ -6,7 +6,7 @@ use annals_edn::{Edn, Keyword};
 
 use super::definition::{
     ALWAYS, ATTRIBUTE_PREDICATES, Definition, Definitions, ENTITY_PREDICATES, FUNCTION, MEMBERS, NO_HISTORY,
-    PARTITION, PROPERTIES, RENAMED_FROM, REQUIRED, VALUE_TYPE, is_built_in,
+    ON_DELETE, PARTITION, PROPERTIES, RENAMED_FROM, REQUIRED, TARGET, VALUE_TYPE, is_built_in,
 };
 use super::file::body;
 use super::installed::Installed;
@@ -199,7 +199,7 @@ impl<'a> Pairs<'a> {
     }
 }
 
-/// The predicates that would lose their function, and the attributes of a spec that would not exist.
+/// The predicates that would lose their function, and the attributes of a spec or a reference that would not exist.
 fn dangling_names(
     want: &Definition,
     have: Option<&Definition>,
@@ -214,8 +214,9 @@ fn dangling_names(
             problems.push(format!("{} has the predicate {name}, which would not be a function", want.ident));
         }
     }
-    for property in
-        [REQUIRED, ALWAYS].into_iter().filter(|it| have.is_none_or(|have| have.get(it) != want.get(it)))
+    for property in [REQUIRED, ALWAYS, TARGET]
+        .into_iter()
+        .filter(|it| have.is_none_or(|have| have.get(it) != want.get(it)))
     {
         let is_missing =
             |name: &Keyword| !is_built_in(name) && !meanings.get(name).is_some_and(|it| it.is_attribute());
@@ -233,6 +234,8 @@ fn summary(definition: &Definition) -> String {
     let flags =
         definition.properties().filter_map(|(property, value)| match (property, value.as_keyword()) {
             ("db/cardinality", _) => attribute.many.then(|| "many".to_owned()),
+            (TARGET, Some(target)) => Some(format!("to {target}")),
+            (ON_DELETE, Some(action)) => Some(format!("on delete {}", action.name())),
             ("db/unique", Some(unique)) => Some(format!("unique {}", unique.name())),
             _ => value.as_bool().map(|_| property.trim_start_matches("db/").to_owned()),
         });

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use annals_edn::{Edn, Keyword};
 use annals_files::Attribute;
 
+pub use crate::export::constraints::{ON_DELETE, TARGET};
 use crate::export::idents::collect_names;
 
 pub const VALUE_TYPE: &str = "db/valueType";
@@ -41,7 +42,7 @@ pub enum Shape {
 }
 
 /// All properties, in the order in which they are written.
-pub const PROPERTIES: [(&str, Shape); 17] = [
+pub const PROPERTIES: [(&str, Shape); 19] = [
     (VALUE_TYPE, Shape::Name),
     ("db/tupleType", Shape::Name),
     ("db/tupleTypes", Shape::Slots),
@@ -51,6 +52,8 @@ pub const PROPERTIES: [(&str, Shape); 17] = [
     (INDEX, Shape::Flag),
     ("db/fulltext", Shape::Flag),
     ("db/isComponent", Shape::Flag),
+    (TARGET, Shape::Name),
+    (ON_DELETE, Shape::Name),
     (NO_HISTORY, Shape::Flag),
     (ATTRIBUTE_PREDICATES, Shape::Symbols),
     (PARTITION, Shape::Name),

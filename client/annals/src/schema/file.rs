@@ -8,8 +8,8 @@ use annals_edn::{Code, Edn, Error, Keyword, Node, read_all};
 use annals_files::Type;
 
 use super::definition::{
-    CARDINALITY, Definition, Definitions, FUNCTION, MEMBERS, PROPERTIES, RENAMED_FROM, Shape, UNIQUE,
-    VALUE_TYPE, is_built_in,
+    CARDINALITY, Definition, Definitions, FUNCTION, MEMBERS, ON_DELETE, PROPERTIES, RENAMED_FROM, Shape,
+    TARGET, UNIQUE, VALUE_TYPE, is_built_in,
 };
 
 /// Keys that schemas written for Datomic have, and that mean nothing here.
@@ -78,10 +78,27 @@ fn definition(map: &Edn) -> Result<Definition, Error> {
             ));
         }
     }
+    check_reference(&definition)?;
     if definition.has(VALUE_TYPE) && !definition.is_attribute() {
         return Err(invalid(map, format!("the attribute {ident} has no :{CARDINALITY}")));
     }
     Ok(definition)
+}
+
+fn check_reference(definition: &Definition) -> Result<(), Error> {
+    let is_ref = definition.attribute().is_some_and(|attribute| attribute.value_type == Type::Ref);
+    match (definition.get(TARGET), definition.get(ON_DELETE)) {
+        (Some(value), _) | (_, Some(value)) if !is_ref => Err(invalid(
+            value,
+            format!("{} is not a ref attribute, so it cannot be checked", definition.ident),
+        )),
+        (_, Some(action))
+            if !matches!(action.as_keyword().map(Keyword::as_str), Some("remove" | "reject" | "cascade")) =>
+        {
+            Err(invalid(action, format!(":{ON_DELETE} must be :remove, :reject or :cascade")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// In a transaction, `{:db/id :old :db/ident :new}` is a rename. Ignoring the id would create a new entity instead.

@@ -4,7 +4,10 @@ use std::collections::HashMap;
 
 use annals_edn::{Edn, Error, Keyword};
 
-use super::definition::{Definition, Definitions, MEMBERS, PARTITION, PROPERTIES, Shape, is_built_in};
+use super::definition::{
+    Definition, Definitions, MEMBERS, ON_DELETE, PARTITION, PROPERTIES, Shape, TARGET, is_built_in,
+};
+use crate::export::constraints;
 use crate::export::idents::{Idents, Scope, resolve};
 use crate::export::reader::Reader;
 
@@ -46,6 +49,15 @@ impl Installed {
                 installed
                     .definitions
                     .insert(ident.clone(), definition(ident, &row[1], idents.members.get(&id)));
+            }
+        }
+        let by_id: HashMap<i64, Keyword> =
+            installed.ids.iter().map(|(ident, id)| (*id, ident.clone())).collect();
+        for property in [TARGET, ON_DELETE] {
+            for constraint in constraints::of_attribute(reader, property).await? {
+                let definition =
+                    by_id.get(&constraint.entity).and_then(|it| installed.definitions.get_mut(it));
+                definition.map(|definition| definition.set((property, Shape::Name), &constraint.values[0]));
             }
         }
         let names = sought.values().flat_map(|wanted| wanted.renamed_from.iter().chain([&wanted.ident]));

@@ -7,14 +7,23 @@ use annals_edn::Keyword;
 use super::changes::{Pairs, Wanted};
 use super::definition::{
     ALWAYS, ATTRIBUTE_PREDICATES, CARDINALITY, Definition, Definitions, ENTITY_PREDICATES, FUNCTION, MEMBERS,
-    PROPERTIES, REQUIRED, UNIQUE,
+    ON_DELETE, PROPERTIES, REQUIRED, TARGET, UNIQUE,
 };
 
 /// The size of the definitions that a part adds to the first.
 const PART_BYTES: usize = 256 << 10;
 /// The properties whose change existing data can violate.
-const CHECKED: [&str; 7] =
-    [CARDINALITY, UNIQUE, ATTRIBUTE_PREDICATES, REQUIRED, ENTITY_PREDICATES, ALWAYS, FUNCTION];
+const CHECKED: [&str; 9] = [
+    CARDINALITY,
+    UNIQUE,
+    ATTRIBUTE_PREDICATES,
+    REQUIRED,
+    ENTITY_PREDICATES,
+    ALWAYS,
+    FUNCTION,
+    TARGET,
+    ON_DELETE,
+];
 
 type Meanings<'a> = HashMap<&'a Keyword, &'a Definition>;
 

@@ -7,7 +7,7 @@ use annals_edn::{Edn, Keyword};
 use super::changes::Pairs;
 use super::definition::{
     ALWAYS, ATTRIBUTE_PREDICATES, CARDINALITY, Definition, ENTITY_PREDICATES, FUNCTION, INDEX, MEMBERS,
-    PROPERTIES, REQUIRED, Shape, UNIQUE,
+    ON_DELETE, PROPERTIES, REQUIRED, Shape, TARGET, UNIQUE,
 };
 
 /// The size from which the rest of a phase is left to the next transaction.
@@ -25,7 +25,8 @@ pub enum Phase {
     Composites,
     /// Function bodies, which are validated against the attributes.
     Functions,
-    /// Uniqueness, predicates and specs, also those that are removed. Composites are backfilled before this phase.
+    /// Uniqueness, predicates, specs and checked references, also those that are removed. Composites are backfilled
+    /// before this phase.
     Constraints,
 }
 
@@ -89,8 +90,10 @@ fn create(want: &Definition, name: &Keyword, forms: &mut Forms) {
     let is_composite = want.has(MEMBERS);
     let mut map = format!("{{:db/ident {name}");
     for (property, value) in want.properties() {
-        let is_later =
-            matches!(property, FUNCTION | ATTRIBUTE_PREDICATES | REQUIRED | ENTITY_PREDICATES | ALWAYS);
+        let is_later = matches!(
+            property,
+            FUNCTION | ATTRIBUTE_PREDICATES | REQUIRED | ENTITY_PREDICATES | ALWAYS | TARGET | ON_DELETE
+        );
         if is_composite && property == UNIQUE && !want.has(INDEX) {
             map.push_str(&format!(" :{INDEX} true"));
         } else if !(is_later || is_composite && property == UNIQUE) {
@@ -117,7 +120,7 @@ fn alteration(
     }
     let phase = match (property, want.has(property)) {
         (FUNCTION, true) => Phase::Functions,
-        (UNIQUE, _) | (FUNCTION, false) => Phase::Constraints,
+        (UNIQUE | TARGET | ON_DELETE, _) | (FUNCTION, false) => Phase::Constraints,
         (INDEX, false) if want.has(UNIQUE) => Phase::Constraints,
         (CARDINALITY, _) if !want.is_many() => Phase::Narrow,
 
