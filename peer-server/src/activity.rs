@@ -43,7 +43,7 @@ impl Activity {
     pub fn record(&self, job: &Job, error: Option<&Error>) {
         let time = job.server_time();
         self.shapes.record(job, time, error.is_some());
-        if let Some(incarnation) = job.incarnation {
+        if let Some((incarnation, _)) = job.basis {
             self.databases.record(&job.work.database, incarnation, time);
         }
         if self.exceeds_threshold(time) {

@@ -44,3 +44,8 @@ pub use syntax::parse::{self, parse, parse_inputs, parse_text};
 pub use values::argument::Argument;
 pub use values::datum::{self, Datum, DatumColumn};
 pub use values::identify as resolve;
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::prepared::bounded_page::bound_page;
+}

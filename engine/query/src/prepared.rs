@@ -7,6 +7,7 @@
 pub mod answer;
 mod argument_shape;
 pub(crate) mod bind;
+pub(crate) mod bounded_page;
 pub(crate) mod nested_queries;
 mod paging;
 pub(crate) mod plan_cache;
@@ -16,7 +17,7 @@ mod shared_plans;
 pub(crate) mod size;
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use annals_db::segment::Reads;
 use annals_edn::{Edn, Error, Node as Form, Span};
@@ -25,6 +26,7 @@ use crate::explain::{Actual, Explain, Explanation, Inner, Planned};
 use crate::plan::logical::lower::lower;
 use crate::plan::logical::point_query::is_point;
 use crate::plan::logical::{Call, CallArg, LogicalPlan};
+use crate::plan::result_order::WantedOrder;
 use crate::plan::search::SeededChoices;
 use crate::prepared::argument_shape::{ArgumentShape, has_shape, shapes};
 use crate::prepared::nested_queries::NestedQueryRunner;
@@ -58,10 +60,14 @@ pub struct Prepared {
     resources: Option<Arc<Resources>>,
     /// the estimated memory of what does not change after it is prepared
     fixed_bytes: usize,
+    /// its form that reads only up to the end of a page, prepared on first use
+    bounded: OnceLock<Arc<Prepared>>,
+    /// set in that form
+    page: Option<WantedOrder>,
 }
 
 annals_db::thread_safe! {
-    Prepared: checked, logic, shapes, stored, plans, point, resources, fixed_bytes
+    Prepared: checked, logic, shapes, stored, plans, point, resources, fixed_bytes, bounded, page
 }
 
 impl Prepared {
@@ -102,12 +108,14 @@ impl Prepared {
             point,
             resources: None,
             fixed_bytes,
+            bounded: OnceLock::new(),
+            page: None,
         })
     }
 
     /// The estimated memory of the query, with the plans and nested queries that its runs have cached so far.
     pub(crate) fn bytes(&self) -> usize {
-        self.fixed_bytes + self.plans.bytes()
+        self.fixed_bytes + self.plans.bytes() + self.bounded.get().map_or(0, |bounded| bounded.bytes())
     }
 
     /// True if it fits only the databases that it was prepared for.
@@ -307,7 +315,8 @@ impl Prepared {
         position: Option<&Position>,
         dice: Option<SeededChoices>,
     ) -> Result<Rows<'a>, Error> {
-        let bound = bind::bind(&self.checked, &self.logic, args)?;
+        let mut bound = bind::bind(&self.checked, &self.logic, args)?;
+        self.limit_to_page(&mut bound, args);
         let plan = self.planned(&bound, ctx, dice)?;
         Ok(self.rows(plan, bound, args, ctx, position))
     }

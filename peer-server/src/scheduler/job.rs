@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
-use annals_peer::db::Incarnation;
+use annals_peer::db::{Incarnation, T};
 use annals_peer::query::Explanation;
 use annals_transport::process::memory::Held;
 use annals_transport::{Caller, Scope};
@@ -96,8 +96,8 @@ pub struct JobData {
     changed: Notify,
     planner: OnceLock<Planner>,
     final_plan: OnceLock<Explanation>,
-    /// The identity of the main database, if the request has resolved it.
-    pub(crate) incarnation: Option<Incarnation>,
+    /// The identity and the basis of the main database, if the request has resolved it.
+    pub(crate) basis: Option<(Incarnation, T)>,
     /// The memory that is reserved for parsing the request.
     pub(super) request_memory: Held,
     /// The scheduler and the principal's quota, from the time that the job is queued.
@@ -111,8 +111,8 @@ impl Job {
         Job::reading(work, None)
     }
 
-    /// Like [`Job::new`], with the identity of its main database.
-    pub(crate) fn reading(work: Work, incarnation: Option<Incarnation>) -> Job {
+    /// Like [`Job::new`], with the identity and the basis of its main database.
+    pub(crate) fn reading(work: Work, basis: Option<(Incarnation, T)>) -> Job {
         static NEXT_ID: LazyLock<AtomicU64> = LazyLock::new(|| RandomState::new().hash_one(0).into());
         Job(Arc::new(JobData {
             id: JobId(NEXT_ID.fetch_add(1, Relaxed)),
@@ -126,7 +126,7 @@ impl Job {
             changed: Notify::new(),
             planner: OnceLock::new(),
             final_plan: OnceLock::new(),
-            incarnation,
+            basis,
             request_memory: Held::current(),
             scheduled: OnceLock::new(),
         }))

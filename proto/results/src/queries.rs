@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use annals_db::{Db, ValueType};
+use annals_db::identify::entid;
+use annals_db::{Db, EntityId, ValueType};
 use annals_edn::{Code, Edn, Error, Node, read_one};
 use annals_query::ast::{Binding, FindElem, FindShape, Input, KeyKind, Query, ReturnMap};
 use annals_query::{Argument, Prepared, PreparedCell, Resources, parse_inputs};
@@ -211,7 +212,12 @@ pub fn entities(db: &Db, main: Texts, texts: &[String], refs: &[v1::EntityRef]) 
     };
     let texts = texts.iter().map(|text| read_one(text));
     let refs = refs.iter().map(|given| annals_wire::db::entity(db, given));
-    let read = |(at, form): (usize, Result<Edn>)| match form {
+    // A provisional id that has outlived its transaction would silently find nothing.
+    let checked = |form: Edn| match form.as_long().and_then(EntityId::from_long) {
+        Some(_) => entid(db, &form).map(|_| form),
+        None => Ok(form),
+    };
+    let read = |(at, form): (usize, Result<Edn>)| match form.and_then(checked) {
         Ok(form) => Ok(placed(form, at)),
         Err(error) => Err(all.told_of(&error, at)),
     };

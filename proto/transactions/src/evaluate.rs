@@ -13,6 +13,7 @@ use annals_wire::{Message, v1};
 use bytes::Bytes;
 
 use crate::author::Author;
+use crate::read_token::with_read_token;
 use crate::request::{DataFormat, Request};
 use crate::serializable::Writes;
 
@@ -61,11 +62,10 @@ impl Evaluator<'_> {
             request_hash: request.request_hash,
         };
         let body = match request.is_serializable() {
-            true => self.commit(value, request, author, &context)?,
-            false => {
-                self.transact(value, request, author, &context).map_err(|error| locate(error, request))?
-            }
+            true => self.commit(value, request, author, &context),
+            false => self.transact(value, request, author, &context).map_err(|error| locate(error, request)),
         };
+        let body = body.map_err(|error| with_read_token(error, (value.incarnation(), value.basis())))?;
         let encoded = body.encode();
         if encoded.len() > MAX_BODY_BYTES {
             return Err(too_large(encoded.len()));

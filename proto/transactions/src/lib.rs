@@ -13,6 +13,7 @@ pub mod catalog;
 mod chain;
 pub mod errors;
 mod evaluate;
+mod read_token;
 mod report;
 mod request;
 pub mod serializable;
@@ -23,3 +24,8 @@ pub use chain::RequestChain;
 pub use evaluate::{Evaluated, Evaluator, MAX_BODY_BYTES, awaits_index, catching_panics};
 pub use report::{CommittedRequest, Receipt, report, report_as};
 pub use request::{DataFormat, MAX_REQUEST_BYTES, Request, request_of, tx_id_of};
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::read_token::with_read_token;
+}

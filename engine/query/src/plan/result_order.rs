@@ -21,6 +21,8 @@ pub(crate) struct WantedOrder {
     pub rows: Option<u64>,
     /// a position may record a value of `lead`, in a form that every release understands
     pub resumable: bool,
+    /// a predicate excludes the values of `lead` after the page
+    pub is_bounded: bool,
 }
 
 /// The order of the result; `None` if rows are aggregated, or all have the same sort keys.
@@ -50,6 +52,7 @@ pub(crate) fn wanted_order(checked: &CheckedQuery, logic: &LogicalPlan) -> Optio
                     compared,
                     rows,
                     resumable: resumable && !descending,
+                    is_bounded: false,
                 });
             }
             // Releases that did not evaluate this variable in advance have it as their lead.

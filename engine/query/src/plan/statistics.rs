@@ -142,6 +142,8 @@ pub(crate) struct Anchors {
     pub(crate) arguments: VarSet,
     /// the first sort variable of the result
     pub(crate) lead: Option<VarId>,
+    /// if its values are bounded by the end of a page, whether they descend
+    pub(crate) page_descends: Option<bool>,
 }
 
 /// Value distributions by attribute, sampled during planning and stored with the plan.

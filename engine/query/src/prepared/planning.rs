@@ -17,7 +17,7 @@ use super::nested_queries::NestedCell;
 use super::plan_cache::{PlanCache, PlanCaches};
 use super::shared_plans::SharedPlans;
 use crate::batches::pace::Check;
-use crate::plan::result_order::wanted_order;
+use crate::plan::result_order::{WantedOrder, wanted_order};
 use crate::plan::search::{self, SeededChoices};
 use crate::plan::statistics::Statistics;
 use crate::plan::statistics::rounded::Rounding;
@@ -213,7 +213,9 @@ impl Prepared {
     ) -> Result<ShapedPlan, Error> {
         let logic = self.logic_of(bound);
         let out: VarSet = self.checked.query.basis().iter().copied().collect();
-        let plan = search::plan(logic, statistics, &out, wanted_order(&self.checked, logic), dice)?;
+        let is_bounded = self.page.is_some();
+        let wanted = wanted_order(&self.checked, logic).map(|order| WantedOrder { is_bounded, ..order });
+        let plan = search::plan(logic, statistics, &out, wanted, dice)?;
         Ok(ShapedPlan::new(&self.checked, plan))
     }
 }

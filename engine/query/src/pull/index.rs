@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use annals_db::internal::shorten_to_page;
 use annals_db::{
     Attribute, Batch, Cardinality, Columns, Db, Direction, EntityId, Index, Key, Range, Scan, Value,
     ValueRef, ValueType,
@@ -131,7 +132,9 @@ impl IndexPull {
         let batch = Batch::new((self.index == Index::Aevt).then_some(ValueType::Ref));
         let direction = if self.reverse { Direction::Backward } else { Direction::Forward };
         let (skip, left) = (self.offset, self.limit.unwrap_or(usize::MAX));
-        let scan = db.scan_from(&self.range(), columns, direction, skip.saturating_add(left));
+        let mut ranges = vec![self.range()];
+        shorten_to_page(db, &mut ranges, direction, skip.saturating_add(left))?;
+        let scan = db.scan_from(&ranges[0], columns, direction, skip.saturating_add(left));
         Ok(Walk { scan: Some(scan), batch, index: self.index, found: VecDeque::new(), skip, left })
     }
 

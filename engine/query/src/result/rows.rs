@@ -33,6 +33,7 @@ use crate::syntax::ast::FindShape;
 use crate::syntax::check::CheckedQuery;
 use crate::values::argument::Argument;
 use crate::values::datum::{Datum, DatumColumn};
+use crate::values::variable::VarId;
 
 /// The number of rows per batch returned from a sorted result.
 const CHUNK: usize = 4096;
@@ -94,6 +95,8 @@ pub struct Rows<'a> {
     /// the lead value at which the scan resumes
     start: Option<Datum>,
     position: Position,
+    /// a column of the basis that batches have after those of the result
+    extra_column: Option<usize>,
 }
 
 /// The inputs for creating a result stream.
@@ -169,6 +172,7 @@ impl<'a> Rows<'a> {
             left,
             start,
             position,
+            extra_column: None,
         }
     }
 
@@ -254,6 +258,22 @@ impl<'a> Rows<'a> {
         self.left -= rows as u64;
         self.position.rows += rows as u64;
         Some(DataFrame { rows, cols, marks: Vec::new() })
+    }
+
+    /// The value that `var` has in row number `number`, counted from 1; `None` if there is no such row.
+    pub(crate) fn value_in_row(mut self, var: VarId, number: u64) -> Result<Option<Datum>, Error> {
+        self.extra_column = self.shape.basis.iter().position(|known| *known == var);
+        let mut left = number;
+        while self.extra_column.is_some()
+            && left > 0
+            && let Some(batch) = self.next()?
+        {
+            if left <= batch.rows as u64 {
+                return Ok(batch.columns.last().map(|column| column.get(left as usize - 1)));
+            }
+            left -= batch.rows as u64;
+        }
+        Ok(None)
     }
 
     /// The current position in the result.
@@ -435,6 +455,8 @@ impl<'a> Rows<'a> {
         let whole = from == 0 && to == rows;
         let picked: Vec<u32> = if whole { Vec::new() } else { (from as u32..to as u32).collect() };
         let elements = self.shape.find.len();
+        let extra =
+            self.extra_column.map(|at| if whole { cols[at].clone() } else { cols[at].gather(&picked) });
         let column = |i: usize| match whole {
             true if (i + 1..elements).all(|later| basis(later) != basis(i)) => {
                 std::mem::replace(&mut cols[basis(i)], DatumColumn::empty())
@@ -442,7 +464,7 @@ impl<'a> Rows<'a> {
             true => cols[basis(i)].clone(),
             false => cols[basis(i)].gather(&picked),
         };
-        let columns = (0..elements).map(column).collect();
+        let columns = (0..elements).map(column).chain(extra).collect();
         Ok(Some(RowBatch { rows: to - from, columns }))
     }
 

@@ -61,8 +61,9 @@ impl<'a> Evaluator<'a> {
     ) -> Result<R> {
         let deadline = Instant::now() + Duration::from_millis(self.api.live.limits.timeout_ms) + JOB_MARGIN;
         let (caller, database) = (self.caller.clone(), self.database.to_owned());
-        let incarnation = self.api.peer.database(self.database).ok().map(|database| database.incarnation);
-        let job = Job::reading(Work { caller, operation, database, text, deadline }, incarnation);
+        let basis =
+            self.api.peer.database(self.database).ok().map(|found| (found.incarnation, T(found.basis())));
+        let job = Job::reading(Work { caller, operation, database, text, deadline }, basis);
         let runner = Runner { api: self.api.clone(), job: job.clone() };
         self.api.workers.call(job, deadline, move || work(&runner)).await
     }

@@ -203,8 +203,10 @@ impl<'a> Resolver<'a> {
     /// Creates a job of this request, which is attributed to the first database that the request reads.
     pub(crate) fn job(&self, operation: &'static str, text: String) -> Job {
         let (caller, database) = (self.caller.clone(), self.first.clone());
-        let incarnation = self.read.first().map(|(incarnation, _)| *incarnation);
-        Job::reading(Work { caller, operation, database, text, deadline: self.deadline }, incarnation)
+        Job::reading(
+            Work { caller, operation, database, text, deadline: self.deadline },
+            self.read.first().copied(),
+        )
     }
 
     /// Whether any value resolved so far has speculative transactions.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use annals_peer::store::cache::MemoryOnly;
 use annals_peer::store::trace_reads;
+use annals_transactions::internal::with_read_token;
 use annals_transport::child_span;
 use annals_transport::context::RequestContext;
 use annals_transport::telemetry::metrics::{Counter, Durations};
@@ -228,7 +229,7 @@ impl Workers {
             }
         }
         self.activity().record(job, ended.as_ref().err());
-        ended
+        ended.map_err(|error| job.basis.into_iter().fold(error, with_read_token))
     }
 }
 

@@ -1,10 +1,11 @@
 //! Converts the inputs of a query to the types of the attributes that they are used with.
 
-use annals_db::ValueType;
-use annals_db::identify::{entid, free_literal, show};
+use annals_db::components::Selection;
+use annals_db::identify::{entid, free_literal, lookup_value, show};
+use annals_db::{EntityId, Range, ValueType};
 use annals_edn::{Code, Edn, Error, Kind, Node};
 use annals_query::ast::{Binding, Clause, Input, Pattern, Term, visit_vars};
-use annals_query::{Argument, CheckedQuery};
+use annals_query::{Argument, CheckedQuery, Role};
 use annals_wire::db::Untyped;
 use annals_wire::value::without_schema;
 
@@ -16,6 +17,8 @@ struct Converter<'a> {
     arguments: &'a [Argument],
     /// Whether values that have a type are converted too.
     is_structured: bool,
+    /// Whether the input binds one value.
+    is_single: bool,
 }
 
 /// Resolves the untyped values among `arguments`, and converts all values of those at the indexes `structured`.
@@ -36,11 +39,29 @@ pub(crate) fn convert(
         let uses = uses.get_or_insert_with(|| Uses::of(checked, arguments));
         let Argument::Form(form) = &mut arguments[at] else { continue };
         let mut form = std::mem::replace(form, Edn::nil());
-        let converted = Converter { arguments, is_structured }.input(uses, (at, input), &mut form);
+        let is_single = matches!(input, Input::Binding(Binding::Scalar(_), _));
+        let converted = Converter { arguments, is_structured, is_single }.input(uses, (at, input), &mut form);
         converted.map_err(|error| error.at(form.span))?;
         // What the binding did not reach, such as the entries of a map.
         without_schema(&mut form);
         arguments[at] = Argument::Form(form);
+    }
+    check_ids(checked, arguments)
+}
+
+/// Rejects a provisional id that has outlived its transaction, because it would silently match nothing.
+fn check_ids(checked: &CheckedQuery, arguments: &[Argument]) -> Result<()> {
+    for given in checked.given.iter().filter(|given| given.role == Role::Entity) {
+        let source = checked.query.sources.get(usize::from(given.source.0)).map(|source| source.input);
+        let binds = |input: &Input| matches!(input, Input::Binding(Binding::Scalar(var) | Binding::Collection(Some(var)), _) if *var == given.given);
+        let argument = checked.query.inputs.iter().position(binds).and_then(|at| arguments.get(at));
+        let (Some(db), Some(Argument::Form(form))) = (database(arguments, source), argument) else {
+            continue;
+        };
+        let mut ids = elements(form).iter().filter(|id| id.as_long().and_then(EntityId::from_long).is_some());
+        if form.as_seq().is_none_or(|items| items.first().is_none_or(|first| first.as_keyword().is_none())) {
+            ids.try_for_each(|id| entid(db, id).map(drop))?;
+        }
     }
     Ok(())
 }
@@ -129,6 +150,9 @@ impl Converter<'_> {
                 self.convert(used, usage.is_collection, form)?;
             }
         }
+        if !usage.is_collection && uses.iter().all(|used| used.by == By::Pattern) {
+            self.prefer_existing(usage, form)?;
+        }
         let values = if usage.is_collection { elements(form) } else { std::slice::from_ref(form) };
         let mut ordered = uses.iter().filter(|used| used.by == By::Order && self.is_structured);
         match ordered.clone().next() {
@@ -137,6 +161,38 @@ impl Converter<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// A string that is matched with attributes of several types takes another type if only that has such a fact. Unless
+    /// the input is a single value, an attribute without an index may have the string.
+    fn prefer_existing(&self, usage: &Usage, form: &mut Edn) -> Result<()> {
+        if !self.is_structured || usage.uses.len() < 2 || natural(form).as_str().is_none() {
+            return Ok(());
+        }
+        let has = |used: &Use, form: &Edn| -> Result<Option<bool>> {
+            let Some(db) = database(self.arguments, used.source) else { return Ok(None) };
+            let Some(value) = lookup_value(db, &used.attribute, form) else { return Ok(Some(false)) };
+            if !(self.is_single || used.attribute.in_avet()) {
+                return Ok(None);
+            }
+            let found = Selection { ranges: vec![Range::attr_value(used.attribute.id, value)], t: None };
+            Ok(Some(!found.collect(db, 1)?.is_empty()))
+        };
+        let (strings, others): (Vec<_>, Vec<_>) =
+            usage.patterns.iter().partition(|used| used.ty() == Some(ValueType::String));
+        for other in others.into_iter().filter(|used| used.ty().is_some_and(|ty| ty != ValueType::Ref)) {
+            let mut converted = natural(form);
+            if self.convert(other, false, &mut converted).is_ok() && has(other, &converted)? == Some(true) {
+                for string in &strings {
+                    if has(string, &natural(form))? != Some(false) {
+                        return Ok(());
+                    }
+                }
+                form.node = converted.node;
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn convert(&self, used: &Use, is_collection: bool, form: &mut Edn) -> Result<()> {

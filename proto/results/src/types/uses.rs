@@ -37,6 +37,8 @@ pub(super) enum By {
 pub(super) struct Usage {
     /// Its distinct uses, with patterns first.
     pub(super) uses: Vec<Use>,
+    /// All patterns that it is the value of.
+    pub(super) patterns: Vec<Use>,
     /// The constants that it is tested for.
     pub(super) constants: HashSet<Edn>,
     /// Whether the uses may be those of its elements.
@@ -158,6 +160,9 @@ impl Uses {
             let mut is_related = |var: usize| related.binary_search(&(by, root(parents, var))).is_ok();
             for (_, used) in direct.iter().filter(|(var, _)| is_related(*var)) {
                 let by = by.max(used.by);
+                if by == By::Pattern {
+                    usage.patterns.push(used.clone());
+                }
                 if !usage.uses.iter().any(|known| (known.ty(), known.by) == (used.ty(), by)) {
                     usage.uses.push(Use { by, ..used.clone() });
                 }

@@ -15,6 +15,7 @@ use annals_db::reads::ReadSet;
 use annals_db::{AttrId, Batch, Columns, Datom, Db, EntityId, Partition, Range, T};
 use annals_edn::{Code, Error};
 use annals_query::policy::{Influence, Visibility};
+use annals_wire::error::CONFLICTS;
 
 use super::conflict::{Cause, with_datom};
 use super::token::Snapshot;
@@ -25,6 +26,9 @@ const BUDGET: usize = 1 << 20;
 const RANGES_PER_DATOM: usize = 128;
 /// The cost of looking at an entity whose visibility may have changed, and at each of its datoms.
 const VISIBILITY_COST: usize = 16;
+/// The budget for comparing the datoms again after a conflict, and the most transactions that its error lists.
+const LISTING_BUDGET: usize = 1 << 17;
+const MAX_LISTED: usize = 24;
 /// The longest period that the transactions after a snapshot can span.
 const MAX_AGE_MS: i64 = 10 * 60 * 1000;
 /// The number of datoms that a policy is evaluated on at once.
@@ -72,11 +76,42 @@ pub(super) fn check(snapshot: &Snapshot, db: &Db, policy: Option<&Visibility<'_>
     // In log order, so that the error does not depend on where the batches end.
     match check.judge_pending().and(failure.map_or(Ok(()), Err)) {
         Err(error) if error.code() == Code::BasisCollected => Err(Cause::TooOld.into()),
+        Err(error) if matches!(error.detail("cause"), Some("data" | "schema")) => {
+            Err(check.conflicts().into_iter().fold(error, |error, list| error.with(CONFLICTS, list)))
+        }
         outcome => outcome,
     }
 }
 
 impl Check<'_> {
+    /// Lists the transactions that conflict, so that a client can recognize its own. Under a policy, it omits changes of
+    /// entities that the caller has never seen. The list ends early if the budget does.
+    fn conflicts(&mut self) -> Option<String> {
+        (self.budget, self.pending, self.compared_entities) = (LISTING_BUDGET, Vec::new(), BTreeSet::new());
+        let (db, mut found) = (self.db, Vec::<T>::new());
+        drop(db.visit_changes(self.snapshot, |datom| {
+            if found.last() != Some(&datom.t) && self.is_known_conflict(datom).unwrap_or(false) {
+                found.push(datom.t);
+            }
+            let is_full = found.len() == MAX_LISTED;
+            if is_full || self.spend(VISIBILITY_COST).is_err() { Break(()) } else { Continue(()) }
+        }));
+        (!found.is_empty()).then(|| Vec::from_iter(found.iter().map(|t| t.0.to_string())).join(" "))
+    }
+
+    fn is_known_conflict(&mut self, datom: &Datom) -> Result<bool, Error> {
+        let Err(error) = self.compare(datom).and_then(|()| self.judge_pending()) else { return Ok(false) };
+        match (error.detail("cause"), self.policy) {
+            (Some("data"), Some(policy)) if error.detail("t").is_none() => {
+                let (before, mut rows) = (policy.restrict(&self.db.at(self.snapshot)?)?, Batch::new(None));
+                let mut scan = before.scan(&Range::entity(datom.e), Columns::A);
+                while scan.next(&mut rows)? && rows.rows == 0 {}
+                Ok(rows.rows > 0)
+            }
+            (cause, _) => Ok(matches!(cause, Some("data" | "schema"))),
+        }
+    }
+
     fn compare(&mut self, datom: &Datom) -> Result<(), Error> {
         self.spend(
             1 + (self.reads.regions().len() + self.restricted_reads.regions().len()) / RANGES_PER_DATOM,
@@ -100,7 +135,7 @@ impl Check<'_> {
 
     fn judge_pending(&mut self) -> Result<(), Error> {
         let pending = std::mem::take(&mut self.pending);
-        let Some(policy) = self.policy else { return Ok(()) };
+        let Some(policy) = self.policy.filter(|_| !pending.is_empty()) else { return Ok(()) };
         let before = policy.restrict(&self.db.at(self.snapshot)?)?;
         let first_shown = policy.restrict(self.db)?.shown(pending.clone())?.into_iter().next();
         for datom in &pending {

@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use annals_edn::Edn;
 use annals_peer::db::components::{NamedIndex, Selection, select, select_values};
 use annals_peer::db::identify::attribute_named;
-use annals_peer::db::{AttrId, Batch, Columns, DatomRef, Db, EntityId, Key, T, ValueType};
+use annals_peer::db::internal::shorten_to_page;
+use annals_peer::db::{AttrId, Batch, Columns, DatomRef, Db, Direction, EntityId, Key, T, ValueType};
 use annals_wire::db::{DatomChunk, incarnation_to_wire, value_from_wire, value_to_wire};
 use annals_wire::v1;
 use annals_wire::v1::value::Kind;
@@ -74,6 +75,11 @@ impl Datoms {
                 datoms.skip = lead.rows;
             }
             Some(lead) => datoms.start_at(lead)?,
+            None if datoms.selection.t.is_none() => {
+                let direction = if is_reversed { Direction::Backward } else { Direction::Forward };
+                let rows = usize::try_from(skip.saturating_add(left)).unwrap_or(usize::MAX);
+                shorten_to_page(&datoms.db, &mut datoms.selection.ranges, direction, rows)?;
+            }
             None => {}
         }
         Ok(datoms)

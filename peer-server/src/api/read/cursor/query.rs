@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use annals_edn::{Code, Error, read_one};
 use annals_peer::db::Db;
 use annals_peer::query::ast::Input;
+use annals_peer::query::internal::bound_page;
 use annals_peer::query::{
     Argument, Datum, Explanation, Pattern, Position, Prepared, PreparedCell, Pull, QueryCtx, QueryLimits,
     Resources, RowBatch, Rows, Shaper, Timer,
@@ -150,11 +151,18 @@ impl Ask {
     /// # Errors
     /// An error in the query, with its span.
     pub fn start(mut self, job: Job) -> Result<Box<dyn Producer>> {
-        let (prepared, _) = child_span!("prepare").in_scope(|| self.prepare())?;
+        let (mut prepared, _) = child_span!("prepare").in_scope(|| self.prepare())?;
         if !prepared.is_simple() && job.abandon_inline() {
             return Err(Error::new(Code::Cancelled, "the query needs a worker"));
         }
         let position = position(&self.window)?;
+        let needed = self.window.limit.map(|limit| limit.saturating_add(self.window.skip));
+        let page =
+            bound_page((&prepared, self.texts.main()), &self.arguments, self.budget.context(&job), needed);
+        if let Some((bounded, end)) = page.map_err(|error| self.texts.told(error))? {
+            prepared = bounded;
+            self.arguments.push(end);
+        }
         let (texts, arguments, budget) = (self.texts, Arc::<[_]>::from(self.arguments), self.budget);
         let planned = (prepared.clone(), arguments.clone());
         job.set_planner(move || planned.0.explain(&planned.1, None).ok());

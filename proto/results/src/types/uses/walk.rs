@@ -17,8 +17,41 @@ static NUMBER: LazyLock<Arc<Attribute>> = LazyLock::new(|| of_type("number", Val
 static TEXT: LazyLock<Arc<Attribute>> = LazyLock::new(|| of_type("text", ValueType::String).into());
 
 /// The functions other than arithmetic whose result is a number.
-const NUMERIC: [&str; 12] =
-    ["abs", "bigdec", "count", "dec", "double", "inc", "inst-ms", ".getTime", "long", "mod", "quot", "rem"];
+const NUMERIC: [&str; 30] = [
+    "abs",
+    "basis-t",
+    "bigdec",
+    "bigint",
+    "cosine",
+    "count",
+    "day",
+    "dec",
+    "dot",
+    "double",
+    "float",
+    "inc",
+    "inst-ms",
+    "int",
+    "l2",
+    "long",
+    "mod",
+    "month",
+    "quot",
+    "rem",
+    "tx->t",
+    "year",
+    ".add",
+    ".divide",
+    ".multiply",
+    ".negate",
+    ".round",
+    ".setScale",
+    ".signum",
+    ".subtract",
+];
+/// Parts of the names of further such functions.
+const NUMERIC_PARTS: [&str; 7] =
+    ["clojure.math/", "bit-", ".get", "index-of", "ndexOf", "parse-long", "parse-double"];
 /// The endings of the names of functions that take only strings.
 const TEXTUAL: [&str; 10] = [
     "-with?",
@@ -121,6 +154,9 @@ impl Walk<'_> {
         let source =
             if let Some(Arg::Source(source)) = call.args.first() { *source } else { SourceId::CALLER };
         let name = call.function.name();
+        if NUMERIC_PARTS.iter().any(|part| name.contains(part)) && name != "bit-test" {
+            self.number(results[0]);
+        }
         match (call.function, name, binding) {
             (Function::Compare(_), ..) | (_, "compare", _) => self.compare(call, By::Order),
             (Function::Equal | Function::NotEqual, ..) => self.compare(call, By::Equality),

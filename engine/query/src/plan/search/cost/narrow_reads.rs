@@ -14,6 +14,8 @@ use crate::values::variable::VarSet;
 
 /// The surcharge in nanoseconds for each degree to which a scan is likely to be shared.
 const SHARED_SCAN: f64 = 1e6;
+/// The further degree of a scan that also reads the rows after a page. It decides between starts that are both short.
+const BEYOND_PAGE: f64 = 0.02;
 
 /// The anchors of a query.
 pub(crate) fn anchors(logic: &LogicalPlan, wanted: Option<WantedOrder>) -> Anchors {
@@ -26,7 +28,8 @@ pub(crate) fn anchors(logic: &LogicalPlan, wanted: Option<WantedOrder>) -> Ancho
         };
         arguments.extend(varies.then_some(*var));
     }
-    Anchors { arguments, lead: wanted.map(|order| order.lead) }
+    let page_descends = wanted.filter(|order| order.is_bounded).map(|order| order.descending);
+    Anchors { arguments, lead: wanted.map(|order| order.lead), page_descends }
 }
 
 /// Removes the hash joins among `ways` if a lookup can replace them, and adds the surcharge to the remaining scans.
@@ -42,7 +45,10 @@ pub(super) fn prefer(
         ways.retain(|way| !matches!(way.choice, AccessMethod::Hash(_)));
     }
     let is_unique = matches!(&pattern.a, AttributeTerm::Known(attribute) if attribute.unique.is_some());
+    let is_page = anchors.page_descends.is_some() && pattern.v.is_some() && pattern.v == anchors.lead;
     let degree = match shape.fixed_v {
+        // New rows usually have the greatest keys, so every writer changes a descending range.
+        None if is_page && anchors.page_descends == Some(false) => 0.0,
         _ if shape.fixed_e.is_some() => 0.0,
         Some(v) if is_unique || anchors.arguments.has(v) => 0.0,
         Some(_) => 1.0,
@@ -51,6 +57,7 @@ pub(super) fn prefer(
         None if pattern.e.is_some() && pattern.e == anchors.lead => 2.0,
         None => 3.0,
     };
+    let degree = degree + if anchors.page_descends.is_some() && !is_page { BEYOND_PAGE } else { 0.0 };
     for way in
         ways.iter_mut().filter(|way| matches!(way.choice, AccessMethod::Scan(_) | AccessMethod::Hash(_)))
     {
