@@ -243,9 +243,10 @@ impl Client {
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
             queries(channel).pull(request).await
         })
-        .await?;
-        if self.reads_committed(read) {
-            self.shared.basis.record(database, &response.incarnation, response.basis_t);
+        .await
+        .map_err(|error| self.note_failure(database, error))?;
+        if read.with.is_empty() {
+            self.note_read(database, &response.incarnation, response.basis_t);
         }
         self.note_token(&response.transaction_token);
         response.values.iter().map(to_edn).collect()
@@ -340,9 +341,10 @@ impl Client {
         }
     }
 
-    /// Whether the basis of a response to `read` is a committed one.
-    pub(crate) fn reads_committed(&self, read: &Read) -> bool {
-        read.with.is_empty() && self.transaction.as_ref().is_none_or(|read| read.state.writes.is_empty())
+    /// Records the basis of a read. The writes of a transaction are not committed, and have the t after its snapshot.
+    pub(crate) fn note_read(&self, database: &str, incarnation: &Bytes, t: u64) {
+        let has_writes = self.transaction.as_ref().is_some_and(|read| !read.state.writes.is_empty());
+        self.shared.basis.record(database, incarnation, t.saturating_sub(has_writes.into()));
     }
 
     /// The database value for a request: the view at the read level, or at the fixed basis of a speculation.

@@ -64,9 +64,10 @@ impl Client {
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
             queries(channel).entity(request).await
         })
-        .await?;
-        if self.reads_committed(read) {
-            self.shared.basis.record(database, &response.incarnation, response.basis_t);
+        .await
+        .map_err(|error| self.note_failure(database, error))?;
+        if read.with.is_empty() {
+            self.note_read(database, &response.incarnation, response.basis_t);
         }
         self.note_token(&response.transaction_token);
         response.values.iter().map(to_edn).collect()
@@ -83,9 +84,10 @@ impl Client {
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
             queries(channel).db_stats(request).await
         })
-        .await?;
-        if self.reads_committed(read) {
-            self.shared.basis.record(database, &response.incarnation, response.basis_t);
+        .await
+        .map_err(|error| self.note_failure(database, error))?;
+        if read.with.is_empty() {
+            self.note_read(database, &response.incarnation, response.basis_t);
         }
         Ok(response)
     }

@@ -37,7 +37,8 @@ impl Client {
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
             queries(channel).explain(request).await
         })
-        .await?;
+        .await
+        .map_err(|error| self.note_failure(database, error))?;
         if read.with.is_empty() {
             self.shared.basis.record(database, &response.incarnation, response.basis_t);
         }

@@ -26,6 +26,7 @@ pub mod entities;
 pub mod explain;
 pub mod follow;
 mod idle_results;
+mod inner_commits;
 pub mod live;
 pub mod members;
 pub mod pool;

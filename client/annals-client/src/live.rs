@@ -90,7 +90,7 @@ pub struct PendingTransaction {
     deadline: Instant,
     outcome: oneshot::Receiver<Result<Report>>,
     /// Keeps the stream open.
-    _session: Session,
+    session: Session,
 }
 
 impl Client {
@@ -170,7 +170,7 @@ impl Session {
         let (sender, outcome) = oneshot::channel();
         self.shared.state().enqueue(Unanswered::new(id, tx_data, sender, room))?;
         self.shared.unsent.notify_one();
-        Ok(PendingTransaction { id, deadline, outcome, _session: self.clone() })
+        Ok(PendingTransaction { id, deadline, outcome, session: self.clone() })
     }
 
     /// Calls `read` while no update is applied, so that it sees several subscriptions at one basis. It must not block,
@@ -199,8 +199,11 @@ impl PendingTransaction {
     /// The reason for a rejection, which does not affect later transactions; `UNKNOWN_OUTCOME` if the timeout expires
     /// or the session ends after the transaction was sent; or the error that ended the session before that.
     pub async fn outcome(self) -> Result<Report> {
+        let shared = &self.session.shared;
         match tokio::time::timeout_at(self.deadline, self.outcome).await {
-            Ok(Ok(outcome)) => outcome,
+            Ok(Ok(outcome)) => {
+                outcome.inspect(|report| shared.client.note_commit(&shared.database, report.t))
+            }
             _ => {
                 let timeout =
                     Error::new(Code::DeadlineExceeded, "timed out waiting for the transaction's outcome");

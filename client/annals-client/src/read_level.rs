@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use annals_wire::error::READ_TOKEN;
 use annals_wire::v1;
 use annals_wire::v1::read_level::Level;
 use tonic::codegen::Bytes;
@@ -49,16 +50,20 @@ impl Client {
         if token.is_empty() {
             return Ok(self.clone());
         }
-        let parse = |(incarnation, t): (&str, &str)| {
-            let incarnation = Bytes::copy_from_slice(Uuid::try_parse(incarnation).ok()?.as_bytes());
-            Some(Basis { incarnation, t: t.parse().ok()? })
-        };
         let malformed = || {
             Error::new(Code::InvalidArgument, "the read token is malformed")
                 .hint("pass the result of read_token unchanged")
         };
-        let required = token.split_once('.').and_then(parse).ok_or_else(malformed)?;
+        let required = parse_token(token).ok_or_else(malformed)?;
         Ok(Client { required: Some(required.into()), ..self.clone() })
+    }
+
+    /// Records the state that `error` has shown, so that later reads see it at every level.
+    pub(crate) fn note_failure(&self, database: &str, error: Error) -> Error {
+        if let Some(Basis { incarnation, t }) = error.detail(READ_TOKEN).and_then(parse_token) {
+            self.shared.basis.record_write(database, &incarnation, t);
+        }
+        error
     }
 
     /// The level of the next read, and the incarnation that its t refers to. A request has only one level, so requirements
@@ -77,4 +82,10 @@ impl Client {
         };
         (level, seen.unwrap_or_default().incarnation)
     }
+}
+
+fn parse_token(token: &str) -> Option<Basis> {
+    let (incarnation, t) = token.split_once('.')?;
+    let incarnation = Bytes::copy_from_slice(Uuid::try_parse(incarnation).ok()?.as_bytes());
+    Some(Basis { incarnation, t: t.parse().ok()? })
 }

@@ -43,9 +43,7 @@ impl Source {
             Source::Log(request) => &request.database,
             Source::IndexPull(request) => &request.database,
         };
-        database.as_ref().is_some_and(|value| {
-            !value.with.is_empty() || value.transaction.as_ref().is_some_and(|state| !state.writes.is_empty())
-        })
+        database.as_ref().is_some_and(|value| !value.with.is_empty())
     }
 }
 
@@ -174,6 +172,11 @@ impl Results {
 
     /// Sends the request with the latest resume token to one peer server after another, until one returns a header.
     async fn reopen(&mut self, broken: Option<Status>) -> Result<()> {
+        let sent = self.send(broken).await;
+        sent.map_err(|error| self.client.note_failure(&self.database, error))
+    }
+
+    async fn send(&mut self, broken: Option<Status>) -> Result<()> {
         let client = self.client.clone();
         self.call = None;
         let mut attempts = match broken {
@@ -211,7 +214,7 @@ impl Results {
                     self.note(first);
                     if !self.source.speculates() {
                         let v1::ResultHeader { incarnation, basis_t, .. } = &self.header;
-                        self.client.shared.basis.record(&self.database, incarnation, *basis_t);
+                        self.client.note_read(&self.database, incarnation, *basis_t);
                     }
                     return Ok(());
                 }

@@ -9,6 +9,7 @@ use annals_wire::v1;
 use annals_wire::v1::transaction_data::Data;
 
 use crate::client::{Client, DEFAULT_TIMEOUT, Read, TransactionRead};
+use crate::inner_commits::InnerCommits;
 use crate::transact::has_dropped_state;
 use crate::{Code, Edn, Error, Report, Result, TxId, Walk};
 
@@ -47,7 +48,8 @@ impl Client {
     /// again, for up to 60 s, so the function should have no other effects.
     ///
     /// # Errors
-    /// The error of the function, a read or the commit; the last `TX_CONFLICT` if the time is up.
+    /// The error of the function, a read or the commit; the last `TX_CONFLICT` if the time is up; `NESTED_COMMIT` if
+    /// the conflict is with a commit that the function has made, in its own task, through a client.
     pub async fn run_transaction<T, E, F>(
         &self,
         database: &str,
@@ -74,13 +76,20 @@ impl Client {
         E: From<Error>,
         F: Future<Output = Result<T, E>>,
     {
-        let (started, mut backoff) = (Instant::now(), BACKOFF);
+        let (started, mut backoff, mut has_warned) = (Instant::now(), BACKOFF, false);
         let is_conflict = |error: &Error| error.subcode() == Some(Subcode::TransactionConflict);
         loop {
             let (state, turn) = (Mutex::new(Ok(Default::default())), Default::default());
             let attempt =
                 Arc::new(Attempt { client: self.clone(), database: database.to_owned(), state, turn });
-            let result = function(Tx { attempt: attempt.clone(), read: Read::default() }).await;
+            let (result, inner) =
+                InnerCommits::of(function(Tx { attempt: attempt.clone(), read: Read::default() })).await;
+            if !inner.is_empty() && !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(
+                    database,
+                    "the function of run_transaction has committed a transaction of its own, which a retry repeats; write through its Tx"
+                );
+            }
             let state = std::mem::replace(&mut *attempt.state(), Err(ended()));
             let error = match (result, state) {
                 (_, Err(error)) if is_conflict(&error) => error,
@@ -90,6 +99,8 @@ impl Client {
                     Err(error) => error,
                 },
             };
+            let seen = self.shared.basis.of(database).filter(|_| is_conflict(&error));
+            let error = seen.and_then(|seen| inner.as_cause(&error, &seen)).unwrap_or(error);
             let pause = backoff.pause();
             if !is_conflict(&error) || started.elapsed() + pause >= timeout {
                 return Err(error.into());

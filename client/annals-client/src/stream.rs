@@ -210,7 +210,7 @@ impl TransactStream {
         self.broken = None;
         let id = self.answered()?;
         self.cut = !self.unanswered.is_empty();
-        Some((id, Outcome::Refused(error)))
+        Some((id, Outcome::Refused(self.client.note_failure(&self.database, error))))
     }
 
     /// Removes the oldest transaction in flight.

@@ -170,7 +170,7 @@ impl Client {
             true => {
                 Error::new(Code::UnknownOutcome, "the commit was resent to a server of an earlier release")
             }
-            false => error,
+            false => self.note_failure(database, error),
         });
         self.committed(database, answer.map_err(|error| outcome(error, id, maybe_applied.remains()))?)
     }
@@ -181,6 +181,7 @@ impl Client {
             .report
             .ok_or_else(|| Error::new(Code::Internal, "the response does not include a report"))?;
         self.shared.basis.record_write(database, &report.incarnation, report.t);
+        self.note_commit(database, report.t);
         Report::of(report, response.replayed)
     }
 

@@ -85,7 +85,8 @@ impl Client {
         let response = retry(&self.shared.peers, timeout, &request, |channel, request| async move {
             queries(channel).speculate(request).await
         })
-        .await?;
+        .await
+        .map_err(|error| self.note_failure(database, error))?;
         self.shared.basis.record(database, &response.incarnation, response.basis_t);
         self.note_token(&response.transaction_token);
         let reports = response.reports.into_iter().map(|report| Report::of(report, false));

@@ -2,6 +2,7 @@
 //! tests/clients/conformance/README.md defines the protocol.
 
 mod live;
+mod serializable;
 mod values;
 
 use std::collections::BTreeMap;
@@ -63,9 +64,12 @@ impl Runner {
             (_, _, Some(file)) => Client::with_bearer(&profile()?, bearer_in(file.to_owned())),
             _ => Config::thin(profile()?).connect().await,
         };
-        let timeout_ms = timeout_ms(request).expect("connect has a timeout");
+        Ok(Runner::new(client?.balanced(), timeout_ms(request).expect("connect has a timeout")))
+    }
+
+    fn new(client: Client, timeout_ms: u32) -> Runner {
         let (open, started, live) = Default::default();
-        Ok(Runner { client: client?.balanced(), timeout_ms, open, started, live })
+        Runner { client, timeout_ms, open, started, live }
     }
 
     async fn execute(&mut self, op: &str, request: &Value) -> Result<Value> {
@@ -79,6 +83,10 @@ impl Runner {
             "list" => client.list_databases().await?.into_iter().map(|database| database.name).collect(),
             "transact" => {
                 report(&client.transact_as(db, &text("data"), TxId::random(), self.timeout()).await?)
+            }
+            "run_transaction" => self.run_transaction(request).await?,
+            "read_token" => {
+                client.read_token(db).split_once('.').and_then(|(_, t)| t.parse::<u64>().ok()).into()
             }
             "pipeline" => self.pipeline(db, texts("transactions")).await?,
             "speculate" => report(client.with(db, &read).await?.1.last().expect("a report for the data")),
