@@ -226,7 +226,7 @@ fn grants_and_revocations_come_back_in_a_new_cluster() {
     let key = admin.ok("access key create ops --role admin");
     admin.with_key(&key).ok("access rotate-token-secret");
     assert_eq!(admin.with_key(&key).ok("cluster finalize"), "the cluster version is already 3\n");
-    assert_eq!(admin.json("cluster status")["cluster_version"], 3);
+    assert_eq!(admin.json("cluster status")["cluster_version"], 4);
 
     let exported = admin.ok("access export");
     assert!(!exported.contains(key.trim()));

@@ -137,6 +137,10 @@ async fn freeze(to: &Path) {
     let key = create_key(&folder.client(), "indexed").await.expect("a key");
     write(&folder, "indexed");
     indexed(&folder, 3);
+    wait_until("the log no longer has the excised value, or the padding that removes it", || {
+        let files = fs::read_dir(folder.path().join("node-1/raft")).expect("a log").flatten();
+        files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum::<u64>() < 1 << 20
+    });
     assert_eq!(dev.terminate(), Some(0));
     folder.write("node-1.toml", usual);
 

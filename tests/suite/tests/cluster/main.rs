@@ -40,6 +40,7 @@ mod partitions;
 mod policies;
 mod publishing;
 mod read_levels;
+mod references;
 mod reindexing;
 mod repl;
 mod replicas;

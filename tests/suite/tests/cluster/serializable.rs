@@ -1,5 +1,6 @@
 //! Serializable transactions: the anomalies of the Hermitage suite, and the causes of conflicts.
 
+mod pages;
 mod policies;
 mod replay;
 
@@ -44,13 +45,20 @@ async fn attempt(client: &Client, other: &Client, name: &str, steps: &[Step<'_>]
                     assert_eq!(tx.query(query, &[]).await?.to_string(), expected, "{name}")
                 }
                 Writes(data) => tx.transact(data)?,
-                Commits(data) => drop(other.transact(name, data).await.expect("it commits")),
+                Commits(data) => drop(commit_elsewhere(other, name, data).await),
                 Outside(query, expected) => assert_eq!(current(other, name, query).await, expected, "{name}"),
             }
         }
         Ok(())
     });
     run.await.map(drop)
+}
+
+/// Commits in another task, so that it is no commit of the function that calls this. Returns its t.
+pub async fn commit_elsewhere(client: &Client, name: &str, data: &str) -> u64 {
+    let (client, name, data) = (client.clone(), name.to_owned(), data.to_owned());
+    let commit = tokio::spawn(async move { client.transact(&name, &data).await });
+    commit.await.expect("it ends").expect("it commits").t
 }
 
 async fn current(client: &Client, name: &str, query: &str) -> String {
@@ -155,7 +163,7 @@ async fn a_retry_commits_once_and_reports_the_final_ids() {
             let history = tx
                 .reading(Read { view: v1::View { history: true, ..Default::default() }, ..Read::default() });
             assert_eq!(history.query("[:find (count ?r) . :where [?r :row/next]]", &[]).await?, Edn::long(1));
-            client.transact(ROWS, SET_FIRST).await?;
+            commit_elsewhere(client, ROWS, SET_FIRST).await;
             Ok::<_, Error>(tx)
         }
     });
@@ -164,4 +172,48 @@ async fn a_retry_commits_once_and_reports_the_final_ids() {
     let linked = current(client, ROWS, "[:find ?r ?n :where [_ :row/next ?r] [?r :row/n ?n]]").await;
     assert_eq!((attempts, linked), (2, format!("#{{[{copy} 11]}}")));
     assert_eq!(committed.value.transact(INSERT).expect_err("it has ended").code(), Code::InvalidArgument);
+}
+
+#[tokio::test]
+async fn a_function_is_not_repeated_after_a_conflict_with_its_own_commit() {
+    let folder = Folder::serving(&["--memory"]);
+    for client in [&folder.client(), &annalsdb::connect("memory:").await.expect("a store")] {
+        create_rows(client, ROWS).await;
+        let runs = &std::cell::Cell::new(0);
+        let nested = client.run_transaction(ROWS, |tx| async move {
+            runs.set(runs.get() + 1);
+            tx.query(FIRST, &[]).await?;
+            // The first conflict in the log is with somebody else.
+            commit_elsewhere(client, ROWS, SET_BOTH).await;
+            client.run_transaction(ROWS, |inner| async move { inner.transact(SET_FIRST) }).await?;
+            tx.transact(INSERT)
+        });
+        assert_eq!((outcome(&nested.await), runs.take()), ("NESTED_COMMIT", 1));
+
+        let unrelated = client.run_transaction(ROWS, |tx| async move {
+            tx.query(FIRST, &[]).await?;
+            client.transact(ROWS, SET_SECOND).await?;
+            if runs.replace(runs.get() + 1) == 0 {
+                commit_elsewhere(client, ROWS, SET_BOTH).await;
+            }
+            tx.transact(INSERT)
+        });
+        assert_eq!((outcome(&unrelated.await), runs.take()), ("ok", 2));
+    }
+}
+
+#[tokio::test]
+async fn a_provisional_id_is_an_error_in_later_reads() {
+    let client = &annalsdb::connect("memory:").await.expect("a store");
+    create_rows(client, ROWS).await;
+    let by_id = "[:find ?n . :in $ ?r :where [?r :row/n ?n]]";
+    let run = client.run_transaction(ROWS, |tx| async move {
+        tx.transact(INSERT)?;
+        let id = tx.query("[:find ?r . :where [?r :row/id 3]]", &[]).await?;
+        assert_eq!(tx.query(by_id, std::slice::from_ref(&id)).await?, Edn::long(30));
+        tx.pull("[*]", &id).await.map(|_| id)
+    });
+    let (id, db) = (run.await.expect("it commits").value, client.db(ROWS).await.expect("a value"));
+    assert_eq!(outcome(&db.pull("[*]", &id).await), "INVALID_ENTITY_ID");
+    assert_eq!(outcome(&db.query(by_id, &[id]).await), "INVALID_ENTITY_ID");
 }

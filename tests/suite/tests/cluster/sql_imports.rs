@@ -1,6 +1,7 @@
 //! Imports of SQLite files and of a PostgreSQL server that the tests start.
 
 mod connections;
+mod foreign_keys;
 mod postgres;
 mod random;
 mod source;

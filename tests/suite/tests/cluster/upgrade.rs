@@ -5,11 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use annals_client::{Client, Code, Read, Row};
-use annals_suite::harness::{Folder, Process, annals, eventually, skip_test, wait_until};
+use annals_suite::harness::{Folder, Process, annals, errors, eventually, skip_test, wait_until};
 use annals_wire::v1;
 
 use crate::finalizing::{create_key, everywhere, servers};
 use crate::load::{self, DATABASE, Writers};
+use crate::serializable::commit_elsewhere;
 
 const SERVERS: [&str; 5] = ["node-1", "node-2", "node-3", "peer-1", "peer-2"];
 
@@ -129,7 +130,7 @@ impl Cluster {
         {
             let run = client.run_transaction_within(DATABASE, std::time::Duration::ZERO, |tx| async move {
                 tx.query("[:find (count ?e) . :where [?e :db/doc]]", &[]).await?;
-                self.client.transact(DATABASE, r#"[{:db/doc "another"}]"#).await?;
+                commit_elsewhere(&self.client, DATABASE, r#"[{:db/doc "another"}]"#).await;
                 tx.transact(r#"[{:db/doc "outdated"}]"#)
             });
             let error = run.await.expect_err("it is not committed");
@@ -181,10 +182,10 @@ impl Cluster {
     }
 
     async fn reject(&mut self, old: &Path, new: &Path) {
-        self.launch(4, old).errors.until("the cluster has version 3").expect("it is rejected");
+        self.launch(4, old).errors.until("the cluster has version 4").expect("it is rejected");
         self.restart(4, new).await;
 
-        self.launch(2, old).errors.until("has data format 4").expect("it is rejected");
+        self.launch(2, old).errors.until("has data format 5").expect("it is rejected");
         self.processes[2] = None;
         fs::remove_dir_all(self.folder.path().join("node-3")).expect("its data directory");
         self.launch(2, old);
@@ -210,6 +211,30 @@ async fn cluster_version_2_is_upgraded_and_rolled_back_one_server_at_a_time() {
         return skip_test("ANNALS_VERSION_2 does not name a release of that version; run tests/upgrade/run");
     };
     upgrade_one_server_at_a_time(&old).await;
+}
+
+#[tokio::test]
+async fn the_previous_release_cannot_write_to_a_standalone_database_with_checked_references() {
+    let Some(old) = std::env::var_os("ANNALS_PREVIOUS").map(PathBuf::from) else {
+        return skip_test("ANNALS_PREVIOUS does not name the previous release; run tests/upgrade/run");
+    };
+    let folder = Folder::empty();
+    let client = annalsdb::connect(&folder.file("store")).await.expect("a store");
+    folder.write("empty.edn", "[]");
+    let write = |name| {
+        let output =
+            folder.shell().command_of(&old, &["--store", "store", "transact", name, "empty.edn"]).output();
+        errors(&output.expect("it runs"))
+    };
+    for name in ["plain", "checked"] {
+        client.create_database(name, Default::default(), false).await.expect("a database");
+    }
+    let t = client.transact("checked", crate::references::NOTES).await.expect("the schema").t;
+    assert!(write("checked").contains("FORMAT_UNSUPPORTED"), "with the rule in the log");
+    client.checkpoint("checked", annals_client::DEFAULT_TIMEOUT).await.expect("an index");
+    assert!(write("checked").contains("FORMAT_UNSUPPORTED"), "with the rule in the index");
+    assert_eq!(write("plain"), "");
+    assert_eq!(client.transact("checked", "[]").await.expect("it is intact").t, t + 1);
 }
 
 async fn upgrade_one_server_at_a_time(old: &Path) {

@@ -364,3 +364,59 @@ async fn a_positional_input_is_read_by_its_place() {
     let tuples = [Input::Edn("[[1 :a 2]]".into())];
     assert_eq!(run("[:find ?v :where [_ :a ?v]]", &tuples).await, Ok("2".to_owned()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wrong_id_or_value_is_converted_or_rejected() {
+    const UUID: &str = "0189aabb-ccdd-7eef-8123-456789abcdef";
+    let mut program = Program::start().await;
+    let attribute = |(name, ty)| {
+        format!("{{:db/ident :i/{name} :db/valueType :db.type/{ty} :db/cardinality :db.cardinality/one}}")
+    };
+    let types = [
+        ("id", "uuid :db/unique :db.unique/identity"),
+        ("slug", "string"),
+        ("n", "long"),
+        ("at", "instant"),
+        ("f", "float"),
+    ];
+    program.declare(&format!("[{}]", types.map(attribute).concat())).await;
+    let items = format!(
+        r#"[{{:i/id #uuid "{UUID}" :i/slug "one" :i/n 1 :i/at #inst "2026"}} {{:i/slug "1" :i/n 2 :i/at #inst "1999"}}]"#
+    );
+    program.declare(&items).await;
+    let either =
+        |other| format!("[:find ?n :in $ ?x :where (or [?e :i/slug ?x] [?e :i/{other} ?x]) [?e :i/n ?n]]");
+    let before =
+        "[:find ?n :in $ ?x :where [?e :i/at ?at] [(year ?at) ?y] [(< ?y ?x)] [?e :i/n ?n]]".to_owned();
+    for (query, input, expected) in [
+        (either("id"), UUID, "1"),
+        (either("id"), "one", "1"),
+        (either("n"), "2", "2"),
+        (either("n"), "1", "2"),
+        (before, "2000", "2"),
+    ] {
+        for input in [text(input), untyped(input)] {
+            assert_eq!(
+                program.query(&query, vec![Input::Value(input)]).await.expect("a result"),
+                [expected],
+                "{query}"
+            );
+        }
+    }
+
+    let list = |values| value(Kind::VectorValue(v1::ValueList { values }));
+    let delete = |entity| forms(vec![list(vec![keyword("db/retractEntity"), entity])]);
+    for (data, code) in [
+        (delete(nil()), Code::NotAnEntity),
+        (forms(vec![entity(vec![("i/f", value(Kind::DoubleValue(1e39)))])]), Code::ValueOutOfRange),
+        (forms(vec![entity(vec![("i/f", value(Kind::NumberValue(-1e39)))])]), Code::ValueOutOfRange),
+    ] {
+        assert_eq!(from_status(&program.transact(data).await.expect_err("it is wrong")).code(), code);
+    }
+    program.declare("[{:i/f ##Inf} {:i/f 3.4e38}]").await;
+    program
+        .transact(delete(list(vec![keyword("i/id"), text(&UUID.replace('-', ""))])))
+        .await
+        .expect("a deletion");
+    assert_eq!(program.query("[:find ?n :where [_ :i/n ?n]]", vec![]).await.expect("a result"), ["2"]);
+}

@@ -111,9 +111,13 @@ impl Model {
         }
         let tuples = facts.iter().filter(|fact| matches!(schema.kind(fact.a), Kind::Composite(_)));
         let mut seen = BTreeSet::new();
-        match tuples.map(|tuple| (tuple.a, &tuple.v)).all(|tuple| seen.insert(tuple)) {
+        if !tuples.map(|tuple| (tuple.a, &tuple.v)).all(|tuple| seen.insert(tuple)) {
+            return Err(Code::UniqueConflict);
+        }
+        let exists = |id: &String| facts.iter().any(|key| key.a == KEY && key.e.to_string() == *id);
+        match facts.iter().all(|fact| schema.on_delete(fact.a).is_none() || exists(&fact.v)) {
             true => Ok(facts),
-            false => Err(Code::UniqueConflict),
+            false => Err(Code::EntityAttr),
         }
     }
 

@@ -32,6 +32,8 @@ pub struct Attribute {
     pub kind: Kind,
     pub no_history: bool,
     pub indexed: bool,
+    /// For a checked reference: the name by which it requires [`KEY`], and what deleting its target does.
+    pub rule: Option<(String, &'static str)>,
 }
 
 #[derive(Clone)]
@@ -100,7 +102,7 @@ impl Schema {
 
     pub fn add(&mut self, name: String, kind: Kind) -> Attr {
         self.names.insert(name.clone(), self.attributes.len());
-        self.attributes.push(Attribute { name, kind, no_history: false, indexed: false });
+        self.attributes.push(Attribute { name, kind, no_history: false, indexed: false, rule: None });
         self.attributes.len() - 1
     }
 
@@ -124,9 +126,14 @@ impl Schema {
         found
     }
 
-    /// Whether a function or the spec mentions a name that means another attribute in `after`.
+    pub fn on_delete(&self, a: Attr) -> Option<&'static str> {
+        self.attributes[a].rule.as_ref().map(|(_, on_delete)| *on_delete)
+    }
+
+    /// Whether a function, a checked reference or the spec mentions a name that means another attribute in `after`.
     pub fn is_redirected_by(&self, after: &Schema) -> bool {
-        self.mentioned.iter().any(|name| self.names.get(name) != after.names.get(name))
+        let targets = self.attributes.iter().filter_map(|attribute| Some(&attribute.rule.as_ref()?.0));
+        self.mentioned.iter().chain(targets).any(|name| self.names.get(name) != after.names.get(name))
     }
 
     pub fn matching(&self, wanted: impl Fn(Attr, Kind) -> bool) -> Vec<Attr> {

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use annals_client::Client;
 use annals_suite::harness::Folder;
-use annals_wire::error::REQUEST_ID;
+use annals_wire::error::{READ_TOKEN, REQUEST_ID};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::read_request::Request as Read;
@@ -104,7 +104,11 @@ impl Transcript<'_> {
     fn note<T: Debug>(&mut self, response: Result<Response<T>, Status>) {
         let line = response.map(Response::into_inner).map_err(|status| {
             let error = from_status(&status);
-            let details: Vec<_> = error.details().iter().filter(|(name, _)| name != REQUEST_ID).collect();
+            let details = error.details().iter().filter(|(name, _)| name != REQUEST_ID);
+            // A read token starts with the 32 digits that identify the database.
+            let details = Vec::from_iter(
+                details.map(|(name, it)| (name, &it[if name == READ_TOKEN { 32 } else { 0 }..])),
+            );
             format!("{:?}", (error.code(), error.message(), error.span(), error.hint_text(), details))
         });
         self.lines.push(format!("{line:?}"));

@@ -4,7 +4,7 @@ use annals_client::Kind as ErrorKind;
 
 use crate::lifecycle::life::Life;
 use crate::lifecycle::observer::query;
-use crate::lifecycle::schema::{Attr, Kind, NAMESPACE, Policy, Schema, TENANT, TITLE};
+use crate::lifecycle::schema::{Attr, KEY, Kind, NAMESPACE, Policy, Schema, TENANT, TITLE};
 use crate::lifecycle::site::call;
 
 pub fn rename(life: &mut Life<'_>) -> Option<()> {
@@ -50,6 +50,18 @@ pub fn add_composite(life: &mut Life<'_>) -> Option<()> {
     life.random.shuffle(&mut members);
     let name = fresh_name(life);
     install(life, name, Kind::Composite([members[0], members[1]]))
+}
+
+/// Gives a reference a rule, or another one.
+pub fn check_reference(life: &mut Life<'_>) -> Option<()> {
+    let mut schema = Schema::clone(&life.model.schema());
+    let a = life.random.choice(schema.matching(|_, kind| kind == Kind::Reference))?;
+    let (target, on_delete) = (life.any_name(KEY), life.random.choice(["remove", "reject", "cascade"])?);
+    let forms =
+        format!("{{:db/id {} :db.ref/target {target} :db.ref/onDelete :{on_delete}}}", life.any_name(a));
+    schema.attributes[a].rule = Some((target, on_delete));
+    life.alter(&forms, schema);
+    Some(())
 }
 
 pub fn toggle_history(life: &mut Life<'_>) -> Option<()> {

@@ -42,9 +42,24 @@ pub fn retract(life: &mut Life<'_>) -> Option<()> {
 
 pub fn delete(life: &mut Life<'_>) -> Option<()> {
     let (e, schema) = (random_row(life)?, life.model.schema());
+    let (facts, mut deleted) = (life.model.facts(), vec![e]);
+    let goes = |fact: &Fact, deleted: &[u64]| deleted.iter().any(|e| involves(&schema, fact, *e));
+    while let Some(referrer) = facts.iter().find(|fact| {
+        schema.on_delete(fact.a) == Some("cascade") && goes(fact, &deleted) && !deleted.contains(&fact.e)
+    }) {
+        deleted.push(referrer.e);
+    }
+    let stays = |fact: &Fact| schema.on_delete(fact.a) == Some("reject") && !deleted.contains(&fact.e);
     let retracted: Vec<_> =
-        life.model.facts().into_iter().filter(|fact| involves(&schema, fact, e)).collect();
+        facts.iter().filter(|fact| goes(fact, &deleted) && !stays(fact)).cloned().collect();
     write(life, &life.site.admin.clone(), &format!("[:db/retractEntity {e}]"), &retracted, Vec::new())
+}
+
+/// Only a checked reference must have a target that exists.
+pub fn refer_to_nothing(life: &mut Life<'_>) -> Option<()> {
+    let (e, schema) = (random_row(life)?, life.model.schema());
+    let a = life.random.choice(schema.matching(|a, _| schema.on_delete(a).is_some()))?;
+    assert_facts(life, &life.site.admin.clone(), vec![Fact { e, a, v: "7".to_owned() }])
 }
 
 pub fn move_to_other_tenant(life: &mut Life<'_>) -> Option<()> {
