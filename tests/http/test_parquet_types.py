@@ -35,7 +35,9 @@ def parquet(physical, value, logical=None, names=("v",)):
     page = thrift({1: 0, 2: len(data), 3: len(data), 4: checksum, 5: {1: 1, 2: 0, 3: 3, 4: 3}})[1] + data
     size, annotation = (len(page),), {10: {logical: {}}} if logical else {}
     schema = [{4: "schema", 5: len(names)}] + [{1: physical, 3: 0, 4: name} | annotation for name in names]
-    chunks = [{2: (4,), 3: {1: physical, 2: [0], 3: [name], 4: 0, 5: (1,), 6: size, 7: size, 9: (4,)}} for name in names]
+    chunks = [
+        {2: (4,), 3: {1: physical, 2: [0], 3: [name], 4: 0, 5: (1,), 6: size, 7: size, 9: (4,)}} for name in names
+    ]
     footer = thrift({1: 1, 2: schema, 3: (1,), 4: [{1: chunks, 2: size, 3: (1,)}]})[1]
     return b"PAR1" + page + footer + struct.pack("<I", len(footer)) + b"PAR1"
 
@@ -62,7 +64,9 @@ def test_a_value_is_exact_reported_or_rejected(server, tmp_path, content, code, 
 
 
 def test_nulls_that_have_no_place_are_reported(server, tmp_path):
-    duckdb.sql(f"COPY (SELECT NULL::VARCHAR AS a, [NULL, 5] AS b, {{'c': NULL::INT}} AS s) TO '{tmp_path}/item.parquet'")
+    duckdb.sql(
+        f"COPY (SELECT NULL::VARCHAR AS a, [NULL, 5] AS b, {{'c': NULL::INT}} AS s) TO '{tmp_path}/item.parquet'"
+    )
     notes = server.run("import", server.create_database(), tmp_path / "item.parquet", "--dry-run").stderr
     assert all(note in notes for note in [b'"a" has no values', b'"b" has nulls', b'"c" has no values']), notes
 
@@ -76,7 +80,9 @@ def test_a_variant_is_rejected(server, tmp_path):
 def test_a_partitioned_table_keeps_the_columns_of_its_directories(server, tmp_path):
     # All files have the same bytes.
     rows = "VALUES (1, 'DE', 2025), (1, 'DE', 2026), (1, 'a/b c', 2026)"
-    duckdb.sql(f"COPY (FROM ({rows}) t (n, country, year)) TO '{tmp_path}/o' (FORMAT parquet, PARTITION_BY (country, year))")
+    duckdb.sql(
+        f"COPY (FROM ({rows}) t (n, country, year)) TO '{tmp_path}/o' (FORMAT parquet, PARTITION_BY (country, year))"
+    )
     files, database = sorted(tmp_path.glob("o/*/*/*.parquet")), server.create_database()
     server.annals("import", database, *files, "--namespace", "order", "--type", "year=long", "--yes")
     query = "[:find ?country ?year :where [?e :order/n 1] [?e :order/country ?country] [?e :order/year ?year]]"
