@@ -48,7 +48,7 @@ fn evaluate(before: &Model, forms: &[Form]) -> Option<Model> {
     for form in forms {
         match *form {
             Form::Delete(e) => _ = deleted.insert(e),
-            Form::Set(e, a, v) => _ = (*set.entry((e, a)).or_insert(v) == v).then_some(())?,
+            Form::Set(e, a, v) => (*set.entry((e, a)).or_insert(v) == v).then_some(())?,
             Form::Unset(e, a) => _ = unset.insert((e, a)),
         }
     }

@@ -168,6 +168,8 @@ fn every_metric_that_is_named_is_defined() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     // Rust crates and pytest fixtures have the same prefix.
     let others = [
+        "annals_async_client",
+        "annals_async_db",
         "annals_client",
         "annals_db",
         "annals_peer",
