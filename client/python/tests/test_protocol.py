@@ -1,6 +1,7 @@
 """The requests of transactions and read levels, against a scripted server."""
 
 import asyncio
+import signal
 import threading
 import time
 from _thread import interrupt_main
@@ -275,7 +276,10 @@ async def write_async(tx):
     write(tx)
 
 
-def test_ctrl_c_during_a_commit_names_its_transaction(server, db):
+def test_ctrl_c_during_a_commit_names_its_transaction(server, db, request):
+    # A process that runs in the background ignores the signal.
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    request.addfinalizer(lambda: signal.signal(signal.SIGINT, previous))
     released = threading.Event()
     server.on_commit = lambda: (interrupt_main(), released.wait(30))
     with pytest.raises(KeyboardInterrupt) as raised:
