@@ -3,8 +3,8 @@
 //! The crate does not use sockets, clocks or random sources. Callers pass deadlines as a cancellation flag and seeds as
 //! parameters. It is used by the peer library, and by the transactor for stored functions.
 //!
-//! A file can use its own layer and the layers before it: `governor` (sharing a process), [`values`] (single values),
-//! [`batches`] (bulk operations), [`functions`] (query functions), [`syntax`] (parsing and validation), [`sources`]
+//! A file can use its own layer and the layers before it: `optimizations` (switches), `governor` (sharing a process),
+//! [`values`] (single values), [`batches`] (bulk operations), [`functions`] (query functions), [`syntax`] (parsing and validation), [`sources`]
 //! (data sources), [`mod@pull`] (entity trees), [`plan`] (planning), [`run`] (execution), [`explain`] (plan output),
 //! [`result`] (result construction), [`prepared`] (prepared queries) and [`database_hooks`] (callbacks from the
 //! database).
@@ -14,6 +14,7 @@ mod database_hooks;
 mod explain;
 pub mod functions;
 mod governor;
+mod optimizations;
 mod plan;
 mod prepared;
 pub mod pull;
@@ -47,5 +48,6 @@ pub use values::identify as resolve;
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::optimizations::{OPTIMIZATIONS, without_optimizations};
     pub use crate::prepared::bounded_page::bound_page;
 }

@@ -20,6 +20,7 @@ use crate::batches::int_map::IntMap;
 use crate::batches::pace::{BULK, Check, every_bulk};
 use crate::batches::sharded_table::ShardedTable;
 use crate::batches::text_places::{TextPlaces, texts};
+use crate::optimizations::Optimization;
 use crate::values::datum::{Datum, DatumColumn, Sharing};
 use coded::CodedPairs;
 use words::{WordType, words};
@@ -335,7 +336,9 @@ impl KeyTable {
             (KeyForm::Word(known, _), Some(ty)) if *known == ty => {}
             (KeyForm::One(_) | KeyForm::Two(_), _) if cols.iter().all(|col| ints(col).is_some()) => {}
             (_, Some(ty)) if self.len == 0 => self.form = KeyForm::Word(ty, IntMap::default()),
-            _ => match (self.len == 0).then(|| CodedPairs::suited_to(cols, rows)).flatten() {
+            _ => match Optimization::CodedKeys
+                .attempt(|| (self.len == 0).then(|| CodedPairs::suited_to(cols, rows))?)
+            {
                 Some(coded) => self.form = KeyForm::Coded(Box::new(coded)),
                 None => self.generalize(),
             },

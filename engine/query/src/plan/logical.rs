@@ -128,6 +128,9 @@ pub(crate) enum Fixed {
     Computed(usize),
 }
 
+/// Some rewrites skip conjunctions with more nodes, because their time is quadratic and they cannot be cancelled.
+const MAX_ANALYZED_NODES: usize = 1024;
+
 /// Conditions that must all hold, in written order. The planner uses that order to break ties.
 pub(crate) type Conjunction = Vec<Node>;
 

@@ -26,6 +26,7 @@ use super::statistics::Statistics;
 use super::steps::{BuiltPipeline, Page, Pipeline, Plan};
 use annals_db::split_mix;
 
+use crate::optimizations::Optimization;
 use crate::values::variable::{VarId, VarSet};
 use cost::{PricedPath, PricedTest, Pricing, RangeBounds};
 pub(crate) use pages::PageMethod;
@@ -158,7 +159,8 @@ pub(crate) fn plan(
         _ => None,
     });
     let ends = ends.collect();
-    statistics.anchors = statistics.are_recorded().then(|| cost::anchors(logic, wanted));
+    statistics.anchors =
+        Optimization::NarrowReads.applies(statistics.are_recorded()).then(|| cost::anchors(logic, wanted));
     let mut search =
         Search { statistics, fixed, ends, width: logic.width as u32, steps: 0, batches: 1.0, dice };
     let bounds = cost::bounds(&logic.main, &search.fixed, &search.ends);
@@ -260,7 +262,7 @@ impl Search<'_, '_> {
             None => order.total > WORTH_IT * (nodes.len() * nodes.len()) as f64,
             Some(dice) => dice.roll(2) == 0,
         };
-        if !worth_it || !may_group {
+        if !worth_it || !may_group || !Optimization::SemiJoinGroups.is_enabled() {
             return Ok((nodes.into(), order));
         }
         let mut asked = out.clone();
@@ -274,7 +276,7 @@ impl Search<'_, '_> {
         let groups = candidates.into_iter().map(|group| self.priced(nodes, bounds, group));
         let groups = groups.collect::<Result<Vec<SemiJoinGroup>, Error>>()?;
         let found = self.best(SearchInput { nodes: &all, groups: &groups, ..input }, order.total)?;
-        Ok((all.into(), found.unwrap_or(order)))
+        Ok((all.into(), Optimization::SemiJoinGroups.attempt(|| found).unwrap_or(order)))
     }
 
     /// The access paths for running a group of `nodes` as one semi-join.

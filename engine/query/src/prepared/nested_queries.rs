@@ -18,6 +18,7 @@ use annals_edn::{Code, Edn, Error};
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::identity::{packed, shared_tuples};
 use crate::functions::{Evaluated, Nested, Operand, stops};
+use crate::optimizations::Optimization;
 use crate::prepared::Prepared;
 use crate::prepared::planning::Plans;
 use crate::prepared::prepared_cell::{PreparedCell, PreparedWithNote};
@@ -309,7 +310,13 @@ impl NestedQueryRunner<'_> {
     /// Evaluates all tuples in one run. `None` if they must be evaluated individually, or that is estimated to be
     /// faster.
     fn at_once(&self, asked: &DistinctArguments<'_>, form: AnswerForm) -> Result<Option<Answers>, Error> {
-        let Some(first) = asked.rows.first().filter(|_| asked.rows.len() > 1) else { return Ok(None) };
+        let Some(first) = asked
+            .rows
+            .first()
+            .filter(|_| asked.rows.len() > 1 && Optimization::BatchedSubqueries.is_enabled())
+        else {
+            return Ok(None);
+        };
         let _level = NestingGuard::enter()?;
         let args = arguments(asked.args, *first as usize);
         let Ok(kept) = self.prepared(asked.query, &args) else { return Ok(None) };
@@ -327,6 +334,7 @@ impl NestedQueryRunner<'_> {
             Some(found) => found?,
             None => return Ok(None),
         };
+        Optimization::BatchedSubqueries.count();
         let found = at_once.split(&questions, found, &self.budget().pace())?;
         Answers::of(form, &kept.prepared, &args, self.ctx.cancel, found).map(Some)
     }

@@ -6,6 +6,7 @@ use annals_edn::Error;
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::batches::key_table::KeyTable;
 use crate::batches::sort;
+use crate::optimizations::Optimization;
 use crate::run::budget::Budget;
 use crate::run::paced;
 use crate::values::variable::VarId;
@@ -51,7 +52,7 @@ impl EarlyDistinct {
     ) -> Result<DataFrame, Error> {
         self.taken += frame.rows;
         let waits = matches!(self.look, DistinctState::NotYet) && self.taken <= FEW;
-        if waits || matches!(self.look, DistinctState::NoMore) {
+        if !Optimization::EarlyDistinct.applies(!waits && !matches!(self.look, DistinctState::NoMore)) {
             return Ok(frame);
         }
         let cols = frame.all_bound(basis)?;

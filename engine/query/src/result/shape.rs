@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::batches::frame::DataFrame;
 use crate::batches::sort::SortKey;
+use crate::optimizations::Optimization;
 use crate::plan::steps::{Pipeline, Plan, unread};
 use crate::syntax::ast::FindElem;
 use crate::syntax::check::CheckedQuery;
@@ -106,7 +107,8 @@ impl ResultShape {
             aggregates,
             distinct: plan.distinct,
             mode,
-            lean: (aggregates && plan.distinct)
+            lean: Optimization::UnreadVariables
+                .applies(aggregates && plan.distinct)
                 .then(|| unread::without(&plan.root, unread::unread(query), &plan.fixed)),
             group_limit: None,
         }

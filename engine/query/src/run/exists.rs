@@ -9,6 +9,7 @@ use annals_edn::Error;
 
 use crate::batches::frame::{DataFrame, SOUND, selected};
 use crate::batches::selection::filtered;
+use crate::optimizations::Optimization;
 use crate::plan::steps::{ExistsStep, NotStep, Pipeline};
 use crate::run::context::Execution;
 use crate::run::pipeline::{BatchOperator, RunningPipeline};
@@ -74,7 +75,10 @@ struct RememberedSolutions {
 
 impl ExistenceTest {
     fn new(bodies: &[Pipeline]) -> ExistenceTest {
-        ExistenceTest { direct: conditions::are_conditions(bodies), remembered: None }
+        ExistenceTest {
+            direct: Optimization::DirectConditions.applies(conditions::are_conditions(bodies)),
+            remembered: None,
+        }
     }
 
     fn apply(

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use annals_edn::{Code, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::optimizations::Optimization;
 use crate::plan::steps::LookupStep;
 use crate::run::context::Execution;
 use crate::run::lookup::few_keys::FewKeysLookup;
@@ -58,7 +59,7 @@ impl LookupJoin {
         let FrameColumn::Data(DatumColumn::Stored(keys)) = frame.bound(self.lookup.key)? else {
             return Ok(Strategy::Index);
         };
-        if frame.rows < MANY_KEYS {
+        if frame.rows < MANY_KEYS || !Optimization::ScatteredLookups.is_enabled() {
             return Ok(Strategy::Index);
         }
         let shared = run.context.tables().lookups.get(self.id, || Ok(Some(SharedLookup::default())))?;
@@ -112,7 +113,7 @@ impl LookupJoin {
 impl BatchOperator for LookupJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let lookup = &*self.lookup;
-        if let Some(few) = FewKeysLookup::find(run, &frame, lookup, keep) {
+        if let Some(few) = Optimization::FewKeys.attempt(|| FewKeysLookup::find(run, &frame, lookup, keep)) {
             return Ok(few.join(run, frame, keep));
         }
         let request = LookupRequest::new(&run.context.sources, &frame, lookup, keep);

@@ -15,6 +15,7 @@ use annals_db::range::BATCH_ROWS;
 use annals_edn::{Code, Error};
 
 use crate::batches::frame::DataFrame;
+use crate::optimizations::Switches;
 use crate::plan::steps::{Pipeline, Step, StepKind};
 use crate::run::budget::{Budget, Counters, QueryCtx};
 use crate::run::context::{Execution, RunContext};
@@ -155,7 +156,11 @@ impl<S: Sink> Crew<'_, S> {
                 let wanted = resources.threads_per_query.min(self.shared().morsels.len());
                 for core in traffic.take_cores(wanted.saturating_sub(helpers.len() + 1)) {
                     let (context, mut traffic) = (context.fork(), resources.traffic());
-                    let help = move || core.run(|| self.work(&context, || !traffic.is_crowded()));
+                    let switches = Switches::current();
+                    let help = move || {
+                        Switches::inherit(switches);
+                        core.run(|| self.work(&context, || !traffic.is_crowded()));
+                    };
                     let thread = thread::Builder::new().name("query-helper".into()).stack_size(STACK_BYTES);
                     // If the thread cannot be spawned, the query continues without it.
                     helpers.extend(thread.spawn_scoped(scope, help));

@@ -1,6 +1,7 @@
 //! Differential tests of the engine against a naive evaluator, on random schemas, data, views and queries. Results must
 //! be equal and in the same order for random plans, for reordered clauses, with and without indexes, from novelty and
-//! from segments, when read in two parts, and between an as-of view and the database as it was at that time.
+//! from segments, when read in two parts, with random optimizations turned off, and between an as-of view and the database
+//! as it was at that time.
 //!
 //! No clause order may take much more work than another. One query in a hundred is exempt, to allow for several
 //! recursive rules at once.
@@ -22,11 +23,13 @@ mod queries;
 use annals_db::{Db, Value};
 use annals_edn::{Code, Error, Forms, read_one};
 use annals_query::functions::compare::equal;
+use annals_query::internal::without_optimizations;
 use annals_query::{Argument, Datum, Position, Prepared, QueryCtx, Resources, Rows};
 
 use coverage::Coverage;
 use data::{Domain, Seen, is_no_identifier};
 
+use crate::optimizations::{culprits, random_subset};
 use crate::orders::shuffled;
 use crate::random::Random;
 use crate::support::{memory_budget, rest, row_budget};
@@ -57,6 +60,8 @@ struct Counts {
     ordered: usize,
     /// of which some order took much more work than another
     uneven: usize,
+    /// failed only with some optimizations turned off: over the row limit, or with a text in place of an entity
+    failed_unoptimized: usize,
     operators: Coverage,
 }
 
@@ -188,7 +193,8 @@ fn ask(
         Err(error) if is_no_identifier(error.code()) => return false,
         Err(error) => panic!("{error:?}: {}", what()),
     };
-    assert_eq!(found, wanted, "{}", what());
+    let run = || answer(db, asked, &asked.text());
+    assert_eq!(found, wanted, "{}: {}", culprits(&wanted, run), what());
     let ctx = row_budget(MAX_PRODUCED);
     let same = |other: Answer, how: &str| match other {
         Ok(other) => assert_eq!(other, found, "{how}: {}", what()),
@@ -206,6 +212,10 @@ fn ask(
             &format!("plan {seed}"),
         );
     }
+    let off = random_subset(&mut Random(first_plan));
+    let (other, _) = without_optimizations(&off, || taken(Prepared::new(&form, &args)?.run(&args, ctx)));
+    counts.failed_unoptimized += usize::from(other.is_err());
+    same(other, &format!("without {off:?}"));
     for answer in on_threads_and_disk(&form, &args) {
         same(answer, "on threads and a disk");
     }
@@ -303,7 +313,8 @@ fn ask_all(
             }
         }
     }
-    let Counts { asked, legal, ordered, uneven, operators: coverage } = counts;
+    let Counts { asked, legal, ordered, uneven, failed_unoptimized, operators: coverage } = counts;
+    assert!(failed_unoptimized * 50 <= legal, "{failed_unoptimized} of {legal} queries need an optimization");
     println!("{legal} of {asked} queries were compared, {ordered} in other clause orders: {coverage:?}");
     assert!(legal * 3 > asked, "only {legal} of {asked} generated queries are legal");
     assert!(

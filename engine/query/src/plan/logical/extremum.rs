@@ -8,13 +8,14 @@
 //! [`isolate`] finds such clauses among others, as in `(not-join [?o] [?o :order/customer ?c] [?o :order/at ?t] [?p
 //! :order/customer ?c] [?p :order/at ?u] [(< ?t ?u)])`, and combines them into one node.
 
-use super::{AttributeTerm, Call, CallArg, ClauseId, Conjunction, Node, OrNode};
+use super::{AttributeTerm, Call, CallArg, ClauseId, Conjunction, MAX_ANALYZED_NODES, Node, OrNode};
 use crate::functions::{Comparison, Function};
+use crate::optimizations::Optimization;
 use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
 
-/// Conjunctions with more nodes than this are not analyzed.
-const MOST_NODES: usize = 64;
+/// The budget for one conjunction. Analyzing a comparison takes the square of its number of nodes.
+const MAX_WORK: usize = 4 * MAX_ANALYZED_NODES * MAX_ANALYZED_NODES;
 
 /// A comparison that a solution must satisfy, between its own `inner` and the input row's `outer`.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +77,8 @@ pub(crate) fn extremum(body: &[Node], join: &[VarId], fixed: &VarSet) -> Option<
         let is_apart = rest.clone().all(|node| test.outers().all(|var| !node.vars().has(var)));
         is_apart.then(|| (rest.cloned().collect(), test))
     };
-    (0..body.len()).find_map(|at| test_at(at, unequal).or_else(|| test_at(at, None)))
+    let excepting = |at| Optimization::RunnersUp.attempt(|| test_at(at, Some(unequal?)));
+    (0..body.len()).find_map(|at| excepting(at).or_else(|| test_at(at, None)))
 }
 
 fn comparison(node: &Node) -> Option<(VarId, Comparison, VarId)> {
@@ -135,10 +137,16 @@ fn isolate_in(nodes: &mut Conjunction, around: OuterVariables<'_>) {
             _ => {}
         }
     }
-    if nodes.len() > MOST_NODES {
-        return;
-    }
-    while let Some((members, join)) = (0..nodes.len()).find_map(|at| beyond(nodes, at, around)) {
+    let mut attempts = 0..MAX_WORK / nodes.len().max(1).pow(2);
+    let mut next = |nodes: &[Node]| {
+        let compares_rows =
+            |at: &usize| comparison(&nodes[*at]).is_some_and(|(x, _, y)| !fixed.has(x) && !fixed.has(y));
+        (0..nodes.len())
+            .filter(compares_rows)
+            .zip(&mut attempts)
+            .find_map(|(at, _)| beyond(nodes, at, around))
+    };
+    while let Some((members, join)) = next(nodes) {
         let branch = members.iter().map(|at| nodes[*at].clone()).collect();
         let mut at = 0..nodes.len();
         nodes.retain(|_| !at.next().is_some_and(|at| members.contains(&at)));

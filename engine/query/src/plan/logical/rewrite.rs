@@ -25,6 +25,7 @@ use super::{
     equality_joins, extremum,
 };
 use crate::functions::Function;
+use crate::optimizations::{Optimization, Switches};
 use crate::syntax::ast::Query;
 use crate::values::variable::{VarId, VarSet};
 
@@ -37,19 +38,21 @@ pub(super) fn rewrite(logic: &mut LogicalPlan, query: &Query, databases: &[Optio
     let fixed = logic.fixed.iter().map(|(var, _)| *var).collect();
     let mut rewriter =
         Rewriter { logic, query, constrained, fixed, optimistic, in_composites: VarSet::default() };
-    rewriter.fold_constants();
-    rewriter.separate_texts(databases);
-    rewriter.analyze_lists();
-    rewriter.each_conjunction(Rewriter::normalize_comparisons);
-    rewriter.each_conjunction(Rewriter::factor_disjunctions);
-    rewriter.join_equalities();
-    rewriter.each_conjunction(Rewriter::hoist_sort_keys);
-    rewriter.each_conjunction(Rewriter::simplify_group_tests);
-    rewriter.each_conjunction(|_, nodes, _| comparisons::prune_joins(nodes));
-    extremum::isolate(&mut rewriter.logic.main, &query.basis().into_iter().collect(), &rewriter.fixed);
+    rewriter.apply(Optimization::ConstantFolding, Rewriter::fold_constants);
+    rewriter.apply(Optimization::SearchTexts, |it| it.separate_texts(databases));
+    rewriter.apply(Optimization::LiteralLists, Rewriter::analyze_lists);
+    rewriter.apply_to_each(Optimization::ComparisonSpellings, Rewriter::normalize_comparisons);
+    rewriter.apply_to_each(Optimization::DisjunctionFactoring, Rewriter::factor_disjunctions);
+    rewriter.apply(Optimization::EqualityJoins, Rewriter::join_equalities);
+    rewriter.apply_to_each(Optimization::SortKeyHoisting, Rewriter::hoist_sort_keys);
+    rewriter.apply_to_each(Optimization::TieBreaks, Rewriter::simplify_group_tests);
+    rewriter.apply_to_each(Optimization::JoinPruning, |_, nodes, _| comparisons::prune_joins(nodes));
+    rewriter.apply(Optimization::ExtremumIsolation, |it| {
+        extremum::isolate(&mut it.logic.main, &query.basis().into_iter().collect(), &it.fixed);
+    });
     // From here on, nodes are only appended, so their indexes remain valid.
-    rewriter.find_composites(databases);
-    rewriter.each_conjunction(Rewriter::add_implied_bounds);
+    rewriter.apply(Optimization::CompositePages, |it| it.find_composites(databases));
+    rewriter.apply_to_each(Optimization::ImpliedBounds, Rewriter::add_implied_bounds);
 }
 
 /// The state that the rewrites share.
@@ -70,6 +73,22 @@ struct Rewriter<'a> {
 type Pass<'a> = fn(&mut Rewriter<'a>, &mut Conjunction, &[DataPattern]);
 
 impl<'a> Rewriter<'a> {
+    /// Runs `rewrite`, unless it is turned off. It counts as applied if it changes anything.
+    fn apply(&mut self, optimization: Optimization, rewrite: impl FnOnce(&mut Self)) {
+        let printed = |logic: &LogicalPlan| Switches::current().map(|_| format!("{logic:?}"));
+        if optimization.is_enabled() {
+            let before = printed(self.logic);
+            rewrite(self);
+            if printed(self.logic) != before {
+                optimization.count();
+            }
+        }
+    }
+
+    fn apply_to_each(&mut self, optimization: Optimization, pass: Pass<'a>) {
+        self.apply(optimization, |rewriter| rewriter.each_conjunction(pass));
+    }
+
     /// Applies `pass` to the main conjunction and to those inside `not` and `or`, outermost first.
     fn each_conjunction(&mut self, pass: Pass<'a>) {
         let mut main = std::mem::take(&mut self.logic.main);
@@ -100,7 +119,7 @@ impl<'a> Rewriter<'a> {
         equality_joins::join(self.logic);
         self.fixed.extend(self.logic.fixed[before..].iter().map(|(var, _)| *var));
         if self.logic.fixed.len() > before && !is_point(self.logic) {
-            self.fold_constants();
+            self.apply(Optimization::ConstantFolding, Rewriter::fold_constants);
         }
     }
 

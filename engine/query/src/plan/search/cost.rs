@@ -20,6 +20,7 @@ use annals_edn::Error;
 
 use super::JoinOrder;
 use crate::functions::Function;
+use crate::optimizations::Optimization;
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Node, TableDelta, TuplePattern};
 use crate::plan::result_order::is_indexed_as_sorted;
 use crate::plan::statistics::Statistics;
@@ -75,8 +76,8 @@ const TABLE_KEY_VALUES: f64 = 1_000.0;
 const RANGE_KEY: f64 = 1_000.0;
 /// The assumed selectivity of a range with one bound from the row, and with two.
 const RANGE_PARTS: [f64; 2] = [0.5, 0.001];
-/// Range joins are considered for up to this many nodes.
-pub(crate) const MOST_RANGE_NODES: usize = 64;
+/// The assumed share of all datoms in an attribute that a variable selects.
+const ATTRIBUTE_SHARE: f64 = 0.1;
 /// The cap on cardinality estimates, which keeps the cost of a long order finite.
 pub(crate) const MOST_ROWS: f64 = 1e60;
 /// Checking one row for duplicates.
@@ -309,10 +310,8 @@ impl Pricing<'_, '_> {
         bound: &VarSet,
         matching: f64,
     ) -> Option<AccessPath> {
-        let is_open = pattern.vars().all(|var| !bound.has(var));
-        let v = pattern
-            .v
-            .filter(|_| is_open && attribute.kept_in_avet() && self.nodes.len() <= MOST_RANGE_NODES)?;
+        let is_open = Optimization::RangeJoin.is_enabled() && pattern.vars().all(|var| !bound.has(var));
+        let v = pattern.v.filter(|_| is_open && attribute.kept_in_avet())?;
         let (start, end) = row_bounds(self.nodes, v, |var| bound.has(var) && !self.fixed.has(var));
         let sides = [start, end].iter().filter(|side| **side != Bound::Unbounded).count();
         let ratio = matching * RANGE_PARTS[sides.checked_sub(1)?];
@@ -356,7 +355,7 @@ impl Pricing<'_, '_> {
         let all = self.statistics.restricted(pattern.source, &pattern.a, shape.fixed_e, None, none)?;
         let mut rows = if shape.fixed_v.is_some() { (all * 0.05).max(1.0) } else { all };
         if matches!(pattern.a, AttributeTerm::Var(var) if self.fixed.has(var)) {
-            rows *= 0.1;
+            rows *= ATTRIBUTE_SHARE;
         }
         if pattern.tx.is_some_and(|var| self.fixed.has(var)) && !self.is_history(pattern.source) {
             rows = rows.min(ASSERTED);
@@ -374,15 +373,16 @@ impl Pricing<'_, '_> {
         if shape.v {
             found.push(look_up(LookupBy::Value, 3.0, 20_000.0));
         } else if shape.a {
-            found.push(look_up(LookupBy::Attribute, 100.0, 5_000.0));
+            found.push(look_up(LookupBy::Attribute, rows * ATTRIBUTE_SHARE, 5_000.0).priced(most));
         }
         if unit {
             let lead = if shape.fixed_e.is_none() && shape.fixed_v.is_none() { pattern.e } else { None };
             found.push(AccessPath::first(Index::Eavt, rows, SEEK + rows * SCAN_ROW, lead));
         } else {
-            let keyed = if shape.v || shape.a { 0.1 } else { 1.0 };
+            let keyed = if shape.v || shape.a { ATTRIBUTE_SHARE } else { 1.0 };
             let (ratio, once) = ((rows * keyed).min(most), SEEK + rows * BUILD_ROW);
-            found.push(AccessPath::each(AccessMethod::Hash(Index::Eavt), ratio, once, PROBE_ROW));
+            found
+                .push(AccessPath::each(AccessMethod::Hash(Index::Eavt), ratio, once, PROBE_ROW).priced(most));
         }
         Ok(found)
     }
@@ -518,7 +518,8 @@ pub(crate) fn is_reference(pattern: &DataPattern) -> bool {
 
 /// True for a pattern between two entities that matches each edge once.
 pub(crate) fn is_edge(statistics: &Statistics<'_>, pattern: &DataPattern) -> bool {
-    is_reference(pattern)
+    Optimization::Intersections.is_enabled()
+        && is_reference(pattern)
         && (pattern.tx, pattern.op) == (None, None)
         && statistics.db(pattern.source).is_some_and(|db| !db.view().history)
 }

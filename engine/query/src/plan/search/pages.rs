@@ -9,13 +9,12 @@ use annals_edn::Error;
 
 use super::cost::{RangeBounds, value_bounds};
 use super::{JoinOrder, Search, SearchInput, Seeds};
+use crate::optimizations::Optimization;
 use crate::plan::logical::{AttributeTerm, CompositeOrder, DataPattern, LogicalPlan, Node};
 use crate::plan::result_order::{WantedOrder, has_no_ties};
 use crate::plan::steps::Page;
 use crate::values::variable::VarSet;
 
-/// Queries with more nodes get no page plan.
-const MOST_NODES: usize = 24;
 /// A query that takes fewer nanoseconds gains nothing from a page plan.
 const NEGLIGIBLE: f64 = 3_000.0;
 /// An order step runs on one thread and may have to be abandoned, so it must save this factor.
@@ -69,7 +68,7 @@ impl Search<'_, '_> {
     ) -> Result<Vec<JoinOrder>, Error> {
         let nodes = logic.main.as_slice();
         let is_slow = complete.total > NEGLIGIBLE || self.dice.is_some();
-        let Some(wanted) = order.rows.filter(|_| is_slow && nodes.len() <= MOST_NODES) else {
+        let Some(wanted) = order.rows.filter(|_| is_slow) else {
             return Ok(Vec::new());
         };
         let share = (wanted as f64 / complete.rows).min(1.0);
@@ -102,9 +101,12 @@ impl Search<'_, '_> {
         search: PageSearch,
         fallback: f64,
     ) -> Result<Option<JoinOrder>, Error> {
-        let gain = if search.method == PageMethod::Order { ORDER_GAIN } else { 1.0 };
+        let (optimization, gain) = match search.method {
+            PageMethod::Scan => (Optimization::PageScan, 1.0),
+            PageMethod::Order => (Optimization::PageOrder, ORDER_GAIN),
+        };
         let found = self.best(SearchInput { page: Some(search), ..input }, fallback / gain)?;
-        Ok(found.map(|found| JoinOrder {
+        Ok(optimization.attempt(|| found).map(|found| JoinOrder {
             page: Some((search.method, self.page(&found, search, fallback))),
             ..found
         }))

@@ -189,7 +189,7 @@ impl<'n> OrderSearch<'n> {
         let (passing, twins) = (passing.collect(), twins(nodes, fixed));
         let (scratch, trail) = (Scratch::default(), Vec::with_capacity(nodes.len()));
         let limits = nodes.iter().map(|node| match node {
-            Node::Data(DataPattern { v: Some(v), .. }) if nodes.len() <= cost::MOST_RANGE_NODES => {
+            Node::Data(DataPattern { v: Some(v), .. }) => {
                 open(cost::comparisons(nodes, *v).map(|(_, other)| other).collect())
             }
             _ => NodeVariables::new(),

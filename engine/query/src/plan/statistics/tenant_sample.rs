@@ -15,6 +15,7 @@ use annals_edn::Error;
 
 use super::{CountKey, Statistics, magnitude, middle};
 use crate::batches::pace::Check;
+use crate::optimizations::Optimization;
 use crate::plan::logical::{AttributeTerm, DataPattern, Node};
 use crate::syntax::ast::SourceId;
 use crate::values::identify;
@@ -137,7 +138,10 @@ impl Statistics<'_> {
     /// The tenants that the top-level patterns name in `source`. They are sampled on first use.
     fn tenants(&self, source: SourceId) -> Result<impl Iterator<Item = &TenantSample>, Error> {
         let sample = || {
-            let named = self.main.iter().filter_map(|node| self.named_tenant(node));
+            let named = self
+                .main
+                .iter()
+                .filter_map(|node| Optimization::TenantSample.attempt(|| self.named_tenant(node)));
             named.take(MAX_TENANTS).map(|tenant| tenant.read(self.check)).collect()
         };
         let tenants = self.tenants.get_or_init(sample).as_ref().map_err(Error::clone)?;

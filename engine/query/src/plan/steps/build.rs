@@ -14,6 +14,7 @@ use super::{
     LookupBy, LookupStep, NotStep, Page, Pipeline, RangeStep, ScanPattern, ScanStep, Step, StepKind,
     TableStep, UnionStep,
 };
+use crate::optimizations::Optimization;
 use crate::plan::logical::extremum::{extremum, is_plain};
 use crate::plan::logical::transitive_closure::{self, Closure};
 use crate::plan::logical::{
@@ -168,6 +169,12 @@ impl Search<'_, '_> {
         cost: f64,
         origin: ClauseId,
     ) {
+        match kind {
+            StepKind::Intersect(_) => Optimization::Intersections.count(),
+            StepKind::Range(_) => Optimization::RangeJoin.count(),
+            StepKind::Sort(_) => Optimization::SortedLookups.count(),
+            _ => {}
+        }
         let id = self.step();
         at.steps.push(Arc::new(Step { id, kind, keep, rows: at.rows, cost, origin }));
     }
@@ -175,7 +182,7 @@ impl Search<'_, '_> {
     /// Removes the duplicates left by projecting away unneeded variables, before a later step multiplies them.
     fn drop_repeats(&mut self, at: &mut PipelineDraft<'_>, needed: &VarSet, distinct: f64) {
         let kept: VarSet = at.bound.iter().filter(|var| needed.has(*var)).collect();
-        if at.distinct.proven(&kept) {
+        if !Optimization::IntermediateDistinct.applies(!at.distinct.proven(&kept)) {
             return;
         }
         at.distinct.reset(&kept);
@@ -369,7 +376,10 @@ impl Search<'_, '_> {
         at: &PipelineDraft<'_>,
         wanted: bool,
     ) -> Result<Option<ExtremumStep>, Error> {
-        let Some((nodes, test)) = extremum(nodes, join, &self.fixed) else { return Ok(None) };
+        let Some((nodes, test)) = Optimization::ExtremumTest.attempt(|| extremum(nodes, join, &self.fixed))
+        else {
+            return Ok(None);
+        };
         let seed = self.fresh();
         let join: Vec<VarId> =
             join.iter().copied().filter(|var| test.outers().all(|it| it != *var)).collect();
@@ -430,14 +440,16 @@ impl Search<'_, '_> {
         let is_bound = |var: &VarId| at.bound.has(*var) || self.fixed.has(*var);
         let bound: Vec<bool> = rule.args.iter().map(is_bound).collect();
         if self.dice.as_mut().is_none_or(|dice| dice.roll(2) == 0)
-            && let Some(closure) = transitive_closure::recognise(&rule.program, &self.fixed)
+            && let Some(closure) = Optimization::TransitiveClosure
+                .attempt(|| transitive_closure::recognise(&rule.program, &self.fixed))
         {
             return Ok(StepKind::Closure(Arc::new(self.closure(closure, &rule.args, &bound)?)));
         }
         let rewrites = self.dice.as_mut().is_none_or(|dice| dice.roll(2) == 0);
         let mut small = self.small_counters(rule);
-        let forward =
-            rewrites.then(|| self.counting_forward(rule, &bound, &small, at.rows * self.batches)).flatten();
+        let calls = at.rows * self.batches;
+        let forward = Optimization::DepthCounters
+            .attempt(|| rewrites.then(|| self.counting_forward(rule, &bound, &small, calls))?);
         // The added argument starts at a small literal.
         small.extend(forward.is_some().then_some(true));
         let program =

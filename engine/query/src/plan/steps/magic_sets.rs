@@ -15,6 +15,7 @@ use annals_edn::Error;
 
 use super::counters::binder;
 use super::{FixpointPlan, FixpointRule};
+use crate::optimizations::Optimization;
 use crate::plan::logical::TableDelta;
 use crate::plan::logical::{ClauseId, Conjunction, Node, RuleBranch, RuleComponent, TableNode};
 use crate::plan::search::{Search, Seeds};
@@ -87,7 +88,9 @@ impl Search<'_, '_> {
         small: &[bool],
     ) -> Result<FixpointPlan, Error> {
         let tail = self.dice.as_mut().is_none_or(|dice| dice.roll(2) == 0);
-        if let Some(form) = tail.then(|| self.tail_form(program, goal, bound)).flatten() {
+        if let Some(form) =
+            Optimization::TailRecursion.attempt(|| tail.then(|| self.tail_form(program, goal, bound))?)
+        {
             let mut rules = Vec::new();
             for draft in form.drafts {
                 self.versions(draft, &mut rules)?;

@@ -9,6 +9,7 @@ use annals_db::range::BATCH_ROWS;
 use annals_edn::Error;
 
 use super::{HashStep, Pipeline, Step, StepKind};
+use crate::optimizations::Optimization;
 use crate::plan::logical::extremum::is_plain;
 use crate::plan::logical::{ClauseId, Node};
 use crate::plan::search::cost::{BUILD_ROW, PROBE_ROW};
@@ -43,7 +44,8 @@ impl Search<'_, '_> {
         if most < NEGLIGIBLE || !is_flat {
             return Ok(from_keys);
         }
-        Ok(self.independent(nodes, seeds, out, most)?.unwrap_or(from_keys))
+        let independent = self.independent(nodes, seeds, out, most)?;
+        Ok(Optimization::IndependentBodies.attempt(|| independent).unwrap_or(from_keys))
     }
 
     /// A hash join with the patterns of `nodes`, followed by the other nodes; `None` if its build side takes more than

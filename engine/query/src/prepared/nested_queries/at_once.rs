@@ -18,6 +18,7 @@ use crate::batches::frame::{DataFrame, FrameColumn, is_identity};
 use crate::batches::key_table::{KeyTable, NONE, RowGroups};
 use crate::batches::pace::Check;
 use crate::functions::Operand;
+use crate::optimizations::Optimization;
 use crate::prepared::{Parsed, Prepared, bind, parsed};
 use crate::result::group::is_random;
 use crate::result::rows::Rows;
@@ -100,7 +101,8 @@ impl AtOnce {
         let bound = bind::bind_rows(&prepared.checked, &prepared.logic, &args, *input, questions)?;
         let mut plan = prepared.planned(&bound, ctx, None)?;
         let wanted = self.part.skip.saturating_add(self.part.most);
-        if wanted < usize::MAX && plan.shape.mode == Mode::Whole && !plan.shape.aggregates {
+        let is_limited = wanted < usize::MAX && plan.shape.mode == Mode::Whole && !plan.shape.aggregates;
+        if Optimization::GroupLimit.applies(is_limited) {
             let keys = if self.scaled.is_empty() { self.varying.len() } else { 1 };
             Arc::make_mut(&mut plan.shape).group_limit = Some((keys, wanted));
         }

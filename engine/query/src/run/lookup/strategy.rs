@@ -11,6 +11,7 @@ use annals_edn::Error;
 
 use super::request::LookupRequest;
 use super::table::{self, LookupTable};
+use crate::optimizations::Optimization;
 use crate::plan::logical::DataPattern;
 use crate::run::context::Execution;
 use crate::sources::{Database, E, V};
@@ -94,6 +95,7 @@ impl SharedLookup {
         if rows < HUGE_ROWS && covered * (rows as f64) < SPARSE_ROWS * batch.keys.len() as f64 {
             return Ok(Strategy::Index);
         }
+        Optimization::ScatteredLookups.count();
         progress.scattered += batch.keys.len();
         let mut useful_rows = usize::MAX;
         if allows_table

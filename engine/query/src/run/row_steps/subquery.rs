@@ -7,6 +7,7 @@ use super::{CallableRows, UnnestedResults, fail, unify};
 use crate::batches::frame::DataFrame;
 use crate::batches::identity::packed;
 use crate::functions::{Function, Operand};
+use crate::optimizations::Optimization;
 use crate::plan::steps::BindStep;
 use crate::run::context::Execution;
 use crate::run::join::JoinTable;
@@ -34,7 +35,8 @@ impl SubqueryJoin {
         let call = &step.call;
         let is_list = call.function == Function::Ground
             && matches!(step.binding, Binding::Collection(_) | Binding::Relation(_));
-        if !(call.function == Function::Query || (is_list && frame.rows > 1)) || !frame.marks.is_empty() {
+        let has_rows = call.function == Function::Query || (is_list && frame.rows > 1);
+        if !Optimization::SubqueryJoin.applies(has_rows && frame.marks.is_empty()) {
             return Ok(None);
         }
         let take = |frame: &mut DataFrame| std::mem::replace(frame, DataFrame::empty(0));

@@ -15,7 +15,7 @@ use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
 
 /// No more clauses are folded once there are this many computed values, because binding cannot be cancelled.
-const MAX_COMPUTED: usize = 64;
+const MAX_COMPUTED: usize = 512;
 
 /// The positions in which variables occur. Sources resolve a fixed variable as an identifier, but match any other by
 /// identity. Both agree if the value has the type of its position.

@@ -11,15 +11,16 @@ use annals_edn::{Node as Form, Symbol};
 use super::{Rewriter, added_call, indexed_value, pair, patterns, test, type_of, value_type};
 use crate::functions::{Comparison, Function};
 use crate::plan::logical::computed::{Computed, Side};
-use crate::plan::logical::{Call, CallArg, ClauseId, Conjunction, DataPattern, Node, OrNode};
+use crate::plan::logical::{
+    Call, CallArg, ClauseId, Conjunction, DataPattern, MAX_ANALYZED_NODES, Node, OrNode,
+};
 use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
 
 /// The maximum nesting of the boolean functions that are analyzed, and the maximum number of their arguments.
 const MAX_DEPTH: usize = 4;
 const MAX_ARGUMENTS: usize = 4;
-/// Longer conjunctions are not analyzed, and further bounds are dropped. Omitting an implied bound is always correct.
-const MAX_NODES: usize = 128;
+/// Further bounds are dropped. Omitting an implied bound is always correct.
 const MAX_BOUNDS: usize = 256;
 
 /// A bound that holds in every solution.
@@ -150,7 +151,7 @@ impl<'r> Analysis<'r, '_> {
     fn conjunction(self) -> Vec<ImpliedBound> {
         let mut bounds = Vec::new();
         for node in self.nodes {
-            if self.nodes.len() > MAX_NODES || bounds.len() > MAX_BOUNDS {
+            if self.nodes.len() > MAX_ANALYZED_NODES || bounds.len() > MAX_BOUNDS {
                 break;
             }
             match node {

@@ -11,14 +11,12 @@ use super::disjunctions::rename;
 use super::{Rewriter, variables};
 use crate::functions::Function;
 use crate::plan::logical::computed::Computed;
-use crate::plan::logical::{Call, CallArg, Conjunction, Node};
+use crate::plan::logical::{Call, CallArg, Conjunction, MAX_ANALYZED_NODES, Node};
 use crate::syntax::ast::Binding;
 use crate::values::datum::Datum;
 use crate::values::identify::Role;
 use crate::values::variable::VarId;
 
-/// In longer conjunctions, lists are only counted.
-const MAX_NODES: usize = 128;
 /// Longer lists of idents are resolved during the run, because binding cannot be cancelled.
 const MAX_IDENTS: u32 = 256;
 
@@ -43,7 +41,7 @@ impl Rewriter<'_> {
             }
         }
         let mut at = 0;
-        while at < nodes.len() && nodes.len() <= MAX_NODES {
+        while at < nodes.len() && nodes.len() <= MAX_ANALYZED_NODES {
             match self.inline_literal(nodes, at, shared).or_else(|| self.resolve_idents(nodes, at, shared)) {
                 Some(()) => drop(nodes.remove(at)),
                 None => at += 1,

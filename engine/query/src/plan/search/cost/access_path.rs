@@ -4,6 +4,7 @@ use annals_db::Index;
 use annals_db::range::BATCH_ROWS;
 
 use super::{OUT_ROW, SINGLE};
+use crate::optimizations::Optimization;
 use crate::plan::steps::{LookupBy, SORTED_ROWS};
 use crate::values::variable::VarId;
 
@@ -112,7 +113,8 @@ impl AccessPath {
     /// Costs this path after a sort step. Unless `always`, the rows must span several batches, whose lookups would each
     /// read every leaf again, and be few enough for the step to sort them in one or two parts.
     pub(crate) fn after_sort(&self, rows: f64, node: usize, always: bool) -> Option<PricedPath> {
-        let most = (self.sortable? / TABLE_ROWS).min((2 * SORTED_ROWS) as f64);
+        let sortable = self.sortable.filter(|_| Optimization::SortedLookups.is_enabled())?;
+        let most = (sortable / TABLE_ROWS).min((2 * SORTED_ROWS) as f64);
         let key = self
             .lead
             .filter(|_| always || (self.astray > 0.0 && rows > BATCH_ROWS as f64 && rows <= most))?;

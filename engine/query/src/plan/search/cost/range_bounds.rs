@@ -5,6 +5,7 @@ use std::ops::Bound;
 use rustc_hash::FxHashMap;
 
 use crate::functions::{Comparison, Function};
+use crate::optimizations::Optimization;
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Node};
 use crate::plan::statistics::Statistics;
 use crate::values::variable::{VarId, VarSet};
@@ -40,7 +41,7 @@ pub(crate) fn bounds(nodes: &[Node], fixed: &VarSet, ends: &FxHashMap<VarId, Var
     }
     let value = |node: &Node| if let Node::Data(pattern) = node { pattern.v } else { None };
     let values: VarSet = nodes.iter().filter(|_| !bounds.is_empty()).filter_map(value).collect();
-    bounds.retain(|var, _| values.has(*var));
+    bounds.retain(|var, _| Optimization::RangeBounds.applies(values.has(*var)));
     bounds
 }
 
