@@ -69,8 +69,9 @@ fn with_ids(text: &str, id: impl Fn(&str) -> String) -> String {
         .collect()
 }
 
-/// The transactions that make a database, and its rows.
-fn generate(rng: &mut Rng) -> (String, Vec<Row>) {
+/// The transactions that make a database, and its rows. A plain one has neither references nor functions, so an import
+/// sends each row once, directly after the composites.
+fn generate(rng: &mut Rng, is_plain: bool) -> (String, Vec<Row>) {
     let unique = |name: &str| if name == "code" { ":db/unique :db.unique/identity" } else { "" };
     let plain: String =
         MEMBERS.iter().map(|(name, value_type)| attribute(name, value_type, unique(name))).collect();
@@ -85,7 +86,8 @@ fn generate(rng: &mut Rng) -> (String, Vec<Row>) {
     }
     let mut rows = Vec::new();
     while rows.len() < ENTITIES {
-        let row = row(rng, rows.len());
+        let mut row = row(rng, rows.len());
+        row.iter_mut().for_each(|value| _ = value.take_if(|value| is_plain && value.starts_with('@')));
         let key = |members: &[usize]| Vec::from_iter(members.iter().map(|at| row[*at].clone()));
         if keys.iter().all(|(members, seen)| !seen.contains(&key(members))) {
             for (members, seen) in &mut keys {
@@ -96,8 +98,11 @@ fn generate(rng: &mut Rng) -> (String, Vec<Row>) {
     }
     let maps: String =
         rows.iter().enumerate().map(|(at, row)| format!("{{:db/id @{at}@{}}}", entries(row))).collect();
-    text += &format!("] [{}] {FUNCTIONS}", with_ids(&maps, |label| format!("\"t{label}\"")));
-    text.extend(RULES.into_iter().chain(RENAMES).filter(|_| rng.u8(..3) > 0));
+    text += &format!("] [{}]", with_ids(&maps, |label| format!("\"t{label}\"")));
+    if !is_plain {
+        text += FUNCTIONS;
+        text.extend(RULES.into_iter().chain(RENAMES).filter(|_| rng.u8(..3) > 0));
+    }
     (text, rows)
 }
 
@@ -164,9 +169,9 @@ fn declare_some(rng: &mut Rng, folder: &Folder, original: &str, copy: &str, seed
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_is_equivalent_to_its_original() {
     let (folder, mut seen) = (Folder::serving(&["--memory"]), HashSet::new());
-    for seed in 0..std::env::var("ANNALS_SEEDS").map_or(9, |count| count.parse().expect("a number")) {
+    for seed in 0..std::env::var("ANNALS_SEEDS").map_or(12, |count| count.parse().expect("a number")) {
         let (rng, original) = (&mut Rng::with_seed(seed), format!("seed-{seed}"));
-        let (text, rows) = generate(rng);
+        let (text, rows) = generate(rng, seed % 12 >= 9);
         folder.create(&original, &text);
         let (expected, probes) = (contents(&folder, &original), probes(rng, &rows));
         let expected_outcomes = outcomes(&folder.client(), &original, &probes).await;
