@@ -240,7 +240,8 @@ def data_facts(printer: Printer, item: Item, subject: str) -> Iterator[Fact]:
         shape, body = tagged(content["kind"])
         fields = body["fields"] if isinstance(body, dict) else body or []
         complete = not body["has_stripped_fields"] if isinstance(body, dict) else None not in fields
-        if complete:
+        # A private field takes away the constructor of a tuple struct. With named fields, "exhaustive" covers that.
+        if complete or shape == "plain":
             yield subject, f"has the {shape} form"
         for field in (workspace.data(Item(item.crate, number)) for number in fields if number is not None):
             yield subject, f"field {field['name']}: {printer.type(field['inner']['struct_field'])}"

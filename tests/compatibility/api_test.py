@@ -28,6 +28,7 @@ REJECTED = {
     PUBLIC + INTERNAL + "pub fn leak() -> internal::Helper { internal::Helper }": "exposes an internal item: fn leak",
     PUBLIC + INTERNAL + "pub struct Leak(pub internal::Helper);": "exposes an internal item: field 0",
     PUBLIC + "pub mod internal {}": "needs #[doc(hidden)]",
+    "pub struct Public { _private: () } pub fn released() {}": "removed or changed: exhaustive",
     "pub struct Public; #[doc(hidden)] pub mod internal { pub fn released() {} }": "removed or changed: fn released",
 }
 
