@@ -62,7 +62,7 @@ def test_a_group_shrinks_to_one_and_grows_again(release: Release, shop: Shop) ->
     release.settle()
     release.shell(f"{CHANGE} --set transactor.replicas=3")
     release.settle()
-    release.expect_voters(3)
+    release.cluster.expect_voters(3)
     shop.write()
     shop.expect_all()
 
@@ -103,7 +103,7 @@ def test_a_member_with_a_full_disk_comes_back_on_a_larger_one(release: Release, 
         release.typed(f"kubectl patch pvc data-annals-transactor-1 -p '{patch}'")
         command("mount", "-o", "remount,size=600m", str(disk))
         wait_for("it is ready", lambda: member.probe("readinessProbe"))
-        release.expect_voters(3)
+        release.cluster.expect_voters(3)
 
 
 def test_certificates_are_renewed_without_a_restart(release: Release, shop: Shop) -> None:
@@ -134,7 +134,7 @@ def test_a_new_group_is_restored_from_a_survivor(release: Release, shop: Shop) -
     release.typed(f"kubectl delete pvc -l {own},app.kubernetes.io/component=transactor --wait=false")
     release.typed(f"kubectl delete pod -l {own}")
     release.settle()
-    release.expect_voters(3)
+    release.cluster.expect_voters(3)
     release.shell(f"{JOB} --set-string 'job.args={{restore,/backups/survivor,shop}}' | kubectl create -f -")
     release.job("annals-job")
     shop.written = indexed

@@ -388,3 +388,8 @@ class Cluster:
     def voters(self) -> list[str]:
         status: dict[str, Any] = json.loads(self.annals("cluster", "status", "--format", "json"))
         return sorted(member["id"] for member in status["members"] if member["voter"] and member["reachable"])
+
+    def expect_voters(self, count: int) -> None:
+        """Waits, because a status asks each member once, and one that has just moved can miss that request."""
+        numbers = [str(number) for number in range(1, count + 1)]
+        wait_for(f"{count} members vote", lambda: self.voters() == numbers)

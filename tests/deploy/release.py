@@ -83,10 +83,6 @@ class Release:
             self.kubelet.unschedulable.remove(pod)
         self.settle()
 
-    def expect_voters(self, count: int) -> None:
-        numbers = [str(number) for number in range(1, count + 1)]
-        wait_for(f"{count} members vote", lambda: self.cluster.voters() == numbers)
-
     def job(self, name: str) -> str:
         """Waits for a job to end; what it said. Then it is deleted."""
 

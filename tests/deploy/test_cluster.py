@@ -21,10 +21,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield cluster
 
 
-def members(*numbers: int) -> list[str]:
-    return [str(number) for number in numbers]
-
-
 def scaled(replicas: int) -> Objects:
     return render({"transactor": {"replicas": replicas, "removeMembers": "always"}}, upgrade=True)
 
@@ -45,7 +41,7 @@ def test_hooks_pass_before_anything_is_installed(cluster: Cluster) -> None:
 
 def test_three_members_found_a_group_and_two_peers_follow(cluster: Cluster) -> None:
     cluster.apply(render())
-    assert cluster.voters() == members(1, 2, 3)
+    cluster.expect_voters(3)
     assert len(cluster.peers) == 2
 
 
@@ -59,12 +55,12 @@ def test_helm_test_passes_and_may_be_repeated(cluster: Cluster) -> None:
 def test_the_group_grows_and_shrinks_without_a_person(cluster: Cluster) -> None:
     founders = dict(cluster.members)
     cluster.apply(scaled(5))
-    assert cluster.voters() == members(1, 2, 3, 4, 5)
+    cluster.expect_voters(5)
     shrink(cluster, 3)
-    assert cluster.voters() == members(1, 2, 3)
+    cluster.expect_voters(3)
     # The volumes of those that left are there still.
     cluster.apply(scaled(5))
-    assert cluster.voters() == members(1, 2, 3, 4, 5)
+    cluster.expect_voters(5)
     shrink(cluster, 3)
     assert cluster.members == founders, "nobody is restarted because others come and go"
 
@@ -78,7 +74,7 @@ def test_a_sync_does_not_start_while_a_voter_is_down(cluster: Cluster) -> None:
             cluster.run_hooks(scaled(3))
     finally:
         cluster.apply(scaled(5))
-    assert cluster.voters() == members(1, 2, 3, 4, 5), "nothing was removed"
+    cluster.expect_voters(5)  # nothing was removed
     shrink(cluster, 3)
 
 
@@ -88,7 +84,7 @@ def test_a_sync_can_repair_a_cluster_that_is_entirely_down(cluster: Cluster) -> 
     repair = render({"transactor": {"upgradeCheck": False, "removeMembers": "always"}})
     cluster.run_hooks(repair)
     cluster.apply(repair)
-    assert cluster.voters() == members(1, 2, 3)
+    cluster.expect_voters(3)
 
 
 def test_writes_go_on_while_a_member_leads_that_came_later(cluster: Cluster) -> None:
@@ -105,7 +101,7 @@ def test_a_member_that_loses_its_volume_is_filled_again(cluster: Cluster) -> Non
     cluster.members.pop(name).stop()
     cluster.lose(name)
     cluster.apply(scaled(3))
-    assert cluster.voters() == members(1, 2, 3)
+    cluster.expect_voters(3)
 
 
 def test_an_update_under_load_fails_no_call(cluster: Cluster) -> None:

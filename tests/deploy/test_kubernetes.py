@@ -36,7 +36,7 @@ def tags(release: Release) -> list[str]:
 
 
 def test_the_last_released_chart_founds_a_group(release: Release) -> None:
-    release.expect_voters(3)
+    release.cluster.expect_voters(3)
 
 
 def test_the_namespace_admits_only_restricted_pods(release: Release) -> None:
@@ -83,7 +83,7 @@ def test_scaling_takes_members_in_and_out(release: Release, shop: Shop) -> None:
         for replicas in (5, 3):
             release.typed(f"{CHANGE} --set transactor.replicas={replicas}")
             release.settle()
-            release.expect_voters(replicas)
+            release.cluster.expect_voters(replicas)
 
 
 def test_any_pod_may_be_deleted(release: Release, shop: Shop) -> None:
@@ -100,7 +100,7 @@ def test_a_lost_volume_is_replaced(release: Release, shop: Shop) -> None:
         release.typed("kubectl delete pvc data-annals-transactor-1 --wait=false")
         release.typed("kubectl delete pod annals-transactor-1")
         release.settle()
-        release.expect_voters(3)
+        release.cluster.expect_voters(3)
     assert release.cluster.members["annals-transactor-1"].volumes["data"] != before
 
 
