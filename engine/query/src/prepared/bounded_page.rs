@@ -12,7 +12,7 @@ use annals_edn::{Error, Symbol, read_one};
 use super::bind::databases;
 use super::{Prepared, parsed};
 use crate::functions::{Comparison, Function};
-use crate::plan::logical::{AttributeTerm, Node};
+use crate::plan::logical::{AttributeTerm, DataPattern, Node};
 use crate::plan::result_order::{WantedOrder, wanted_order};
 use crate::run::budget::QueryCtx;
 use crate::run::context::BoundArguments;
@@ -51,6 +51,9 @@ pub fn bound_page(
     let is_bound =
         |last: &Datum| last.value().is_some_and(|it| order.compared || matches!(it, Value::Ref(_)));
     let Some(last) = last.ok().flatten().filter(is_bound) else { return Ok(None) };
+    if !last.value().is_some_and(is_compared_exactly) && !prepared.is_stored(order.lead) {
+        return Ok(None);
+    }
     // NaN has a place in the sort order, but satisfies no comparison.
     let nan = Datum::Value(Value::Double(f64::NAN));
     if comparison(order).holds(compare(&nan, &last)) && !prepared.excludes_nan(order.lead, args)? {
@@ -69,7 +72,27 @@ fn comparison(order: WantedOrder) -> Comparison {
     if order.descending { Comparison::GreaterOrEqual } else { Comparison::LessOrEqual }
 }
 
+/// False for a tuple with a slot that a predicate can round to a tie. Its next slot can then reverse the sort order.
+fn is_compared_exactly(value: &Value) -> bool {
+    let Value::Tuple(slots) = value else { return true };
+    slots.iter().flatten().all(|slot| match slot {
+        Value::Long(number) => number.unsigned_abs() < 1 << f64::MANTISSA_DIGITS,
+        Value::Double(_) | Value::Float(_) | Value::BigInt(_) | Value::BigDec(_) | Value::Tuple(_) => false,
+        _ => true,
+    })
+}
+
 impl Prepared {
+    /// Whether `var` is the value of one declared attribute, so that all its values have the same type.
+    fn is_stored(&self, var: VarId) -> bool {
+        self.logic.main.iter().any(|node| match node {
+            Node::Data(DataPattern { a: AttributeTerm::Known(attribute), v, .. }) => {
+                *v == Some(var) && attribute.value_type.is_some()
+            }
+            _ => false,
+        })
+    }
+
     /// Whether a pattern keeps `var` from being NaN. If that depends on the data, the read is recorded.
     fn excludes_nan(&self, var: VarId, args: &[Argument]) -> Result<bool, Error> {
         let databases = databases(&self.checked.query, args);

@@ -131,3 +131,13 @@ async fn nan_is_first_in_a_descending_page() {
     let page = client.run_transaction("nan", |tx| async move { tx.query(all, &[]).await }).await;
     assert_eq!(page.expect("a page").value.to_string(), current(client, "nan", all).await);
 }
+
+#[tokio::test]
+async fn a_page_of_tuples_keeps_a_row_that_a_predicate_would_round_to_a_tie() {
+    let client = &annalsdb::connect("memory:").await.expect("a store");
+    create_jobs(client, "tuples", (1..=2).map(|id| job(id, id, "queued"))).await;
+    let query = "[:find ?key :where [_ :job/id ?id] [(ground [[1 0.05 -3] [2 0.05M -1]]) [[?id ?x ?n]]]
+                  [(tuple ?x ?n) ?key] :order-by [?key :desc] :limit 2]";
+    let page = client.run_transaction("tuples", |tx| async move { tx.query(query, &[]).await }).await;
+    assert_eq!(page.expect("a page").value.to_string(), current(client, "tuples", query).await);
+}
