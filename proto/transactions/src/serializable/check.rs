@@ -6,6 +6,7 @@
 //!
 //! A check that has failed also fails for every later value of the database.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{Break, Continue};
 
@@ -26,7 +27,7 @@ const BUDGET: usize = 1 << 20;
 const RANGES_PER_DATOM: usize = 128;
 /// The cost of looking at an entity whose visibility may have changed, and at each of its datoms.
 const VISIBILITY_COST: usize = 16;
-/// The budget for comparing the datoms again after a conflict, and the most transactions that its error lists.
+/// The budget for comparing the datoms after the first conflict, and the most transactions that its error lists.
 const LISTING_BUDGET: usize = 1 << 17;
 const MAX_LISTED: usize = 24;
 /// The longest period that the transactions after a snapshot can span.
@@ -48,6 +49,8 @@ struct Check<'a> {
     pending: Vec<Datom>,
     compared_entities: BTreeSet<(T, EntityId)>,
     budget: usize,
+    /// The transaction of the conflict that was found last.
+    failed_at: Cell<T>,
 }
 
 /// Checks that all reads from `snapshot` would have the same results in `db`.
@@ -71,45 +74,39 @@ pub(super) fn check(snapshot: &Snapshot, db: &Db, policy: Option<&Visibility<'_>
         pending,
         compared_entities,
         budget: BUDGET,
+        failed_at: Cell::new(t),
     };
     let failure = db.visit_changes(t, |datom| check.compare(datom).map_or_else(Break, Continue))?;
     // In log order, so that the error does not depend on where the batches end.
     match check.judge_pending().and(failure.map_or(Ok(()), Err)) {
         Err(error) if error.code() == Code::BasisCollected => Err(Cause::TooOld.into()),
-        Err(error) if matches!(error.detail("cause"), Some("data" | "schema")) => {
-            Err(check.conflicts().into_iter().fold(error, |error, list| error.with(CONFLICTS, list)))
-        }
+        Err(error) if is_conflict(&error) => Err(error.with(CONFLICTS, check.conflicts())),
         outcome => outcome,
     }
 }
 
+fn is_conflict(error: &Error) -> bool {
+    matches!(error.detail("cause"), Some("data" | "schema"))
+}
+
 impl Check<'_> {
-    /// Lists the transactions that conflict, so that a client can recognize its own. Under a policy, it omits changes of
-    /// entities that the caller has never seen. The list ends early if the budget does.
-    fn conflicts(&mut self) -> Option<String> {
+    /// Lists the transactions that conflict, so that a client can recognize its own. The list ends early if the budget does.
+    ///
+    /// Each is judged against the state just before it, so the list reveals only what one check for each would.
+    fn conflicts(&mut self) -> String {
         (self.budget, self.pending, self.compared_entities) = (LISTING_BUDGET, Vec::new(), BTreeSet::new());
-        let (db, mut found) = (self.db, Vec::<T>::new());
-        drop(db.visit_changes(self.snapshot, |datom| {
-            if found.last() != Some(&datom.t) && self.is_known_conflict(datom).unwrap_or(false) {
+        let (db, mut found) = (self.db, vec![self.failed_at.get()]);
+        drop(db.visit_changes(found[0], |datom| {
+            self.snapshot = T(datom.t.0 - 1);
+            if found.last() != Some(&datom.t)
+                && self.compare(datom).and_then(|()| self.judge_pending()).is_err_and(|it| is_conflict(&it))
+            {
                 found.push(datom.t);
             }
             let is_full = found.len() == MAX_LISTED;
             if is_full || self.spend(VISIBILITY_COST).is_err() { Break(()) } else { Continue(()) }
         }));
-        (!found.is_empty()).then(|| Vec::from_iter(found.iter().map(|t| t.0.to_string())).join(" "))
-    }
-
-    fn is_known_conflict(&mut self, datom: &Datom) -> Result<bool, Error> {
-        let Err(error) = self.compare(datom).and_then(|()| self.judge_pending()) else { return Ok(false) };
-        match (error.detail("cause"), self.policy) {
-            (Some("data"), Some(policy)) if error.detail("t").is_none() => {
-                let (before, mut rows) = (policy.restrict(&self.db.at(self.snapshot)?)?, Batch::new(None));
-                let mut scan = before.scan(&Range::entity(datom.e), Columns::A);
-                while scan.next(&mut rows)? && rows.rows == 0 {}
-                Ok(rows.rows > 0)
-            }
-            (cause, _) => Ok(matches!(cause, Some("data" | "schema"))),
-        }
+        Vec::from_iter(found.iter().map(|t| t.0.to_string())).join(" ")
     }
 
     fn compare(&mut self, datom: &Datom) -> Result<(), Error> {
@@ -117,6 +114,7 @@ impl Check<'_> {
             1 + (self.reads.regions().len() + self.restricted_reads.regions().len()) / RANGES_PER_DATOM,
         )?;
         if changes_everything(datom) {
+            self.failed_at.set(datom.t);
             return Err(Cause::Schema.into());
         } else if self.reads.contains(&datom.as_ref()) {
             return Err(self.conflict(datom));
@@ -194,6 +192,7 @@ impl Check<'_> {
 
     /// Names `datom` only if the caller can read it now.
     fn conflict(&self, datom: &Datom) -> Error {
+        self.failed_at.set(datom.t);
         let shown = self.policy.map(|policy| policy.restrict(self.db)?.shown(vec![datom.clone()]));
         match shown.is_none_or(|shown| shown.is_ok_and(|datoms| !datoms.is_empty())) {
             true => with_datom(self.db, datom),

@@ -169,3 +169,29 @@ async fn every_kind_of_predicate_conflicts_when_it_hides_what_was_read() {
         assert_eq!(outcome(&result), expected, "{clauses}: {result:?}");
     }
 }
+
+#[tokio::test]
+async fn an_own_commit_is_recognized_although_it_is_hidden_and_follows_much_hidden_data() {
+    let (folder, ann, _) = serve_lists().await;
+    let (admin, ann) = (&folder.client(), &ann);
+    let foreign = &format!("[{}]", r#"{:item/text "x"}"#.repeat(8_000));
+    let run = ann.run_transaction_within(LISTS, Duration::ZERO, |tx| async move {
+        tx.query(TEXTS, &[]).await?;
+        commit_elsewhere(admin, LISTS, foreign).await;
+        ann.transact(LISTS, r#"[{:list/member "key:bob"}]"#).await?;
+        tx.transact("[]")
+    });
+    assert_eq!(outcome(&run.await), "NESTED_COMMIT");
+}
+
+#[tokio::test]
+async fn the_list_of_conflicts_does_not_show_changes_of_what_has_become_hidden() {
+    let (folder, ann, _) = serve_lists().await;
+    let admin = &folder.client();
+    let milk = current(admin, LISTS, r#"[:find ?i . :where [?i :item/text "milk"]]"#).await;
+    let change = format!(r#"[[:db/add {milk} :item/text "bread"]]"#);
+    let steps = [Reads(TEXTS, MILK), Commits(REMOVE_ANN), Commits(&change), Writes("[]")];
+    let error = attempt(&ann, admin, LISTS, &steps).await.expect_err("she has been removed");
+    let removal = admin.transact(LISTS, "[]").await.expect("a commit").t - 2;
+    assert_eq!(error.detail("conflicts"), Some(&*removal.to_string()));
+}
