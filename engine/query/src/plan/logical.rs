@@ -130,6 +130,8 @@ pub(crate) enum Fixed {
 
 /// Some rewrites skip conjunctions with more nodes, because their time is quadratic and they cannot be cancelled.
 const MAX_ANALYZED_NODES: usize = 1024;
+/// The nodes that one such analysis may visit in a whole query.
+pub(crate) const MAX_WORK: usize = 4 * MAX_ANALYZED_NODES * MAX_ANALYZED_NODES;
 
 /// Conditions that must all hold, in written order. The planner uses that order to break ties.
 pub(crate) type Conjunction = Vec<Node>;

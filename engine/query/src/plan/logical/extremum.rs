@@ -8,14 +8,11 @@
 //! [`isolate`] finds such clauses among others, as in `(not-join [?o] [?o :order/customer ?c] [?o :order/at ?t] [?p
 //! :order/customer ?c] [?p :order/at ?u] [(< ?t ?u)])`, and combines them into one node.
 
-use super::{AttributeTerm, Call, CallArg, ClauseId, Conjunction, MAX_ANALYZED_NODES, Node, OrNode};
+use super::{AttributeTerm, Call, CallArg, ClauseId, Conjunction, MAX_WORK, Node, OrNode};
 use crate::functions::{Comparison, Function};
 use crate::optimizations::Optimization;
 use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
-
-/// The budget for one conjunction. Analyzing a comparison takes the square of its number of nodes.
-const MAX_WORK: usize = 4 * MAX_ANALYZED_NODES * MAX_ANALYZED_NODES;
 
 /// A comparison that a solution must satisfy, between its own `inner` and the input row's `outer`.
 #[derive(Clone, Copy, Debug)]
@@ -106,7 +103,8 @@ pub(crate) fn is_sort_key(node: &Node) -> bool {
 /// Combines clauses that only test for a greater or lesser value into one node, in `main` and inside its `not` and `or`
 /// nodes. `out` holds the variables that are needed afterwards.
 pub(crate) fn isolate(main: &mut Conjunction, out: &VarSet, fixed: &VarSet) {
-    isolate_in(main, OuterVariables { given: &VarSet::default(), out, fixed });
+    let mut budget = MAX_WORK;
+    isolate_in(main, OuterVariables { given: &VarSet::default(), out, fixed }, &mut budget);
 }
 
 /// The variables in the context of a conjunction.
@@ -120,31 +118,30 @@ struct OuterVariables<'v> {
     fixed: &'v VarSet,
 }
 
-fn isolate_in(nodes: &mut Conjunction, around: OuterVariables<'_>) {
+fn isolate_in(nodes: &mut Conjunction, around: OuterVariables<'_>, budget: &mut usize) {
     let (fixed, nothing) = (around.fixed, VarSet::default());
     for node in nodes.iter_mut() {
         match node {
             Node::Not(not) => {
                 let given: VarSet = not.join.iter().copied().collect();
-                isolate_in(&mut not.body, OuterVariables { given: &given, out: &nothing, fixed });
+                isolate_in(&mut not.body, OuterVariables { given: &given, out: &nothing, fixed }, budget);
             }
             Node::Or(or) => {
                 let out: VarSet = or.join.iter().copied().collect();
                 for branch in &mut or.branches {
-                    isolate_in(branch, OuterVariables { given: &or.required, out: &out, fixed });
+                    isolate_in(branch, OuterVariables { given: &or.required, out: &out, fixed }, budget);
                 }
             }
             _ => {}
         }
     }
-    let mut attempts = 0..MAX_WORK / nodes.len().max(1).pow(2);
     let mut next = |nodes: &[Node]| {
         let compares_rows =
             |at: &usize| comparison(&nodes[*at]).is_some_and(|(x, _, y)| !fixed.has(x) && !fixed.has(y));
-        (0..nodes.len())
-            .filter(compares_rows)
-            .zip(&mut attempts)
-            .find_map(|(at, _)| beyond(nodes, at, around))
+        (0..nodes.len()).filter(compares_rows).find_map(|at| {
+            *budget = budget.checked_sub(nodes.len().pow(2))?;
+            beyond(nodes, at, around)
+        })
     };
     while let Some((members, join)) = next(nodes) {
         let branch = members.iter().map(|at| nodes[*at].clone()).collect();

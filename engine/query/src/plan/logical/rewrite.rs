@@ -15,13 +15,15 @@ mod implied_bounds;
 mod lists;
 mod searches;
 
+use std::cell::Cell;
+
 use annals_db::{Cardinality, Db, ValueType};
 use annals_edn::{Node as Form, Span};
 
 use super::computed::{Computed, SourceAttribute};
 use super::point_query::is_point;
 use super::{
-    AttributeTerm, Call, CallArg, ClauseId, Conjunction, DataPattern, Fixed, LogicalPlan, Node,
+    AttributeTerm, Call, CallArg, ClauseId, Conjunction, DataPattern, Fixed, LogicalPlan, MAX_WORK, Node,
     equality_joins, extremum,
 };
 use crate::functions::Function;
@@ -36,8 +38,9 @@ pub(super) fn rewrite(logic: &mut LogicalPlan, query: &Query, databases: &[Optio
     // A point query has one plan whatever its constants are.
     let optimistic = optimistic && !is_point(logic);
     let fixed = logic.fixed.iter().map(|(var, _)| *var).collect();
+    let (in_composites, bounds_budget) = (VarSet::default(), Cell::new(MAX_WORK));
     let mut rewriter =
-        Rewriter { logic, query, constrained, fixed, optimistic, in_composites: VarSet::default() };
+        Rewriter { logic, query, constrained, fixed, optimistic, in_composites, bounds_budget };
     rewriter.apply(Optimization::ConstantFolding, Rewriter::fold_constants);
     rewriter.apply(Optimization::SearchTexts, |it| it.separate_texts(databases));
     rewriter.apply(Optimization::LiteralLists, Rewriter::analyze_lists);
@@ -67,6 +70,8 @@ struct Rewriter<'a> {
     optimistic: bool,
     /// the values that the index of a composite can bound
     in_composites: VarSet,
+    /// the nodes that the search for implied bounds may still visit
+    bounds_budget: Cell<usize>,
 }
 
 /// A rewrite of one conjunction. It also receives the patterns of that conjunction and of the enclosing ones.

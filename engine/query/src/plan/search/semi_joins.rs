@@ -5,17 +5,13 @@
 //! country. As one `exists`, they run once per country and produce no rows. The better choice depends on which part of
 //! the query is selective, so the search considers both.
 
-use std::ops::Range;
-
 use annals_db::CompactSort;
 use smallvec::SmallVec;
 
 use crate::plan::logical::extremum::is_plain;
-use crate::plan::logical::{ClauseId, Node, OrNode};
+use crate::plan::logical::{ClauseId, MAX_WORK, Node, OrNode};
 use crate::values::variable::{VarId, VarSet};
 
-/// Conjunctions with more nodes than this are not analyzed.
-const MOST_NODES: usize = 16;
 /// The maximum number of groups considered; the largest are kept.
 const MOST_GROUPS: usize = 8;
 
@@ -41,7 +37,7 @@ impl SemiJoinCandidate {
 /// The candidate groups among `nodes`. A variable is used outside a group if it is in `asked`, or is shared with
 /// another node and not `fixed`.
 pub(crate) fn groups(nodes: &[Node], asked: &VarSet, fixed: &VarSet) -> Vec<SemiJoinCandidate> {
-    if !(3..=MOST_NODES).contains(&nodes.len()) {
+    if nodes.len() < 3 {
         return Vec::new();
     }
     let vars: Vec<VarSet> = nodes.iter().map(|node| node.vars().without(fixed)).collect();
@@ -56,11 +52,10 @@ pub(crate) fn groups(nodes: &[Node], asked: &VarSet, fixed: &VarSet) -> Vec<Semi
         return Vec::new();
     }
     let mut groups = Vec::new();
-    for key in shared.iter() {
+    for key in shared.iter().take(MAX_WORK / nodes.len().pow(2)) {
         let mut left: Vec<usize> = (0..nodes.len()).collect();
-        while let Some(first) = left.first() {
-            let members = connected(&vars, *first, key);
-            left.retain(|node| !members.contains(node));
+        while !left.is_empty() {
+            let members = take_connected(&vars, &mut left, key);
             let reads = |member: &&usize| matches!(nodes[**member], Node::Data(_));
             let is_group = members.len() < nodes.len()
                 && members.iter().filter(reads).count() > 1
@@ -83,14 +78,13 @@ fn others(vars: &VarSet, key: VarId, asked: &VarSet) -> bool {
     vars.iter().any(|var| var != key && asked.has(var))
 }
 
-/// The nodes that are reached from node `first` through variables other than `key`, ascending.
-fn connected(vars: &[VarSet], first: usize, key: VarId) -> SmallVec<[usize; 4]> {
-    let all: Range<usize> = 0..vars.len();
-    let without: VarSet = [key].into_iter().collect();
+/// Removes the first of the `left` nodes and those that it reaches through variables other than `key`. Returns them in
+/// ascending order.
+fn take_connected(vars: &[VarSet], left: &mut Vec<usize>, key: VarId) -> SmallVec<[usize; 4]> {
+    let (first, without) = (left.remove(0), [key].into_iter().collect::<VarSet>());
     let (mut reached, mut members) = (vars[first].without(&without), SmallVec::from_slice(&[first]));
-    loop {
-        let next = all.clone().find(|node| !members.contains(node) && vars[*node].meets(&reached));
-        let Some(next) = next else { break };
+    while let Some(at) = left.iter().position(|node| vars[*node].meets(&reached)) {
+        let next = left.remove(at);
         reached.join(&vars[next].without(&without));
         members.push(next);
     }

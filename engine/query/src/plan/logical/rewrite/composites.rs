@@ -16,9 +16,6 @@ use crate::plan::logical::{CompositeOrder, DataPattern, Node};
 use crate::syntax::ast::FindShape;
 use crate::values::variable::VarId;
 
-/// Each composite costs one more search.
-const MAX_COMPOSITES: usize = 8;
-
 impl Rewriter<'_> {
     /// Records the composites that order the rows of a query with a limit by one of its result variables.
     pub(super) fn find_composites(&mut self, databases: &[Option<&Db>]) {
@@ -52,7 +49,7 @@ impl Rewriter<'_> {
         let Some(slot @ 1..) = members.iter().position(|member| self.reads(pattern, *member)) else { return };
         let (filters, values): (Vec<usize>, Vec<VarId>) =
             members[..slot].iter().filter_map(|member| self.filter_on(*member, pattern)).unzip();
-        if filters.len() == slot && composite.kept_in_avet() && self.logic.composites.len() < MAX_COMPOSITES {
+        if filters.len() == slot && composite.kept_in_avet() {
             let of = SourceAttribute { source: pattern.source, attribute: composite.clone() };
             let prefix = self.computed(Computed::Prefix(of, values));
             self.logic.composites.push(CompositeOrder {

@@ -5,21 +5,20 @@
 //! The original clauses remain. An added comparison rejects only rows that they would reject whatever value a failed
 //! call had returned.
 
+use std::ops::Range;
+
 use annals_db::{CompactSort, ValueType};
 use annals_edn::{Node as Form, Symbol};
 
 use super::{Rewriter, added_call, indexed_value, pair, patterns, test, type_of, value_type};
 use crate::functions::{Comparison, Function};
 use crate::plan::logical::computed::{Computed, Side};
-use crate::plan::logical::{
-    Call, CallArg, ClauseId, Conjunction, DataPattern, MAX_ANALYZED_NODES, Node, OrNode,
-};
+use crate::plan::logical::{Call, CallArg, ClauseId, Conjunction, DataPattern, Node, OrNode};
 use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
 
-/// The maximum nesting of the boolean functions that are analyzed, and the maximum number of their arguments.
-const MAX_DEPTH: usize = 4;
-const MAX_ARGUMENTS: usize = 4;
+/// The maximum number of arguments in one tree of boolean functions. Calls can share arguments, or form a cycle.
+const MAX_ARGUMENTS: usize = 256;
 /// Further bounds are dropped. Omitting an implied bound is always correct.
 const MAX_BOUNDS: usize = 256;
 
@@ -151,7 +150,7 @@ impl<'r> Analysis<'r, '_> {
     fn conjunction(self) -> Vec<ImpliedBound> {
         let mut bounds = Vec::new();
         for node in self.nodes {
-            if self.nodes.len() > MAX_ANALYZED_NODES || bounds.len() > MAX_BOUNDS {
+            if bounds.len() > MAX_BOUNDS || !self.afford_lookup() {
                 break;
             }
             match node {
@@ -230,7 +229,8 @@ impl<'r> Analysis<'r, '_> {
         let args: Vec<VarId> = call.vars().collect();
         let truthy =
             |var: &VarId| self.definition(*var).map_or(Vec::new(), |call| self.holding(call, depth + 1));
-        let is_sound = || args.len() <= MAX_ARGUMENTS && args.iter().all(|var| self.cannot_fail(*var, depth));
+        // The outermost call checks all below it.
+        let is_sound = || depth > 0 || self.arguments_cannot_fail(call, &mut (0..MAX_ARGUMENTS));
         match (call.function, call.function.name(), args.as_slice()) {
             _ if args.len() != call.args.len() => Vec::new(),
             (Function::Compare(comparison), _, [x, y]) => {
@@ -337,16 +337,24 @@ impl<'r> Analysis<'r, '_> {
     }
 
     /// True if `var` never holds the result of a failed call, which would let its row pass every predicate.
-    fn cannot_fail(self, var: VarId, depth: usize) -> bool {
+    fn cannot_fail(self, var: VarId, steps: &mut Range<usize>) -> bool {
         let Some(call) = self.definition(var) else {
             return self.rewriter.fixed.has(var) || self.is_stored(var);
         };
         let is_total = matches!(call.function, Function::Compare(_) | Function::Equal | Function::NotEqual)
             || matches!(call.function.name(), "and" | "or" | "not" | "nil?" | "some?");
-        is_total
-            && depth < MAX_DEPTH
-            && call.args.len() <= MAX_ARGUMENTS
-            && call.vars().all(|arg| self.cannot_fail(arg, depth + 1))
+        is_total && self.arguments_cannot_fail(call, steps)
+    }
+
+    /// Takes one of the `steps` for each argument, and is false if they run out.
+    fn arguments_cannot_fail(self, call: &Call, steps: &mut Range<usize>) -> bool {
+        call.vars().all(|var| steps.next().is_some() && self.afford_lookup() && self.cannot_fail(var, steps))
+    }
+
+    /// Charges the budget for one pass over the nodes and the scope, if it suffices.
+    fn afford_lookup(self) -> bool {
+        let budget = &self.rewriter.bounds_budget;
+        budget.get().checked_sub(self.nodes.len() + self.scope.len()).map(|left| budget.set(left)).is_some()
     }
 
     fn is_stored(self, var: VarId) -> bool {

@@ -17,9 +17,6 @@ use crate::values::datum::Datum;
 use crate::values::identify::Role;
 use crate::values::variable::VarId;
 
-/// Longer lists of idents are resolved during the run, because binding cannot be cancelled.
-const MAX_IDENTS: u32 = 256;
-
 impl Rewriter<'_> {
     /// Rewrites each `ground` of a literal, also inside `not` and `or`.
     pub(super) fn analyze_lists(&mut self) {
@@ -82,7 +79,7 @@ impl Rewriter<'_> {
         let others = (0..nodes.len()).filter(|other| ![at, list].contains(other)).map(|other| &nodes[other]);
         let paired = shared.contains(&ident) || self.fixed.has(ident) || variables(others).has(ident);
         let Node::Bind(call, binding) = &mut nodes[list] else { return None };
-        let (idents, form) = self.grounded(call).filter(|_| call.listed_rows <= Some(MAX_IDENTS))?;
+        let (idents, form) = self.grounded(call)?;
         elements(form)?.iter().all(|item| item.as_keyword().is_some()).then(|| {
             call.args = vec![CallArg::Var(self.computed(Computed::Entities { source, idents, paired }))];
             *binding = match paired {
