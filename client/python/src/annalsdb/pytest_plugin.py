@@ -1,12 +1,13 @@
 """Fixtures that pytest loads automatically once this package is installed."""
 
+import asyncio
 from collections.abc import Iterator
+from contextlib import closing
 from uuid import uuid4
 
 import pytest
 
 from annalsdb import AsyncClient, AsyncDatabase, Client, Database
-from annalsdb._runtimes import run_now
 from annalsdb.testing import DevServer
 
 
@@ -38,7 +39,9 @@ def annals_async_client(annals_server: DevServer, annals_client: Client) -> Iter
     client = annals_server.connect_async()
     client._seen = annals_client._seen
     yield client
-    run_now(client.close())
+    # Old releases of gRPC need a running loop. `asyncio.run` would unset the loop of the test's own plugin.
+    with closing(asyncio.new_event_loop()) as loop:
+        loop.run_until_complete(client.close())
 
 
 @pytest.fixture
