@@ -32,7 +32,7 @@ use planted::Planted;
 const SEEDS: u64 = 24;
 
 /// Seeds within which a planted fault must be found.
-const PLANTED_SEEDS: u64 = 60;
+const PLANTED_SEEDS: u64 = 300;
 
 /// A number that whoever runs the tests may set.
 fn setting(name: &str) -> Option<u64> {

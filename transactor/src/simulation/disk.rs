@@ -38,6 +38,8 @@ struct Platter {
     slowest_ms: u64,
     /// Every sync fails from now on.
     failing: bool,
+    /// A sync has failed, so the log accepts no more until it is opened again.
+    has_failed: bool,
     /// No sync completes.
     hung: bool,
     rng: fastrand::Rng,
@@ -86,6 +88,7 @@ impl Disk {
             written: 0,
             slowest_ms: 0,
             failing: false,
+            has_failed: false,
             hung: false,
             rng: fastrand::Rng::with_seed(seed),
         };
@@ -100,6 +103,11 @@ impl Disk {
     /// Syncs fail, or work again. What a failed sync should have covered stays doubtful until the next crash.
     pub(super) fn set_failing(&self, failing: bool) {
         self.lock().failing = failing;
+    }
+
+    /// Whether a sync has failed since the log was opened. If it was a probe's, Raft notices only at its next write.
+    pub(super) fn has_failed(&self) -> bool {
+        self.lock().has_failed
     }
 
     /// Syncs hang, or continue.
@@ -123,6 +131,7 @@ impl Disk {
         let (syncs, requests) = mpsc::unbounded_channel();
         let mut platter = self.lock();
         platter.pending.clear();
+        platter.has_failed = false;
         platter.durable = platter.view.clone();
         drop(platter);
         tokio::spawn(sync_all(self.clone(), requests));
@@ -147,7 +156,8 @@ impl Disk {
     fn sync(&self, upto: u64) -> io::Result<()> {
         let mut platter = self.lock();
         let platter = &mut *platter;
-        if platter.failing {
+        platter.has_failed |= platter.failing;
+        if platter.has_failed {
             return Err(io::Error::other("the disk fails"));
         }
         let synced = platter.written - platter.pending.len() as u64;
@@ -180,7 +190,6 @@ impl Waiting {
 
 /// One sync after another, each for all that came before it began. The first failure is the last attempt.
 async fn sync_all(disk: Disk, mut requests: mpsc::UnboundedReceiver<(Waiting, Operation)>) {
-    let mut failed = false;
     while let Some(first) = requests.recv().await {
         let mut waiting = vec![first];
         while let Ok(more) = requests.try_recv() {
@@ -197,7 +206,7 @@ async fn sync_all(disk: Disk, mut requests: mpsc::UnboundedReceiver<(Waiting, Op
         while disk.lock().hung {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        failed = failed || disk.sync(upto).is_err();
+        let failed = disk.sync(upto).is_err();
         let result = || if failed { Err(io::Error::other("the disk failed")) } else { Ok(()) };
         for (one, operation) in waiting {
             operation.finish(result().map_err(|error| error.to_string()));

@@ -64,7 +64,7 @@ impl Faults {
         let ids: Vec<Id> = world.places.keys().copied().collect();
         for id in ids {
             finish(world, &End::Disk(id));
-            if world.fault(id).is_some() {
+            if world.fault(id).is_some() || world.places[&id].seat.disk.has_failed() {
                 world.kill(id, false);
             }
             world.start(id);

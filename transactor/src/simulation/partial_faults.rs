@@ -105,6 +105,15 @@ fn the_group_commits_under_pairs_of_faults_that_leave_it_a_leader_and_a_majority
             let second = random.choice(&ALL[usize::from(first == PartialFault::HungDisk)..]).unwrap();
             world.inject(first, leader);
             world.run_for(random.u64(..400));
+            // A leader that could not replicate has the longest log and refuses its vote, and a hung disk cannot store
+            // one. With two such members, Raft elects nobody, so the second fault spares the successor.
+            let affects_votes = |fault| matches!(fault, PartialFault::HungDisk | PartialFault::LostEntries);
+            let mut follower = follower;
+            if affects_votes(first) && affects_votes(*second) {
+                world.run_for(RECOVERY_MS);
+                let (_, successor) = world.leader().ok_or("there is no successor")?;
+                follower = (1..=3).find(|id| ![leader, successor].contains(id)).expect("a third member");
+            }
             world.inject(*second, follower);
             // The second member may have taken over from the first, and then has to give way in turn.
             world.run_for(RECOVERY_MS);
