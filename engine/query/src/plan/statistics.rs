@@ -40,7 +40,7 @@ const SAMPLE: usize = 128;
 const SOME_ROWS: f64 = 10.0;
 
 /// The largest absolute value of a counter that may run to its limit regardless of the facts.
-const MAX_SMALL_DEPTH: u64 = 1024;
+const MAX_SMALL_DEPTH: u64 = 64;
 
 /// A range that the planner counted, described by variables rather than literals.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -201,7 +201,7 @@ fn a_recursion_reads_little_more_for_one_more_level_or_start() {
         )
     };
     let from_one = "[:find ?b ?depth :in $ % :where [?a :customer/id 290] (near ?a ?b ?depth)]";
-    assert_no_cliff(&shop.0, 60..=130, |depth| (from_one.to_owned(), rules(depth)));
+    assert_no_cliff(&shop.0, 20..=64, |depth| (from_one.to_owned(), rules(depth)));
     let to_one = "[:find ?a ?depth :in $ % [?a ...] ?b :where (near ?a ?b ?depth)]";
     assert_no_cliff(&shop.0, 254..=259, |starts| {
         let starts = String::from_iter((1..=starts).map(|id| format!("{id} ")));

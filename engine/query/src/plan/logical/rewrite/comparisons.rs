@@ -6,9 +6,12 @@ use annals_db::ValueType;
 use super::{Rewriter, pair, test, type_of, variables};
 use crate::functions::{Comparison, Function};
 use crate::plan::logical::extremum::{is_plain, is_sort_key};
-use crate::plan::logical::{Call, Conjunction, DataPattern, MAX_ANALYZED_NODES, Node, NotNode};
+use crate::plan::logical::{Call, Conjunction, DataPattern, Node, NotNode};
 use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
+
+/// A `not` is split by the branches of an `or` only up to this many, because each part is planned and run on its own.
+const MAX_SORT_KEYS: usize = 16;
 
 impl Rewriter<'_> {
     /// Replaces `.before` and `.after` on instants with `<` and `>`, and a negated `=` with `!=`.
@@ -130,8 +133,7 @@ impl Rewriter<'_> {
         };
         let is_key = |branch: &Conjunction| branch.iter().all(is_plain) && branch.iter().any(compares_rows);
         let reads = not.body.iter().any(|node| matches!(node, Node::Data(_)));
-        let copies = or.branches.len() * not.body.len();
-        if !reads || copies > MAX_ANALYZED_NODES || !or.branches.iter().all(is_key) {
+        if !reads || or.branches.len() > MAX_SORT_KEYS || !or.branches.iter().all(is_key) {
             return None;
         }
         let with = |branch: &Conjunction| {
