@@ -385,11 +385,12 @@ class Cluster:
         """What `kubectl exec deploy/annals-peer -- annals …` prints."""
         return next(pod for name, pod in list(self.peers.items()) if name not in self.unready).execute(*arguments)
 
-    def voters(self) -> list[str]:
+    def voters(self) -> dict[str, bool]:
+        """Whether each voter is reachable, by id."""
         status: dict[str, Any] = json.loads(self.annals("cluster", "status", "--format", "json"))
-        return sorted(member["id"] for member in status["members"] if member["voter"] and member["reachable"])
+        return {member["id"]: member["reachable"] for member in status["members"] if member["voter"]}
 
     def expect_voters(self, count: int) -> None:
         """Waits, because a status asks each member once, and one that has just moved can miss that request."""
-        numbers = [str(number) for number in range(1, count + 1)]
-        wait_for(f"{count} members vote", lambda: self.voters() == numbers)
+        expected = {str(number): True for number in range(1, count + 1)}
+        wait_for(f"{count} members vote", lambda: self.voters() == expected)

@@ -72,9 +72,10 @@ def test_a_sync_does_not_start_while_a_voter_is_down(cluster: Cluster) -> None:
     try:
         with pytest.raises(AssertionError, match=r"(?s)/transactor-4 ended with .*UNREACHABLE"):
             cluster.run_hooks(scaled(3))
+        assert sorted(cluster.voters()) == ["1", "2", "3", "4", "5"], "nothing was removed"
     finally:
         cluster.apply(scaled(5))
-    cluster.expect_voters(5)  # nothing was removed
+    cluster.expect_voters(5)
     shrink(cluster, 3)
 
 
