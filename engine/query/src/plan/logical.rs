@@ -130,7 +130,7 @@ pub(crate) enum Fixed {
 
 /// Some rewrites skip conjunctions with more nodes, because their time is quadratic and they cannot be cancelled.
 const MAX_ANALYZED_NODES: usize = 1024;
-/// The nodes that one such analysis may visit in a whole query.
+/// The nodes that one analysis may visit: in the whole query for a rewrite, and in one conjunction for the search.
 pub(crate) const MAX_WORK: usize = 4 * MAX_ANALYZED_NODES * MAX_ANALYZED_NODES;
 
 /// Conditions that must all hold, in written order. The planner uses that order to break ties.

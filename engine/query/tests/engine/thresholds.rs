@@ -98,7 +98,7 @@ fn a_wide_disjunction_reads_its_attribute_once() {
 
 /// The orders of the same customer that are greater in one of `count` keys, and equal in the keys before it.
 #[test]
-fn the_greatest_of_a_group_is_found_by_any_number_of_sort_keys() {
+fn a_fifth_and_a_sixth_sort_key_do_not_multiply_the_reads_of_a_tie_break() {
     const KEYS: [&str; 6] = ["state", "quantity", "tenant", "city", "total", "at"];
     let shop = Shop::new(ORDERS);
     assert_no_cliff(&shop.0, 4..=KEYS.len(), |count| {
@@ -118,7 +118,7 @@ fn the_greatest_of_a_group_is_found_by_any_number_of_sort_keys() {
 
 /// The cursor is written with the functions `or` and `and`, nested once more for each further key.
 #[test]
-fn a_cursor_of_any_number_of_keys_bounds_its_scan() {
+fn a_cursor_of_up_to_eight_keys_bounds_its_scan() {
     assert_no_cliff(&Shop::new(ORDERS).0, 1..=8, |count| {
         let key = |n: usize| {
             let (value, next) = (if n == 0 { "?t" } else { "?o" }, n + 1);
@@ -192,7 +192,7 @@ fn a_bound_that_is_computed_after_many_constants_still_limits_its_scan() {
 }
 
 #[test]
-fn a_recursion_reads_little_more_for_one_more_level_or_start() {
+fn a_recursion_of_up_to_64_levels_reads_little_more_for_one_more_level_or_start() {
     let shop = Shop::new(ORDERS);
     let rules = |depth: usize| {
         format!(
