@@ -138,4 +138,6 @@ const (
 	ReferenceNotFound       Code = "REFERENCE_NOT_FOUND"
 	EntityReferenced        Code = "ENTITY_REFERENCED"
 	NestedCommit            Code = "NESTED_COMMIT"
+	RevertConflict          Code = "REVERT_CONFLICT"
+	NotRevertible           Code = "NOT_REVERTIBLE"
 )

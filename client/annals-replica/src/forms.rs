@@ -1,6 +1,6 @@
 //! Transaction data as messages. It stays in that form, because only the writer's schema can settle untyped values.
 
-use annals_db::EntityId;
+use annals_db::{EntityId, T};
 use annals_edn::{Code, Error, read_one};
 use annals_wire::error_location::in_field;
 use annals_wire::v1::transaction_data::Data;
@@ -119,6 +119,20 @@ pub(crate) fn entity_of(value: &Value) -> Option<EntityId> {
         Kind::DecimalValue(id) => id.parse().ok()?,
         _ => return None,
     })
+}
+
+/// The transaction that `value` may name by its t, if it is a `:db/revert`.
+pub(crate) fn reverted_by(value: &Value) -> Option<EntityId> {
+    let Some(Kind::VectorValue(list) | Kind::ListValue(list) | Kind::TupleValue(list)) = &value.kind else {
+        return None;
+    };
+    let [operation, t] = &list.values[..] else { return None };
+    let t = match &t.kind {
+        _ if name(operation) != "db/revert" => return None,
+        Some(Kind::TextValue(digits) | Kind::StringValue(digits)) => digits.parse().ok()?,
+        _ => entity_of(t)?.0,
+    };
+    Some(EntityId::of_tx(T(t)))
 }
 
 /// `#annals/tempid [tx "name"]`

@@ -64,6 +64,7 @@ pub(crate) fn entities_in(forms: &mut [Value]) -> BTreeSet<EntityId> {
         };
         let numbers = text.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok());
         let ids = numbers.filter_map(EntityId::from_long).chain(forms::entity_of(value));
+        let ids = ids.chain(forms::reverted_by(value));
         found.extend(ids.filter(|e| e.partition().0 > 0));
         Ok(None)
     };

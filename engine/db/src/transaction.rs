@@ -109,6 +109,11 @@ impl TxBody {
         self.encode_as(EXCISED)
     }
 
+    /// True for the bytes of [`TxBody::encode_rest`].
+    pub(crate) fn is_rest(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&EXCISED)
+    }
+
     /// True if it requests an excision.
     #[must_use]
     pub fn excises(&self) -> bool {

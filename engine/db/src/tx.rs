@@ -22,6 +22,7 @@ mod principal;
 mod references;
 mod refusal;
 mod resolve;
+mod revert;
 mod sequence;
 mod settle;
 mod temp;

@@ -62,6 +62,27 @@ fn only_edits_of_lost_entities_are_set_aside() {
 }
 
 #[test]
+fn a_revert_is_left_to_the_server_and_never_reaches_another_transaction_with_its_t() {
+    for (is_lost, outcome, title) in [(false, None, "first"), (true, Some(Code::Diverged), "theirs")] {
+        let server = server_with_a_task();
+        let (mut tab, before) = (device(&server), server.basis());
+        server.commit(&retitle("mistake"));
+        tab.sync();
+        tab.disconnect(None);
+        let (_, queued) =
+            tab.transact(&format!("[[:db/revert {}]]", before + 1), Transact::default()).unwrap();
+        assert_eq!(crate::model::code(&queued.unpredicted), Some(Code::Unsupported));
+        assert_eq!(tab.rows(TITLES), quoted(["mistake"]));
+        if is_lost {
+            server.roll_back(before);
+            server.commit(&retitle("theirs"));
+        }
+        while tab.flush() || tab.connect() || tab.send() || tab.receive() || tab.update(0) {}
+        assert_eq!((tab.take_outcomes(), tab.rows(TITLES)), (vec![outcome], quoted([title]).to_vec()));
+    }
+}
+
+#[test]
 fn an_edit_for_a_replaced_database_has_the_same_code_if_its_first_rejection_is_lost() {
     let (server, store) = (server_with_a_task(), Store::default());
     let (mut tab, t) = (synced(&server, &store, Settings::default()), server.basis());

@@ -7,6 +7,9 @@ mod function;
 mod map;
 mod patch;
 mod place;
+mod revert;
+
+use std::collections::BTreeMap;
 
 use annals_edn::{Code, Edn, Error, Keyword, Node};
 
@@ -51,6 +54,7 @@ pub(super) fn expand(
         t: T(db.basis().0 + 1),
         out: Expanded::default(),
         deletions: Deletions::default(),
+        reverts: BTreeMap::new(),
         here: FormPosition { place: Paths::form(0), attribute: None },
         bytes: 0,
         nesting: 0,
@@ -68,6 +72,7 @@ pub(super) fn expand(
         }
     }
     refusals.finish()?;
+    expander.expand_reverts(forms)?;
     Ok((expander.out, expander.deletions))
 }
 
@@ -105,6 +110,8 @@ struct Expander<'a> {
     t: T,
     out: Expanded,
     deletions: Deletions,
+    /// the transactions to revert, each with the position of its form
+    reverts: BTreeMap<T, Place>,
     here: FormPosition,
     /// size so far, for the limit
     bytes: usize,

@@ -168,7 +168,7 @@ pub(super) struct Caller<'a> {
     pub(super) functions: &'a dyn Functions,
     pub(super) actor: Option<&'a Actor>,
     pub(super) guard: Option<Guard<'a>>,
-    fuel: Fuel,
+    pub(super) fuel: Fuel,
     tempids: Cell<u64>,
 }
 

@@ -9,6 +9,7 @@ mod model;
 mod properties;
 mod references;
 mod refusals;
+mod reverts;
 mod schema;
 mod sequences;
 mod upsert;

@@ -8,7 +8,7 @@ use super::{Code, Kind};
 pub enum Subcode {
     /// Something that a serializable transaction has read has changed.
     TransactionConflict,
-    /// The entity of a `:db/patch` does not exist.
+    /// The entity of a `:db/patch`, or the transaction of a `:db/revert`, does not exist.
     EntityNotFound,
     /// A checked reference has no target of the required kind.
     ReferenceNotFound,
@@ -16,6 +16,10 @@ pub enum Subcode {
     EntityReferenced,
     /// A serializable transaction conflicts with a commit that its own function has made.
     NestedCommit,
+    /// Later transactions have changed what a `:db/revert` would undo.
+    RevertConflict,
+    /// The transaction of a `:db/revert` cannot be undone completely.
+    NotRevertible,
 }
 
 /// A code or a subcode, as users see it.
@@ -35,12 +39,14 @@ pub struct CodeInfo {
 impl Subcode {
     /// The detail of an error that holds the name of its subcode.
     pub const DETAIL: &'static str = "code";
-    const ALL: [Subcode; 5] = [
+    const ALL: [Subcode; 7] = [
         Subcode::TransactionConflict,
         Subcode::EntityNotFound,
         Subcode::ReferenceNotFound,
         Subcode::EntityReferenced,
         Subcode::NestedCommit,
+        Subcode::RevertConflict,
+        Subcode::NotRevertible,
     ];
 
     /// Looks up a subcode by its stable name.
@@ -53,10 +59,10 @@ impl Subcode {
     #[must_use]
     pub fn code(self) -> Code {
         match self {
-            Subcode::TransactionConflict => Code::CasFailed,
+            Subcode::TransactionConflict | Subcode::RevertConflict => Code::CasFailed,
             Subcode::EntityNotFound => Code::NotAnEntity,
             Subcode::ReferenceNotFound | Subcode::EntityReferenced => Code::EntityAttr,
-            Subcode::NestedCommit => Code::InvalidArgument,
+            Subcode::NestedCommit | Subcode::NotRevertible => Code::InvalidArgument,
         }
     }
 
@@ -72,8 +78,8 @@ impl Subcode {
             Subcode::EntityNotFound => CodeInfo {
                 name: "ENTITY_NOT_FOUND",
                 kind: Kind::NotFound,
-                meaning: "The entity that the transaction patches does not exist.",
-                remedy: "Check the identifier. To create the entity if it is missing, write an entity map instead.",
+                meaning: "The entity that the transaction patches, or the transaction that it reverts, does not exist.",
+                remedy: "Check the identifier. To create a missing entity, write an entity map instead of a patch.",
             },
             Subcode::ReferenceNotFound => CodeInfo {
                 name: "REFERENCE_NOT_FOUND",
@@ -94,6 +100,22 @@ impl Subcode {
                 meaning: "A serializable transaction conflicts with a commit that its own function has made.",
                 remedy: "Write through the transaction's handle, and pass it to the functions that you call. The inner \
                          commit remains, and the transaction's own writes are not committed.",
+            },
+            Subcode::RevertConflict => CodeInfo {
+                name: "REVERT_CONFLICT",
+                kind: Kind::Conflict,
+                meaning: "A transaction cannot be reverted, because later transactions have changed its facts or its \
+                          entities.",
+                remedy: "The message names the facts. Revert the later transactions first, newest first, or write the \
+                         changes that you want in an ordinary transaction.",
+            },
+            Subcode::NotRevertible => CodeInfo {
+                name: "NOT_REVERTIBLE",
+                kind: Kind::Incorrect,
+                meaning: "A transaction cannot be reverted completely, for example because it changed the schema or a \
+                          part of it has been excised.",
+                remedy: "Read the transaction with `annals log`, and write the changes that you want in an ordinary \
+                         transaction.",
             },
         }
     }

@@ -436,6 +436,7 @@ impl Operation {
             Some(
                 "db/retract"
                 | "db/patch"
+                | "db/revert"
                 | "db/cas"
                 | "db.fn/cas"
                 | "db/retractEntity"

@@ -4738,7 +4738,7 @@ pub enum ErrorCode {
     ClusterVersion = 129,
     /// A serializable transaction cannot continue, because something that it has read has changed.
     TxConflict = 130,
-    /// The entity that the transaction patches does not exist.
+    /// The entity that the transaction patches, or the transaction that it reverts, does not exist.
     EntityNotFound = 131,
     /// A checked reference points to an entity that does not exist, or is not of the required kind.
     ReferenceNotFound = 132,
@@ -4746,6 +4746,11 @@ pub enum ErrorCode {
     EntityReferenced = 133,
     /// A serializable transaction conflicts with a commit that its own function has made.
     NestedCommit = 134,
+    /// A transaction cannot be reverted, because later transactions have changed its facts or its entities.
+    RevertConflict = 135,
+    /// A transaction cannot be reverted completely, for example because it changed the schema or a part of it has been
+    /// excised.
+    NotRevertible = 136,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4889,6 +4894,8 @@ impl ErrorCode {
             Self::ReferenceNotFound => "ERROR_CODE_REFERENCE_NOT_FOUND",
             Self::EntityReferenced => "ERROR_CODE_ENTITY_REFERENCED",
             Self::NestedCommit => "ERROR_CODE_NESTED_COMMIT",
+            Self::RevertConflict => "ERROR_CODE_REVERT_CONFLICT",
+            Self::NotRevertible => "ERROR_CODE_NOT_REVERTIBLE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5029,6 +5036,8 @@ impl ErrorCode {
             "ERROR_CODE_REFERENCE_NOT_FOUND" => Some(Self::ReferenceNotFound),
             "ERROR_CODE_ENTITY_REFERENCED" => Some(Self::EntityReferenced),
             "ERROR_CODE_NESTED_COMMIT" => Some(Self::NestedCommit),
+            "ERROR_CODE_REVERT_CONFLICT" => Some(Self::RevertConflict),
+            "ERROR_CODE_NOT_REVERTIBLE" => Some(Self::NotRevertible),
             _ => None,
         }
     }

@@ -26,6 +26,7 @@ impl Expander<'_> {
             ("db/add", _) => self.assertion(form, args, true),
             ("db/retract", _) => self.assertion(form, args, false),
             ("db/patch", _) => self.patch(form, args),
+            ("db/revert", _) => self.revert(form, args),
             ("db/declare", _) => self.declare(form, args),
             ("db/cas" | "db.fn/cas", [e, a, old, new]) => self.compare_and_swap(e, a, old, new),
             ("db/retractEntity" | "db.fn/retractEntity", [e]) => self.retract_entity(e),

@@ -52,11 +52,15 @@ fn related() -> World {
 }
 
 /// The same value behind an index job.
-fn indexed(world: &World) -> Db {
-    let port = Arc::new(MemoryPort::default());
-    let job = Build { incarnation: world.db.incarnation(), raft_index: 1 };
-    let root = build(&world.db, job, Lineage::default(), &mut PortSink::new(&port)).expect("memory");
-    Db::open(Base::open(root, port).expect("it was built"))
+pub(super) fn indexed(world: &World) -> Db {
+    indexed_in(world, &Arc::default())
+}
+
+/// As [`indexed`], where `port` has the segments of earlier jobs.
+pub(super) fn indexed_in(world: &World, port: &Arc<MemoryPort>) -> Db {
+    let job = Build { incarnation: world.db.incarnation(), raft_index: world.db.basis().0 };
+    let root = build(&world.db, job, Lineage::default(), &mut PortSink::new(port)).expect("memory");
+    Db::open(Base::open(root, port.clone()).expect("it was built"))
 }
 
 #[test]

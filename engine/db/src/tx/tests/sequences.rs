@@ -10,7 +10,7 @@ use crate::tx::Sequence;
 const PAIR: &str = "[{:db/ident :p/pair :db/valueType :db.type/tuple :db/tupleAttrs [:p/age :p/boss] :db/cardinality :db.cardinality/one}
                      {:db/ident :p/cash :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/many}]";
 
-fn combined<R>(
+pub(super) fn combined<R>(
     world: &World,
     writes: &[impl AsRef<str>],
     end: impl FnOnce(Sequence<'_>) -> Result<R, Error>,

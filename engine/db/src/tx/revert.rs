@@ -1,0 +1,220 @@
+//! Decides what reverting a transaction changes, and whether that is possible (docs/design/revert.md).
+//!
+//! This file selects the datoms to invert from the log, and rejects the transactions that can never be reverted.
+//! [`conflicts`] compares them with the present. The inverted datoms then pass through all later stages like stated
+//! ones, so constraints and write policies need no special case.
+
+mod conflicts;
+mod past;
+
+use annals_edn::{Code, Error, Subcode};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::Result;
+use crate::database::{Db, rest_of};
+use crate::datoms::datom::Datom;
+use crate::datoms::id::{EntityId, Partition, T};
+use crate::datoms::value::Value;
+use crate::schema::bootstrap::{FIRST_ELEMENT, attr};
+use crate::schema::{Cardinality, Schema};
+use crate::transaction::TxBody;
+use crate::tx::functions::Caller;
+use crate::tx::guard::Guard;
+use crate::tx::refusal::attribute_name;
+use crate::tx::settle::{self, members};
+
+/// The revert of one transaction.
+pub(super) struct Revert {
+    t: T,
+    /// the datoms to invert, sorted as in a transaction
+    changes: Vec<Datom>,
+    /// the entity counter before the transaction
+    first_counter: u64,
+    /// the entities that the revert deletes, recreates or attaches as components; set by [`Revert::check`]
+    exclusive: Vec<EntityId>,
+}
+
+impl Revert {
+    /// Reads transaction `t`, which must exist. `whole` is the unrestricted db-before. O(datoms of `t`).
+    ///
+    /// # Errors
+    /// `NOT_REVERTIBLE`, or `POLICY_DENIED` in its place for a caller with a policy; `FUEL_EXHAUSTED`; store errors.
+    pub(super) fn of(whole: &Db, t: T, caller: &Caller<'_>) -> Result<Revert> {
+        let (mut datoms, is_excised) = logged(whole, t)?;
+        let before = whole.transaction(T(t.0 - 1))?;
+        let first_counter = before.map_or_else(|| whole.options().first_counter(), |row| row.next_counter);
+        let mut revert = Revert { t, changes: Vec::new(), first_counter, exclusive: Vec::new() };
+        let (schema, count) = (whole.schema(), datoms.len());
+        let mut obstacle = if is_excised { Some(excised(t)) } else { built_in_change(whole, &datoms) };
+
+        let annotations = revert.annotation_entities(whole, &datoms);
+        datoms.retain(|datom| !annotations.contains(&datom.e));
+        let has_effect = !datoms.is_empty();
+        datoms.retain(|datom| members(schema, datom.a).is_empty());
+        if has_effect && datoms.is_empty() {
+            let error = not_revertible(t, "it only computed composite tuples");
+            obstacle.get_or_insert(error.hint("a composite follows its members, so change those instead"));
+        }
+        // One error for all causes, so that a transaction of others looks like an empty one.
+        if let Some(guard) = caller.guard
+            && (obstacle.is_some()
+                || datoms.is_empty()
+                || guard.readable.shown(datoms.clone())?.len() < datoms.len())
+        {
+            return Err(denied(t));
+        }
+        obstacle.map_or(Ok(()), Err)?;
+        // The other datoms count against the size limit.
+        caller.fuel.burn((1 + count - datoms.len()) as u64)?;
+        revert.changes = datoms;
+        Ok(revert)
+    }
+
+    /// The datoms to invert, grouped by entity and attribute, with the retractions first.
+    pub(super) fn fields(&self) -> impl Iterator<Item = &[Datom]> {
+        self.changes.chunk_by(|x, y| (x.e, x.a) == (y.e, y.a))
+    }
+
+    /// Checks that everything which the revert changes is as the transaction left it.
+    ///
+    /// # Errors
+    /// `REVERT_CONFLICT`, `NOT_REVERTIBLE`, `POLICY_DENIED`, `FUEL_EXHAUSTED`, and store errors.
+    pub(super) fn check(&mut self, whole: &Db, caller: &Caller<'_>) -> Result<()> {
+        self.exclusive = conflicts::check(self, whole, caller)?;
+        caller.guard.map_or(Ok(()), |guard| self.check_hidden_values(whole, &guard))
+    }
+
+    /// A restored value must not replace a hidden one. This reveals no more than `:db/cas` with nil does.
+    fn check_hidden_values(&self, whole: &Db, guard: &Guard<'_>) -> Result<()> {
+        for field in self.fields() {
+            let [old @ Datom { added: false, .. }] = field else { continue };
+            if whole.schema().attribute(old.a).is_some_and(|it| it.cardinality == Cardinality::One) {
+                guard.check_swap(whole, (old.e, old.a, old.v.clone()), true).map_err(|error| {
+                    if error.code() == Code::PolicyDenied { denied(self.t) } else { error }
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The transaction's own entity, and the components that it created for it. `datoms` are sorted.
+    fn annotation_entities(&self, db: &Db, datoms: &[Datom]) -> FxHashSet<EntityId> {
+        let (mut found, mut todo) = (FxHashSet::default(), vec![EntityId::of_tx(self.t)]);
+        while let Some(e) = todo.pop() {
+            if found.insert(e) {
+                let own = datoms[datoms.partition_point(|datom| datom.e < e)..].iter();
+                let parts = own.take_while(|datom| datom.e == e).filter_map(|it| component(db.schema(), it));
+                todo.extend(parts.filter(|part| self.has_allocated(db, *part)));
+            }
+        }
+        found
+    }
+
+    /// True if the id of `e` was unused before the transaction. Where users choose ids, that is unknown.
+    fn has_allocated(&self, db: &Db, e: EntityId) -> bool {
+        let is_counted = match e.partition() {
+            Partition::EXPLICIT => !db.options().schema_on_write,
+            partition => partition >= Partition::USER,
+        };
+        is_counted && e.counter() >= self.first_counter
+    }
+
+    /// The facts that the revert asserts again.
+    fn restored(&self) -> impl Iterator<Item = &Datom> {
+        self.changes.iter().filter(|datom| !datom.added)
+    }
+}
+
+/// Each revert is checked against db-before, so one must not restore a fact of an entity that another one handles as a
+/// whole, or a reference to it.
+///
+/// # Errors
+/// `DATOMS_CONFLICT`.
+pub(super) fn check_independent(reverts: &[Revert]) -> Result<()> {
+    let mut owners: FxHashMap<EntityId, Vec<T>> = FxHashMap::default();
+    for revert in reverts.iter().filter(|_| reverts.len() > 1) {
+        revert.exclusive.iter().for_each(|e| owners.entry(*e).or_default().push(revert.t));
+    }
+    for revert in reverts {
+        for e in revert.restored().flat_map(|datom| targets(&datom.v).chain([datom.e])) {
+            if let Some(other) = owners.get(&e).into_iter().flatten().find(|t| **t != revert.t) {
+                let (one, two) = (revert.t.min(*other).0, revert.t.max(*other).0);
+                let message = format!("the reverts of transactions {one} and {two} conflict over entity {e}");
+                return Err(Error::new(Code::DatomsConflict, message)
+                    .with("entity", e)
+                    .hint("revert them in separate transactions, the later one first"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The sorted datoms of transaction `t`, and whether an excision, pending or applied, has removed a part of it.
+fn logged(whole: &Db, t: T) -> Result<(Vec<Datom>, bool)> {
+    let stored = whole.with_excised();
+    let Some(body) = past::bodies(&stored, t, 1)?.pop() else { return Ok((Vec::new(), true)) };
+    let row = whole.base().filter(|_| t <= whole.base_t()).map(|base| base.log.row(t)).transpose()?;
+    let is_marked = row.flatten().is_some_and(|(leaf, row)| TxBody::is_rest(leaf.body_bytes(row)));
+    // An earlier excision marks a transaction that asserts an excised fact again, although it loses no change.
+    let is_excised = (is_marked && !(1..t.0).contains(&whole.last_excision()?.0))
+        || (whole.has_excised() && rest_of(whole.excisions(), &stored, &body)?.is_some());
+    let mut datoms = body.datoms;
+    settle::sort(&mut datoms);
+    Ok((datoms, is_excised))
+}
+
+/// The error for a transaction that changed the schema, an ident, a function or a spec, or that requested an excision.
+fn built_in_change(db: &Db, datoms: &[Datom]) -> Option<Error> {
+    if let Some(request) = datoms.iter().find(|datom| datom.a == attr::EXCISE) {
+        // Deleting the target of an excision retracts the request. Asserting that again would excise more.
+        let (cause, hint) = match request.added {
+            true => ("it requested an excision", "excised data cannot be recovered"),
+            false => ("it retracted the record of an excision", WRITE_EXPLICITLY),
+        };
+        return Some(not_revertible(request.t, cause).hint(hint));
+    }
+    let is_built_in = |datom: &&Datom| {
+        datom.e.partition() == Partition::DB || (datom.a.0 < FIRST_ELEMENT && datom.a != attr::DOC)
+    };
+    let datom = datoms.iter().filter(is_built_in).min_by_key(|datom| datom.a)?;
+    let attribute = attribute_name(db, datom.a);
+    let entity =
+        db.schema().ident(datom.e).map_or_else(|| format!("entity {}", datom.e), ToString::to_string);
+    let error = not_revertible(datom.t, &format!("it changed the schema ({attribute} of {entity})"));
+    Some(error.with("entity", datom.e).with("attribute", attribute).hint(
+        "attributes, idents, functions and specs are changed with 'annals schema apply' or an explicit transaction",
+    ))
+}
+
+/// The entity that `datom` refers to as a component.
+fn component(schema: &Schema, datom: &Datom) -> Option<EntityId> {
+    let Value::Ref(part) = datom.v else { return None };
+    schema.attribute(datom.a)?.component.then_some(part)
+}
+
+/// The entities that a value refers to.
+fn targets(value: &Value) -> impl Iterator<Item = EntityId> {
+    let slots = if let Value::Tuple(slots) = value { &slots[..] } else { &[] };
+    let values = slots.iter().flatten().chain([value]);
+    values.filter_map(|value| if let Value::Ref(e) = value { Some(*e) } else { None })
+}
+
+/// The way out of a rejection that no other revert removes.
+const WRITE_EXPLICITLY: &str = "read the transaction with 'annals log', and write the changes that you want";
+
+fn not_revertible(t: T, cause: &str) -> Error {
+    let message = format!("cannot revert transaction {}, because {cause}", t.0);
+    Error::of_subcode(Subcode::NotRevertible, message).with("t", t.0)
+}
+
+fn excised(t: T) -> Error {
+    not_revertible(t, "a part of it has been excised").hint(WRITE_EXPLICITLY)
+}
+
+fn denied(t: T) -> Error {
+    Error::new(Code::PolicyDenied, format!("the policy does not permit reverting transaction {}", t.0))
+        .with("t", t.0)
+        .hint(
+            "the caller must be able to read every change of the transaction; ask a writer without a policy",
+        )
+}

@@ -1,0 +1,184 @@
+//! Reverts where conformance cases cannot reach: policies, limits, serializable transactions and the texts of errors.
+
+mod model;
+
+use annals_edn::Subcode;
+
+use super::excisions::indexed;
+use super::sequences::combined;
+use super::*;
+use crate::database::{Actor, Restriction};
+use crate::datoms::range::{Batch, Columns};
+use crate::tx::{Guard, transact_as};
+
+/// A policy that permits reading and writing the facts that satisfy a predicate.
+#[derive(Clone)]
+struct Only(Arc<dyn Fn(&Datom) -> bool + Send + Sync>);
+
+impl Restriction for Only {
+    fn columns(&self) -> Columns {
+        Columns::ALL
+    }
+
+    fn keep(&self, rows: &Batch) -> Result<Vec<bool>, Error> {
+        Ok(crate::tests::datoms_of(rows).map(|datom| self.0(&datom)).collect())
+    }
+
+    fn keep_entities(&self, _: &[u64]) -> Result<Vec<bool>, Error> {
+        unreachable!("the policy reads all columns")
+    }
+
+    fn keep_entity(&self, _: u64) -> Result<bool, Error> {
+        unreachable!("the policy reads all columns")
+    }
+}
+
+fn only(is_visible: impl Fn(&Datom) -> bool + Send + Sync + 'static) -> Only {
+    Only(Arc::new(is_visible))
+}
+
+fn decide_under(world: &World, (read, write): (&Only, &Only), text: &str) -> Result<Arc<TxBody>, Error> {
+    let readable = world.db.restricted(Arc::new(read.clone()));
+    let permits = |_: &Db, _: (&Db, &Db), datoms: &[Datom]| Ok(datoms.iter().map(&*write.0).collect());
+    let guard = Guard { readable: &readable, functions: &[], permits: &permits, explain: false };
+    let (limits, actor) = (world.limits, Actor { principal: "key:test".into(), claims: [].into() });
+    let context =
+        Context { now: world.now, limits, functions: &NoFunctions, client_id: None, request_hash: 0 };
+    transact_as(&world.db, &read_one(text)?, &context, &actor, Some(guard))
+}
+
+fn world_of(options: Options, transactions: &[&str]) -> World {
+    let mut world = World { db: Db::empty(Incarnation(7), options), ..World::new("[]") };
+    for text in [PEOPLE].iter().chain(transactions) {
+        world.commit(text);
+    }
+    world
+}
+
+/// The transactions have the t 2, 3 and so on.
+fn people_after(transactions: &[&str]) -> World {
+    world_of(Options::default(), transactions)
+}
+
+#[test]
+fn a_conflict_names_each_fact_and_when_it_changed() {
+    let world = people_after(&[
+        "[{:db/id 1 :p/age 1 :p/nick [:a]} {:db/id 2 :p/name \"Bob\" :p/nick :b}]",
+        "[{:db/id 1 :p/age 2 :p/nick :c} [:db/retract 2 :p/nick :b] {:db/id 3 :p/age 3}]",
+        "[{:db/id 1 :p/age 4 :p/friend 3} [:db/retract 1 :p/nick :c]]",
+        "[[:db/retractEntity 2]]",
+    ]);
+    let error = world.refuse("[{:p/age 1} [:db/revert 3]]");
+    let expected = "cannot revert transaction 3, because of later changes: [1 :p/age 2] was replaced by 4 at t 4; \
+                    [1 :p/nick :c] was retracted at t 4; entity 2 of [2 :p/nick :b] was deleted; \
+                    [1 :p/friend 3] was asserted at t 4";
+    assert_eq!((error.subcode(), error.message()), (Some(Subcode::RevertConflict), expected));
+    let details = ["t", "entity", "attribute", "form"].map(|name| error.detail(name));
+    assert_eq!(details, ["3", "1", ":p/age", "1"].map(Some));
+}
+
+#[test]
+fn a_conflict_names_a_bounded_number_of_facts() {
+    let ages =
+        |age: u8| format!("[{}]", String::from_iter((1..99).map(|e| format!("[:db/add {e} :p/age {age}]"))));
+    let error = people_after(&[&ages(1), &ages(2)]).refuse("[[:db/revert 2]]");
+    assert_eq!(error.message().matches("was replaced").count(), 8);
+    assert!(error.message().ends_with("; and more"), "{error}");
+}
+
+#[test]
+fn a_change_of_scale_is_reverted() {
+    let cash = "[{:db/ident :p/cash :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/one}]";
+    let mut world =
+        people_after(&[cash, r#"[{:db/id "a" :p/cash 1.5M}]"#, r#"[{:db/id #e "a" :p/cash 1.50M}]"#]);
+    assert_eq!(world.commit("[[:db/revert 4]]"), ["+a :p/cash 1.5M", "-a :p/cash 1.50M"]);
+}
+
+#[test]
+fn a_policy_gives_one_error_for_all_that_it_hides() {
+    let policy = only(|datom| datom.e.0 == 1);
+    let errors = [
+        "[]",
+        "[{:db/id 2 :p/age 1}]",
+        "[{:db/id 2 :p/age 1} {:db/id 3 :p/age 1} {:db/id 1 :p/age 1}]",
+        "[{:db/id 2 :db/fn #db/fn {}}]",
+        "[{:db/excise 2}]",
+    ]
+    .map(|text| {
+        let mut world = people_after(&[text]);
+        // A limit must not reveal the size either.
+        (world.limits.datoms, world.limits.fuel) = (1, 1);
+        decide_under(&world, (&policy, &policy), "[[:db/revert 2]]").unwrap_err()
+    });
+    assert_eq!(errors[0].code(), Code::PolicyDenied);
+    assert!(errors.iter().all(|error| format!("{error:?}") == format!("{:?}", errors[0])), "{errors:?}");
+}
+
+#[test]
+fn a_revert_needs_the_right_to_write() {
+    let (world, all) = (people_after(&["[{:db/id 1 :p/age 1}]", "[{:db/id 1 :p/age 2}]"]), only(|_| true));
+    let not_one = only(|datom| datom.v != Value::Long(1));
+    assert!(decide_under(&world, (&all, &all), "[[:db/revert 3]]").is_ok());
+    let error = decide_under(&world, (&all, &not_one), "[[:db/revert 3]]").unwrap_err();
+    assert_eq!((error.code(), error.detail("attribute")), (Code::PolicyDenied, Some(":p/age")));
+}
+
+#[test]
+fn a_hidden_value_is_neither_replaced_nor_named() {
+    let (read, write) = (only(|datom| datom.v != Value::Long(777)), only(|_| true));
+    let mut world = people_after(&["[{:db/id 1 :p/age 1 :p/nick :a}]", "[[:db/retract 1 :p/age]]"]);
+    assert!(decide_under(&world, (&read, &write), "[[:db/revert 3]]").is_ok());
+    world.commit("[{:db/id 1 :p/age 777}]");
+    for (t, code) in [(2, "REVERT_CONFLICT"), (3, "POLICY_DENIED")] {
+        let error = decide_under(&world, (&read, &write), &format!("[[:db/revert {t}]]")).unwrap_err();
+        assert_eq!(error.code_info().name, code);
+        assert!(!format!("{error:?}").contains("777"), "{error:?}");
+    }
+}
+
+#[test]
+fn limits_apply_to_the_inverted_datoms() {
+    let mut world = people_after(&["[{:db/id 1 :p/nick [:a :b :c]}]"]);
+    world.limits.datoms = 3;
+    assert!(world.decide("[[:db/revert 2] [:db/revert #tx 2]]").is_ok());
+    world.limits.datoms = 2;
+    refused(&world, "[[:db/revert 2]]", Code::TransactionTooLarge);
+}
+
+#[test]
+fn only_data_without_history_needs_the_later_log() {
+    for keep_history in [true, false] {
+        let options = Options { keep_history, ..Options::default() };
+        let mut world = world_of(options, &["[{:db/id 1 :p/age 1}]", "[[:db/retractEntity 1]]"]);
+        (0..50).for_each(|age| drop(world.commit(&format!("[{{:db/id 2 :p/age {age}}}]"))));
+        world.db = indexed(&world);
+        assert!(world.decide("[[:db/revert 3]]").is_ok());
+        world.limits.fuel = 40;
+        let outcome = world.decide("[[:db/revert 3]]").err().and_then(|error| error.subcode());
+        assert_eq!(outcome, (!keep_history).then_some(Subcode::NotRevertible));
+    }
+}
+
+#[test]
+fn writes_of_one_transaction_revert_in_turn_but_not_each_other() {
+    let world = people_after(&["[{:db/id 1 :p/age 1}]", "[{:db/id 1 :p/age 2}]", "[{:db/id 1 :p/age 3}]"]);
+    let commit = |writes: &[&str]| combined(&world, writes, |sequence| sequence.finish());
+    let body = commit(&["[[:db/revert 4]]", "[[:db/revert 3]]"]).unwrap();
+    let values = Vec::from_iter(body.datoms.iter().map(|datom| (datom.v.clone(), datom.added)));
+    assert_eq!(values, [(Value::Long(3), false), (Value::Long(1), true)]);
+    for first in ["[{:db/id 1 :p/age 9}]", "[{:p/age 9}]"] {
+        let error = commit(&[first, "[[:db/revert 5]]"]).unwrap_err();
+        assert_eq!(error.subcode(), Some(Subcode::EntityNotFound));
+    }
+}
+
+#[test]
+fn a_fact_that_is_asserted_again_after_its_excision_is_only_retracted() {
+    let fact = r#"[{:db/id #e "a" :p/age 1}]"#;
+    let mut world = people_after(&[r#"[{:db/id "a" :p/age 1}]"#, r#"[{:db/excise #e "a"}]"#, fact]);
+    for db in [world.db.clone(), indexed(&world)] {
+        world.db = db;
+        assert_eq!(world.refuse("[[:db/revert 2]]").subcode(), Some(Subcode::NotRevertible));
+        assert_eq!(world.commit("[[:db/revert 4]]"), ["-a :p/age 1"]);
+    }
+}
