@@ -156,7 +156,9 @@ fn logged(whole: &Db, t: T) -> Result<(Vec<Datom>, bool)> {
     let row = whole.base().filter(|_| t <= whole.base_t()).map(|base| base.log.row(t)).transpose()?;
     let is_marked = row.flatten().is_some_and(|(leaf, row)| TxBody::is_rest(leaf.body_bytes(row)));
     // An earlier excision marks a transaction that asserts an excised fact again, although it loses no change.
-    let is_excised = (is_marked && !(1..t.0).contains(&whole.last_excision()?.0))
+    // Without history, the record of a later excision may be gone.
+    let is_excised = (is_marked
+        && !(whole.options().keep_history && (1..t.0).contains(&whole.last_excision()?.0)))
         || (whole.has_excised() && rest_of(whole.excisions(), &stored, &body)?.is_some());
     let mut datoms = body.datoms;
     settle::sort(&mut datoms);

@@ -182,3 +182,17 @@ fn a_fact_that_is_asserted_again_after_its_excision_is_only_retracted() {
         assert_eq!(world.commit("[[:db/revert 4]]"), ["-a :p/age 1"]);
     }
 }
+
+#[test]
+fn an_excision_counts_after_its_record_is_gone() {
+    let transactions = [
+        "[{:db/excise 9}]",
+        "[{:db/id 1 :p/age 1} {:db/id 2 :p/age 1}]",
+        "[{:db/excise 1 :db.excise/attrs [:p/age]}]",
+        "[[:db/retractEntity 1]]",
+    ];
+    let mut world = world_of(Options { keep_history: false, ..Options::default() }, &transactions);
+    world.db = indexed(&world);
+    assert_eq!(world.db.last_excision().unwrap(), T(2));
+    assert_eq!(world.refuse("[[:db/revert 3]]").subcode(), Some(Subcode::NotRevertible));
+}

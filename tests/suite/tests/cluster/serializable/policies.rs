@@ -195,3 +195,30 @@ async fn the_list_of_conflicts_does_not_show_changes_of_what_has_become_hidden()
     let removal = admin.transact(LISTS, "[]").await.expect("a commit").t - 2;
     assert_eq!(error.detail("conflicts"), Some(&*removal.to_string()));
 }
+
+#[tokio::test]
+async fn under_a_policy_only_readable_transactions_are_reverted() {
+    let (folder, ann, _) = serve_lists().await;
+    let admin = &folder.client();
+    let [milk, secret] =
+        ["milk", "secret"].map(|text| format!(r#"[:find ?e . :where [?e :item/text "{text}"]]"#));
+    let (milk, secret) = (current(admin, LISTS, &milk).await, current(admin, LISTS, &secret).await);
+    let mut reverts = Vec::new();
+    for data in [
+        format!(r#"[[:db/add {secret} :item/text "hidden"]]"#),
+        format!(
+            r#"[[:db/add {secret} :item/text "private"] [:db/add [:list/name "ours"] :list/member "key:cid"]]"#
+        ),
+        format!(r#"[[:db/add {milk} :item/text "tea"]]"#),
+        format!(r#"[[:db/add {milk} :item/text "coffee"]]"#),
+    ] {
+        reverts.push(format!("[[:db/revert {}]]", commit_elsewhere(admin, LISTS, &data).await));
+    }
+    for (revert, expected) in reverts.iter().zip(["POLICY_DENIED", "POLICY_DENIED", "REVERT_CONFLICT"]) {
+        assert_eq!(outcome(&ann.transact(LISTS, revert).await), expected);
+    }
+
+    let steps = [Writes(&reverts[3]), Writes(&reverts[2]), Reads(TEXTS, MILK)];
+    assert_eq!(outcome(&attempt(&ann, admin, LISTS, &steps).await), "ok");
+    assert_eq!(current(admin, LISTS, TEXTS).await, r#"#{["milk"] ["private"]}"#);
+}

@@ -28,7 +28,7 @@ struct Model {
     /// the transactions that requested an excision, retracted its record or lost a fact to it
     of_excisions: BTreeSet<usize>,
     last_excision: usize,
-    /// the transactions that asserted an excised fact again, and so may count as excised after a later excision
+    /// the transactions that asserted an excised fact again, and so may count as excised
     reasserting: BTreeSet<usize>,
     erased: State,
 }
@@ -153,7 +153,8 @@ fn check_revert(
         body.inspect_err(|error| assert!(!is_leak(error), "{error}")).map_err(|error| error.code_info().name)
     };
     let outcome = decide(&format!("[[:db/revert {t}]]"));
-    let may_be_marked = model.reasserting.contains(&t) && model.last_excision > t;
+    let may_be_marked =
+        model.reasserting.contains(&t) && (model.last_excision > t || !world.db.options().keep_history);
     if may_be_marked && matches!(outcome, Err("NOT_REVERTIBLE" | "POLICY_DENIED")) {
         return outcome;
     }
