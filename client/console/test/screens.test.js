@@ -295,6 +295,30 @@ test("an edit does not overwrite a concurrent change, and a lost response does n
   assert.equal((await server.api("databases/writes")).t, 4);
 });
 
+test("a revert is previewed before it is committed, and a rejection lists the later changes", async () => {
+  const note = (rank) => `[{:db/id 1 :note/text "a; ${rank}" :note/rank ${rank}}]`;
+  await server.create("revert", NOTES, note(1), note(2), note(3));
+  const page = await open(server);
+  const revert = async (tx) => {
+    await visit(page, "transactions", { db: "revert", tx, t: tx });
+    await link(page, "Revert").click();
+  };
+  await revert(3);
+  await eventually(
+    () => page.getByRole("alert").getByRole("listitem").allTextContents(),
+    ['[1 :note/text "a; 2"] was replaced by "a; 3" at t 4', "[1 :note/rank 2] was replaced by 3 at t 4"],
+  );
+  assert.equal(await button(page, "Commit").isDisabled(), true);
+  await assertAccessible(page);
+
+  await revert(4);
+  await eventually(() => column(page, "Changes", 2), ["removed a; 3added a; 2", "removed 3added 2"]);
+  assert.equal((await server.api("databases/revert")).t, 4, "a link commits nothing");
+  await button(page, "Commit").click();
+  await page.getByText("Committed as transaction 5.").waitFor();
+  assert.equal(await server.query("revert", "[:find ?text . :where [1 :note/text ?text]]"), "a; 2");
+});
+
 test("a dismissed transaction keeps its id, also when the browser's storage is full", async () => {
   await server.create("dismissed", NOTES);
   const page = await open(server);

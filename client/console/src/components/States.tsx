@@ -7,6 +7,9 @@ import type { Loaded } from "../state/load.ts";
 import { Button } from "./Button.tsx";
 import { Icon, type IconName } from "./Icon.tsx";
 
+/** Precedes each of the later changes that a rejected revert lists in its message. */
+const CONFLICT_SEPARATOR = /[:;] (?=\[\d+ :|entity \d+ of \[|and more$)/;
+
 export function Async<T>({ loaded, children }: { loaded: Loaded<T>; children: (data: T) => ReactNode }) {
   const { data, error, isLoading, reload } = loaded;
   // The banner at the top explains why the data is no longer refreshed.
@@ -52,11 +55,20 @@ export function Failure({ error, onRetry }: { error: Error; onRetry?: () => void
   const problem = error instanceof Problem ? error : undefined;
   const { code, hint, place, request_id } = problem?.body ?? {};
   const position = place?.line && `${place.field}, line ${place.line}, column ${place.column}`;
+  const [headline, ...conflicts] =
+    code === "REVERT_CONFLICT" ? error.message.split(CONFLICT_SEPARATOR) : [error.message];
   return (
     <div className="notice error" role="alert">
       <Icon name="alert" />
       <div>
-        <strong>{sentence(error.message)}</strong>
+        <strong>{sentence(headline ?? "")}</strong>
+        {conflicts.length > 0 && (
+          <ul>
+            {conflicts.map((conflict, at) => (
+              <li key={at}>{conflict}</li>
+            ))}
+          </ul>
+        )}
         {hint && <p>{sentence(hint)}</p>}
         <small>{[code, position, request_id && `request ${request_id}`].filter(Boolean).join(" · ")}</small>
       </div>

@@ -6,7 +6,7 @@ import type { Schema } from "../model/schema.ts";
 import { SECTIONS } from "./language.ts";
 
 const WORD = /[^\s,;"()[\]{}]*/;
-const OPERATIONS = [":db/id", ":db/add", ":db/retract", ":db/retractEntity", ":db/cas", ":db/patch"];
+const OPERATIONS = [":db/id", ":db/add", ":db/retract", ":db/retractEntity", ":db/cas", ":db/patch", ":db/revert"];
 
 export function completions(context: CompletionContext, schema: Schema): CompletionResult | null {
   const word = context.matchBefore(WORD);

@@ -16,7 +16,7 @@ export function PreviewCard({ loaded }: { loaded: Loaded<Preview | undefined> })
     <Card title="Preview" detail={data && plural(data.changes.length, "change")}>
       {!data && !error && !isLoading ? (
         <Empty icon="edit" title="Write a transaction to see what it would change">
-          <p>Or click Edit or Restore on an entity, which writes one for you.</p>
+          <p>Or click Edit or Restore on an entity, or Revert on a transaction, which writes one for you.</p>
         </Empty>
       ) : (
         <Async loaded={loaded}>{(preview) => preview && <Changes {...preview} />}</Async>

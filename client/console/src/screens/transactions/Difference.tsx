@@ -26,18 +26,30 @@ export function TransactionDetails({ t }: { t: number }) {
     ]);
     return { transaction, difference };
   });
-  const actions = keepsHistory && t > 0 && t <= snapshot.t && (
+  const shown = loaded.data?.transaction?.t ?? t;
+  const actions = t > 0 && t <= snapshot.t && (
     <>
-      <a className="button" href={route.to("data", { t: t - 1 })}>
-        Data before
-      </a>
-      <a className="button" href={route.to("data", { t })}>
-        Data after
+      {keepsHistory && (
+        <>
+          <a className="button" href={route.to("data", { t: t - 1 })}>
+            Data before
+          </a>
+          <a className="button" href={route.to("data", { t })}>
+            Data after
+          </a>
+        </>
+      )}
+      <a
+        className="button"
+        title="Preview a transaction that undoes this one"
+        href={route.to("transact", { t: undefined, data: `[[:db/revert ${shown}]]` })}
+      >
+        Revert
       </a>
     </>
   );
   return (
-    <Card title={`Transaction ${loaded.data?.transaction?.t ?? t}`} actions={actions}>
+    <Card title={`Transaction ${shown}`} actions={actions}>
       {t > snapshot.t ? (
         <Later />
       ) : (

@@ -1,4 +1,4 @@
-import{n as e,t}from"./dagre-7LP4bkR7.js";import{c as n,d,f,h,i,l,m,o,p,s,t as r,u}from"./index-Bgr1zFJZ.js";import{t as c}from"./react-Bw-NiJ2T.js";var a=`[:find ?a ?found :in $ [?a ...] :where
+import{n as e,t}from"./dagre-7LP4bkR7.js";import{c as n,d,f,h,i,l,m,o,p,s,t as r,u}from"./index-B3uB912z.js";import{t as c}from"./react-Bw-NiJ2T.js";var a=`[:find ?a ?found :in $ [?a ...] :where
   [(q [:find ?e ?target :in $ ?a :where [?e ?a ?target] :limit 5] $ ?a) [[_ ?target]]]
   (or-join [?target ?found]
     [(q [:find [?found ...] :in $ ?target :where [?target ?found]] $ ?target) [?found ...]]
