@@ -13,6 +13,7 @@ mod db;
 mod files;
 mod formats;
 pub mod help;
+mod history;
 mod repl;
 mod schema;
 #[cfg(feature = "dev")]
@@ -40,6 +41,7 @@ pub use cluster::ClusterCommand;
 pub use db::{DbCommand, Flexibility, UsageArguments, UsageOrder};
 pub use files::{ExportArguments, FileFormat, ImportArguments};
 pub use formats::{ExportFormat, QueryFormat};
+pub use history::{DiffArguments, HistoryFormat, LogArguments, RevertArguments};
 pub use repl::ReplArguments;
 pub use schema::{Language, SchemaArguments, SchemaCommand};
 #[cfg(feature = "dev")]
@@ -194,9 +196,10 @@ pub enum Command {
     },
     /// Import a SQLite or PostgreSQL database, or CSV, spreadsheet, Parquet, JSON or EDN files
     ///
-    /// To resume an interrupted import, run the same command again.
+    /// To resume an interrupted import, run the same command again. An EDN file of dated transactions, such as that of
+    /// 'annals export --history', is imported with its times.
     Import(ImportArguments),
-    /// Export the current data of a database to a file that can be imported
+    /// Export the current data or the history of a database to a file that can be imported
     Export(ExportArguments),
     /// Start an interactive shell, or run a script from standard input
     Repl(ReplArguments),
@@ -223,10 +226,18 @@ pub enum Command {
     ///
     /// Prints one map per line.
     IndexPull(IndexPullArguments),
-    /// List committed transactions
+    /// List committed transactions, or the changes of one entity
     ///
-    /// Prints one map per line.
+    /// The format edn has one map per transaction and line. json, ndjson and csv have one row per datom.
     Log(LogArguments),
+    /// Show the net changes between two points in time
+    ///
+    /// Lists the facts that are true at only one of the two, each with the transaction that changed it last.
+    Diff(DiffArguments),
+    /// Undo a transaction with a new one, after showing its effect
+    ///
+    /// It is rejected if later transactions have changed the same facts.
+    Revert(RevertArguments),
     /// Add, replace and remove transactors, transfer leadership, and finalize upgrades
     Cluster {
         #[command(subcommand)]
@@ -537,29 +548,6 @@ pub struct IndexPullArguments {
     /// The output format
     #[arg(long, value_enum, default_value = "edn")]
     pub format: PullFormat,
-}
-
-#[derive(Args)]
-pub struct LogArguments {
-    /// The database
-    pub database: String,
-    /// Start at this t, transaction id or #inst (inclusive)
-    #[arg(long, value_name = "T", value_parser = time_point)]
-    pub from: Option<v1::TimePoint>,
-    /// Stop at this t, transaction id or #inst (exclusive)
-    #[arg(long, value_name = "T", value_parser = time_point)]
-    pub to: Option<v1::TimePoint>,
-    #[command(flatten)]
-    pub view: ViewArguments,
-    /// The maximum number of transactions to list
-    #[arg(long, value_name = "N")]
-    pub limit: Option<u64>,
-    /// The number of transactions to skip
-    #[arg(long, value_name = "N", default_value = "0")]
-    pub offset: u64,
-    /// After the last transaction, wait for new ones and print each when it commits, until Ctrl-C
-    #[arg(long, conflicts_with_all = ["to", "as_of", "since", "history", "with"])]
-    pub follow: bool,
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ mod datoms;
 mod db;
 #[cfg(feature = "dev")]
 mod dev;
+mod diff;
 #[cfg(feature = "dev")]
 mod doctor;
 #[cfg(feature = "dev")]
@@ -33,13 +34,14 @@ mod query;
 #[cfg(feature = "dev")]
 mod reindex;
 mod repl;
+mod revert;
 mod schema;
 #[cfg(feature = "dev")]
 mod serve;
 #[cfg(feature = "dev")]
 mod server;
 mod status;
-mod transact;
+pub mod transact;
 mod tx;
 #[cfg(feature = "dev")]
 mod verify;
@@ -161,6 +163,8 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::IndexRange(command) => index::range(&connect(profile)?, &command).await,
         Command::IndexPull(command) => index::pull(&connect(profile)?, &command).await,
         Command::Log(command) => log::run(&connect(profile)?, &command).await,
+        Command::Diff(command) => diff::run(&connect(profile)?, &command).await,
+        Command::Revert(command) => revert::run(&connect(profile)?, &command).await,
         Command::Status { format, all } => status::run(&connect(profile)?, format, all).await,
         Command::Top(command) => activity::top(&connect(profile)?, command).await,
         Command::Cancel { id } => activity::cancel(&connect(profile)?, id).await,
@@ -182,7 +186,11 @@ fn target_options(arguments: &Arguments) -> Vec<(&'static str, String)> {
 fn writes_to_store(arguments: &Arguments) -> bool {
     matches!(
         arguments.command,
-        Command::Transact(_) | Command::Import(_) | Command::Repl(_) | Command::Schema { .. }
+        Command::Transact(_)
+            | Command::Import(_)
+            | Command::Revert(_)
+            | Command::Repl(_)
+            | Command::Schema { .. }
     ) && is_standalone(&target_options(arguments))
 }
 

@@ -5,12 +5,14 @@
 //! is local to the file. The database is streamed at one basis, entity by entity; only the set of referenced entities is
 //! held in memory. Former names that still resolve are written as aliases ([`idents`]), and [`constraints`] come last.
 //!
-//! A Parquet export is for analysis instead, and keeps the entity ids: see [`snapshot`].
+//! A Parquet export is for analysis instead, and keeps the entity ids: see [`snapshot`]. An export of the [`history`]
+//! has transactions instead of records.
 
 pub mod constraints;
 pub mod draft;
 pub mod entities;
 pub mod format;
+pub mod history;
 pub mod idents;
 pub mod omissions;
 pub mod reader;

@@ -46,6 +46,11 @@ impl Failure {
         Failure::in_source(error, text.map_or(other, String::as_str))
     }
 
+    /// The same failure with a changed error.
+    pub fn map(self, change: impl FnOnce(Error) -> Error) -> Failure {
+        Failure { error: change(self.error), ..self }
+    }
+
     /// The error without its source text, or `None` if there is nothing to report.
     pub fn into_error(self) -> Option<Error> {
         (!self.closed).then_some(self.error)

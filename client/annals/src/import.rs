@@ -16,10 +16,12 @@
 //! records refer to each other by local names is sent in [`stages`]. Rejected records are counted ([`rejections`]) and
 //! written to a file for correction ([`rejects_file`]). Gzip and Parquet files are converted first ([`unpack`]).
 //!
-//! A [`sql`] database, which [`location`] tells from files, is imported in a different way.
+//! A [`sql`] database, which [`location`] tells from files, and a file of [`dated`] transactions are imported in
+//! different ways.
 
 pub mod aliases;
 pub mod columns;
+pub mod dated;
 pub mod declarations;
 pub mod describe;
 pub mod file;

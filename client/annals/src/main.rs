@@ -6,6 +6,7 @@ mod backup;
 mod commands;
 mod export;
 mod failure;
+mod history;
 mod import;
 mod inputs;
 mod interrupt;

@@ -190,6 +190,13 @@ impl ImportArguments {
         self.mapping_options().map(|(option, _)| option).chain(others).find(|option| *option != "type")
     }
 
+    /// A specified option that does not apply to a file of transactions.
+    pub fn option_of_records(&self) -> Option<&'static str> {
+        let others = [self.key.as_ref().map(|_| "key"), self.again.then_some("again")].into_iter().flatten();
+        let mut options = self.mapping_options().map(|(option, _)| option).chain(others);
+        options.find(|option| !matches!(*option, "format" | "encoding"))
+    }
+
     fn mapping_options(&self) -> impl Iterator<Item = (&'static str, String)> {
         let once = [
             ("namespace", self.namespace.clone()),
@@ -259,6 +266,9 @@ pub struct ExportArguments {
     /// Export only the attributes of this namespace, and the entities that have them; may be repeated
     #[arg(long, value_name = "NAMESPACE")]
     pub only: Vec<String>,
+    /// Export every transaction, with its time, author and annotations, as EDN
+    #[arg(long, conflicts_with = "only")]
+    pub history: bool,
     /// Overwrite an existing file
     #[arg(long)]
     pub force: bool,

@@ -5,9 +5,10 @@ use clap::{Command, CommandFactory};
 use super::Arguments;
 
 /// The heading and the commands of each group, with the everyday ones first.
-pub(super) const GROUPS: [(&str, &str); 7] = [
+pub(super) const GROUPS: [(&str, &str); 8] = [
     ("Everyday commands", "dev repl query transact db schema import export"),
-    ("Reading data", "pull entity explain log tx datoms index-range index-pull"),
+    ("Reading data", "pull entity explain tx datoms index-range index-pull"),
+    ("History", "log diff revert"),
     ("Servers", "transactor peer-server server config cert doctor"),
     ("Administration", "status top cancel access cluster log-level"),
     ("Backups and copies", "backup restore fork clone follow publish"),

@@ -92,6 +92,7 @@ fn accepts_both(command: &Command) -> bool {
             | Command::IndexRange(_)
             | Command::IndexPull(_)
             | Command::Log(_)
+            | Command::Diff(_)
             | Command::Export(_)
             | Command::Repl(_)
             | Command::Db { command: DbCommand::List | DbCommand::Stats { .. } }

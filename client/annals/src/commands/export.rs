@@ -19,7 +19,7 @@ use crate::export::reader::Reader;
 use crate::export::references::{References, is_system, is_users};
 use crate::export::snapshot::Snapshot;
 use crate::export::write::Writer;
-use crate::export::{format, schema};
+use crate::export::{format, history, schema};
 use crate::failure::Failure;
 use crate::interrupt::on_interrupt;
 use crate::output::escape::Escaping;
@@ -28,6 +28,10 @@ use crate::output::{note, parquet};
 
 /// How long to wait for the peer to catch up with the acknowledged transactions.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time limit of one pass over the log. Servers allow no more by default.
+const HISTORY_TIMEOUT_MS: u32 = 3_600_000;
+const POLICY_WARNING: &str =
+    "warning: not exported: the bodies of functions, and the facts that your policy hides";
 
 /// An export in progress.
 struct Export<'a> {
@@ -45,6 +49,9 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     let t = client.sync(&arguments.database, None, CATCH_UP_TIMEOUT).await?;
     let read = Read { with: With::new().at(t), ..Read::default() };
     let reader = Reader { client, database: &arguments.database, read };
+    if arguments.history {
+        return export_history(reader, arguments, t).await;
+    }
     let idents = Idents::read(&reader, Scope::All).await?;
     let all = schema::declared(&reader, &idents).await?;
     let attributes = all.iter().filter(|(attribute, _)| is_wanted(arguments, attribute)).cloned().collect();
@@ -62,10 +69,28 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
     drop(bar);
     warnings.into_iter().for_each(note);
     if super::import::has_policy(client, &arguments.database).await {
-        note("warning: not exported: the bodies of functions, and the facts that your policy hides");
+        note(POLICY_WARNING);
     }
     if !is_output {
         note(format_args!("exported {} entities as of t {t} to {}", export.count, arguments.file.display()));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Exports the transactions up to `t`.
+async fn export_history(mut reader: Reader<'_>, arguments: &ExportArguments, t: u64) -> Outcome {
+    reader.read.options.timeout_ms = HISTORY_TIMEOUT_MS;
+    let has_policy = super::import::has_policy(reader.client, reader.database).await;
+    let (out, draft) = open(arguments, false)?;
+    let is_output = arguments.file == Path::new("-");
+    let bar = (!is_output).then(|| Progress::start(Some(2 * t), "{wide_bar} {percent}%", String::new()));
+    let (out, advance) = (BufWriter::with_capacity(1 << 16, out), || bar.iter().for_each(|bar| bar.inc(1)));
+    let warnings = history::write(&reader, has_policy, out, advance).await?;
+    draft.map(Draft::finish).transpose()?;
+    drop(bar);
+    warnings.into_iter().chain(has_policy.then(|| POLICY_WARNING.to_owned())).for_each(note);
+    if !is_output {
+        note(format_args!("exported {t} transactions to {}", arguments.file.display()));
     }
     Ok(ExitCode::SUCCESS)
 }

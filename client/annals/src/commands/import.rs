@@ -17,6 +17,7 @@ use crate::commands::{INDEX_WAIT, Outcome, is_standalone};
 use crate::export::schema;
 use crate::failure::prefixed;
 use crate::import::columns::Unmatched;
+use crate::import::dated::file::Opened;
 use crate::import::declarations::Declarer;
 use crate::import::describe::{describe, effects, notes, question};
 use crate::import::file::ImportFile;
@@ -26,7 +27,7 @@ use crate::import::rejects_file::command;
 use crate::import::send::{Sender, Tally};
 use crate::import::stages::{Names, Stage};
 use crate::import::survey::Survey;
-use crate::import::{aliases, location, namespace, runs, sql};
+use crate::import::{aliases, dated, location, namespace, runs, sql};
 use crate::interrupt::on_interrupt;
 use crate::output::progress::Progress;
 use crate::output::{confirm, line, note};
@@ -44,6 +45,10 @@ const RESUME_HINT: &str = "run the same command to resume";
 struct Total {
     tally: Tally,
     bad: usize,
+    /// The datoms from files of dated transactions, each of which has a summary of its own.
+    dated_datoms: u64,
+    /// There was any other file.
+    has_records: bool,
 }
 
 pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportArguments) -> Outcome {
@@ -60,7 +65,16 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
         return Ok(ExitCode::SUCCESS);
     }
     for (at, path) in arguments.files.iter().enumerate() {
-        let (mut file, later) = (ImportFile::open(path, arguments)?, &arguments.files[at + 1..]);
+        let bytes = match dated::file::open(path, arguments)? {
+            Opened::Records(bytes) => bytes,
+            Opened::Dated(file) => {
+                let datoms = dated::run(client, arguments, &file).await;
+                total.dated_datoms += datoms.map_err(|failure| failure.map(resumable))?;
+                continue;
+            }
+        };
+        let (mut file, later) = (ImportFile::open(path, bytes, arguments)?, &arguments.files[at + 1..]);
+        total.has_records = true;
         notes(&file).for_each(note);
         unmatched.check(&file, later)?;
         total.tally.datoms += examine(client, arguments, &mut file, later, &mut undeclared).await?;
@@ -69,8 +83,8 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
             false => import(client, target, arguments, file, &mut total.tally).await.map_err(resumable)?,
         };
     }
-    index(client, target, &arguments.database, total.tally.datoms).await;
-    if !arguments.dry_run {
+    index(client, target, &arguments.database, total.tally.datoms + total.dated_datoms).await;
+    if !arguments.dry_run && total.has_records {
         line(summary(&total, started.elapsed()))?;
     }
     Ok(ExitCode::from(if total.bad == 0 { 0 } else { Kind::Incorrect.exit_code() }))
@@ -304,7 +318,7 @@ impl Stages<'_> {
 }
 
 fn summary(total: &Total, elapsed: Duration) -> String {
-    let Total { tally, bad } = total;
+    let Total { tally, bad, .. } = total;
     let Tally { created, updated, merged, declared, datoms, .. } = tally;
     let (lines, seconds) = (created + updated + merged + declared, elapsed.as_secs_f64());
     let mut text = format!(

@@ -1,97 +1,116 @@
-//! `annals log`: prints one `{:t 5 :data [[e a v tx added] …]}` per line.
+//! `annals log`: lists transactions, oldest first, or only those that changed one entity.
 
-use std::io::Write;
 use std::process::ExitCode;
 
-use annals_client::{Client, Edn, Row, Transaction};
-use annals_edn::Node;
-use annals_wire::v1;
-use annals_wire::v1::time_point::Point;
+use annals_client::Client;
+use annals_edn::{Code, Error};
 
-use crate::args::LogArguments;
+use crate::args::{HistoryFormat, LogArguments};
 use crate::commands::watch::output_closed;
 use crate::commands::{Outcome, read};
-use crate::output::stdout;
+use crate::export::reader::Reader;
+use crate::failure::Failure;
+use crate::history::entity::{self, Versions};
+use crate::history::log::{Log, Transaction};
+use crate::history::print::LogPrinter;
+use crate::inputs;
 
 pub async fn run(client: &Client, arguments: &LogArguments) -> Outcome {
-    let read = read(client, &arguments.database, &arguments.view, None).await?;
-    let mut results = client.log(&arguments.database, arguments.from, arguments.to, &read).await?;
-    let mut lines =
-        Lines { out: stdout(), skip: arguments.offset, left: arguments.limit.unwrap_or(u64::MAX) };
-    let mut open: Option<(Edn, Vec<Edn>)> = None;
-    while lines.left > 0
-        && let Some(mut row) = results.next().await?
+    let format = HistoryFormat::or_default(arguments.format);
+    if arguments.follow && format == HistoryFormat::Json {
+        let error = Error::new(Code::InvalidArgument, "the format json cannot stream transactions");
+        return Err(error.hint("use the format ndjson, edn, csv or text").into());
+    }
+    let database = &arguments.database;
+    let reader = Reader { client, database, read: read(client, database, &arguments.view, None).await? };
+    arguments.entity.as_deref().map(inputs::check_entity).transpose()?;
+    let entity = match &arguments.entity {
+        Some(entity) => Some(entity::identify(&reader, entity).await?),
+        None => None,
+    };
+    let (printer, left) = (LogPrinter::new(&reader, format), arguments.limit.unwrap_or(u64::MAX));
+    let mut page = Page { printer, skip: arguments.offset, left };
+    let mut source = Committed::open(&reader, arguments, entity).await?;
+    while page.left > 0
+        && let Some(transaction) = source.next().await?
     {
-        let t = take_first(&mut row);
-        let datom = Edn::new(Node::Vector(row));
-        match &mut open {
-            Some((current, datoms)) if *current == t => datoms.push(datom),
-            _ => {
-                if let Some((t, datoms)) = open.replace((t, vec![datom])) {
-                    lines.print(t, datoms)?;
-                }
-            }
+        page.add(transaction).await?;
+    }
+    page.printer.end().await?;
+    if !arguments.follow || page.left == 0 {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut feed = client.follow(database, Some(source.basis_t()), &reader.read).await?;
+    while page.left > 0 {
+        let next = tokio::select! {
+            next = feed.next() => next?,
+            error = output_closed() => return Err(error.into()),
+        };
+        let mut next = Some(Transaction::of(next.t, &next.datoms));
+        next.take_if(|next| arguments.from.is_some_and(|from| next.precedes(from)));
+        if let Some(entity) = entity {
+            next = next.and_then(|next| entity::part_of(next, entity));
         }
-    }
-    if let Some((t, datoms)) = open {
-        lines.print(t, datoms)?;
-    }
-    lines.out.flush()?;
-    if arguments.follow && lines.left > 0 {
-        let mut log = client.follow(&arguments.database, Some(results.header().basis_t), &read).await?;
-        while lines.left > 0 {
-            let transaction = tokio::select! {
-                transaction = log.next() => transaction?,
-                error = output_closed() => return Err(error.into()),
-            };
-            if !arguments.from.is_some_and(|from| precedes(&transaction, from)) {
-                lines.print(Edn::long(transaction.t as i64), transaction.datoms)?;
-                lines.out.flush()?;
-            }
+        if let Some(next) = next {
+            page.add(next).await?;
+            page.printer.end().await?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether a new transaction is before `point`, which can be in the future.
-fn precedes(transaction: &Transaction, point: v1::TimePoint) -> bool {
-    let t = transaction.t as i64;
-    let mut datoms = transaction.datoms.iter().filter_map(Edn::as_vector);
-    datoms.any(|datom| match (point.point, datom) {
-        // The entity id of a transaction is its t plus the bits of its partition.
-        (Some(Point::TOrTx(start)), [_, _, _, tx, _]) => {
-            tx.as_long().is_some_and(|tx| if start >= tx - t { tx < start } else { t < start })
+/// The transactions that were committed before the command started.
+enum Committed<'a> {
+    /// The log, or the part of it that changed an entity.
+    Log(Log, Option<i64>),
+    Versions(Versions<'a>),
+}
+
+impl<'a> Committed<'a> {
+    async fn open(
+        reader: &Reader<'a>,
+        arguments: &LogArguments,
+        entity: Option<i64>,
+    ) -> Result<Committed<'a>, Error> {
+        let (from, to) = (arguments.from, arguments.to);
+        Ok(match entity {
+            Some(entity) if entity::keeps_history(reader).await? => {
+                Committed::Versions(Versions::read(reader, entity, (from, to)).await?)
+            }
+            _ => Committed::Log(Log::open(reader, from, to).await?, entity),
+        })
+    }
+
+    async fn next(&mut self) -> Result<Option<Transaction>, Error> {
+        match self {
+            Committed::Log(log, None) => log.next().await,
+            Committed::Log(log, Some(entity)) => entity::next_in(log, *entity).await,
+            Committed::Versions(versions) => versions.next().await,
         }
-        (Some(Point::InstantMs(start)), [_, attribute, value, ..]) => {
-            *attribute == Edn::keyword("db/txInstant")
-                && matches!(value.node, Node::Instant(at) if at < start)
+    }
+
+    fn basis_t(&self) -> u64 {
+        match self {
+            Committed::Log(log, _) => log.basis_t(),
+            Committed::Versions(versions) => versions.basis_t,
         }
-        _ => false,
-    })
+    }
 }
 
 /// Applies the offset and limit. The server would count datoms, so transactions are counted here.
-struct Lines<W> {
-    out: W,
+struct Page<'a> {
+    printer: LogPrinter<'a>,
     skip: u64,
     left: u64,
 }
 
-impl<W: Write> Lines<W> {
-    fn print(&mut self, t: Edn, datoms: Vec<Edn>) -> std::io::Result<()> {
+impl Page<'_> {
+    async fn add(&mut self, transaction: Transaction) -> Result<(), Failure> {
         if self.skip > 0 {
             self.skip -= 1;
             return Ok(());
         }
-        if self.left == 0 {
-            return Ok(());
-        }
         self.left -= 1;
-        let entry = Edn::map(vec![(Edn::keyword("t"), t), (Edn::keyword("data"), Edn::vector(datoms))]);
-        writeln!(self.out, "{entry}")
+        self.printer.add(transaction).await
     }
-}
-
-fn take_first(row: &mut Row) -> Edn {
-    if row.is_empty() { Edn::new(Node::Nil) } else { row.remove(0) }
 }

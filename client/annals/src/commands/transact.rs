@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_client::{Client, Outcome, Read, StreamOptions, TransactStream, TxId, With};
-use annals_edn::{Code, Error, Span};
+use annals_edn::{Code, Error};
 
 use crate::args::TransactArguments;
 use crate::commands::Outcome as Ended;
@@ -95,7 +95,7 @@ impl Sender {
                 }
                 Ok(())
             }
-            Outcome::Refused(error) => Err(form.window.failure(moved(error, form.span.start))),
+            Outcome::Refused(error) => Err(form.failure(error)),
             // It follows a rejected transaction, which ended the command.
             Outcome::NotApplied => Ok(()),
         }
@@ -110,12 +110,4 @@ async fn speculate(client: &Client, database: &str, input: Input) -> Ended {
         line(report.to_edn())?;
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Converts a span within one form to a span within the window.
-fn moved(error: Error, by: u32) -> Error {
-    match error.span() {
-        Some(span) => error.moved_to(Span { start: span.start + by, end: span.end + by }),
-        None => error.at(Span { start: by, end: by + 1 }),
-    }
 }

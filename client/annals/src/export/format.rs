@@ -45,6 +45,10 @@ pub fn choose(arguments: &ExportArguments) -> Result<ExportFormat, Error> {
             "use .csv (which spreadsheets open), .tsv, .json, .ndjson, .edn or .parquet; to compress it or to use \
              any other name, write to standard output: annals export DATABASE --format csv | gzip > FILE.csv.gz",
         )),
+        _ if arguments.history && named.or(arguments.format).is_some_and(|it| it != ExportFormat::Edn) => {
+            Err(rejected("a history is exported only as EDN".to_owned())
+                .hint("use .edn; for a table of all changes, run: annals log DATABASE --format csv"))
+        }
         _ => Ok(named.or(arguments.format).unwrap_or(ExportFormat::Edn)),
     }
 }

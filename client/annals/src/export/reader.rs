@@ -2,7 +2,7 @@
 
 use annals_client::{Client, Edn, Read, Results, Row};
 use annals_edn::{Error, Keyword, Node};
-use annals_wire::v1::{DatomsMode, IndexKind};
+use annals_wire::v1::{DatomsMode, IndexKind, View};
 
 /// A database, and the basis and view in which it is read.
 pub struct Reader<'a> {
@@ -18,6 +18,17 @@ impl<'a> Reader<'a> {
     /// Reads at least what `client` has seen.
     pub fn latest(client: &'a Client, database: &'a str) -> Reader<'a> {
         Reader { client, database, read: Read::default() }
+    }
+
+    /// The same database value without its view.
+    pub fn present(&self) -> Reader<'a> {
+        Reader { read: Read { view: View::default(), ..self.read.clone() }, ..*self }
+    }
+
+    /// The same with all past assertions and retractions.
+    pub fn history(&self) -> Reader<'a> {
+        let view = View { history: true, ..self.read.view };
+        Reader { read: Read { view, ..self.read.clone() }, ..*self }
     }
 
     /// All rows of a query.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use annals_edn::{Code, Error};
 
-use super::file::{ImportFile, is_stream};
+use super::file::{ImportFile, bytes_of, is_stream};
 use crate::args::ImportArguments;
 
 /// The columns of flags that no file has had so far.
@@ -30,7 +30,7 @@ impl<'a> Unmatched<'a> {
         self.remove_those_of(file);
         for path in later.iter().filter(|path| !is_stream(path)) {
             if self.first().is_some() {
-                self.remove_those_of(&ImportFile::open(path, self.arguments)?);
+                self.remove_those_of(&ImportFile::open(path, bytes_of(path)?, self.arguments)?);
             }
         }
         let Some(column) = self.first().filter(|_| !later.iter().any(|path| is_stream(path))) else {

@@ -57,7 +57,10 @@ pub struct ImportFile {
 impl ImportFile {
     /// Reads the file; `-` is standard input.
     pub fn read(path: &Path, reading: &Reading) -> Result<ImportFile, Error> {
-        let bytes = bytes_of(path)?;
+        ImportFile::of(path, bytes_of(path)?, reading)
+    }
+
+    fn of(path: &Path, bytes: Vec<u8>, reading: &Reading) -> Result<ImportFile, Error> {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&bytes);
         let in_file = |error| prefixed(path.display(), &error);
@@ -85,9 +88,9 @@ impl ImportFile {
         })
     }
 
-    /// Reads the file, and applies the options of the command to its cells.
-    pub fn open(path: &Path, arguments: &ImportArguments) -> Result<ImportFile, Error> {
-        let mut file = ImportFile::read(path, &arguments.reading())?;
+    /// Parses the `bytes` of the file, and applies the options of the command to its cells.
+    pub fn open(path: &Path, bytes: Vec<u8>, arguments: &ImportArguments) -> Result<ImportFile, Error> {
+        let mut file = ImportFile::of(path, bytes, &arguments.reading())?;
         let arrays = arguments.arrays.iter().filter(|column| file.source.read_as_arrays(column));
         file.arrays = arrays.cloned().collect();
         if arguments.remove_guards {
@@ -306,22 +309,26 @@ fn id_of(hasher: &blake3::Hasher) -> TxId {
 
 /// The content of a file; `-` is standard input.
 pub fn bytes_of(path: &Path) -> Result<Vec<u8>, Error> {
-    let unreadable = |error: std::io::Error| {
-        Error::new(Code::FileNotFound, format!("{} cannot be read: {error}", path.display()))
-    };
-    let mut bytes = Vec::new();
     if path == Path::new("-") {
-        std::io::stdin().take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
-    } else {
-        let file = File::open(path).map_err(unreadable)?;
-        let length = file.metadata().map_err(unreadable)?.len();
-        if length > MAX_FILE_BYTES {
-            return Err(too_large(path));
-        }
-        bytes.reserve_exact(usize::try_from(length).unwrap_or_default());
-        file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
+        return read_rest(path, Vec::new(), std::io::stdin());
     }
+    let file = File::open(path).map_err(|error| unreadable(path, &error))?;
+    let length = file.metadata().map_err(|error| unreadable(path, &error))?.len();
+    if length > MAX_FILE_BYTES {
+        return Err(too_large(path));
+    }
+    read_rest(path, Vec::with_capacity(usize::try_from(length).unwrap_or_default()), file)
+}
+
+/// The content of a file of which `bytes` have been read.
+pub fn read_rest(path: &Path, mut bytes: Vec<u8>, rest: impl Read) -> Result<Vec<u8>, Error> {
+    rest.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(|error| unreadable(path, &error))?;
     if bytes.len() as u64 > MAX_FILE_BYTES { Err(too_large(path)) } else { Ok(bytes) }
+}
+
+/// The error for a file that cannot be opened or read.
+pub fn unreadable(path: &Path, error: &std::io::Error) -> Error {
+    Error::new(Code::FileNotFound, format!("{} cannot be read: {error}", path.display()))
 }
 
 fn too_large(path: &Path) -> Error {

@@ -12,7 +12,7 @@ use flate2::read::MultiGzDecoder;
 
 use super::file::MAX_FILE_BYTES;
 
-const GZIP_SIGNATURE: &[u8] = b"\x1f\x8b";
+pub const GZIP_SIGNATURE: &[u8] = b"\x1f\x8b";
 const PARQUET_SIGNATURE: &[u8] = b"PAR1";
 
 /// The content of a file as text, or as a workbook.

@@ -121,7 +121,7 @@ fn cell(form: &Edn) -> String {
 }
 
 /// Escapes `text` before it is measured, including the characters that would break the alignment.
-fn one_line(text: &str) -> String {
+pub fn one_line(text: &str) -> String {
     escaped(&text.replace('\n', r"\n").replace('\r', r"\r").replace('\t', r"\t")).into_owned()
 }
 

@@ -12,7 +12,7 @@ use annals_edn::{Code, Error, Span};
 use crate::failure::Failure;
 
 /// The servers accept 8 MiB of text per transaction. The rest is room for the comments before one.
-const WINDOW_BYTES: usize = 9 << 20;
+pub const WINDOW_BYTES: usize = 9 << 20;
 
 /// A part of the input that starts between two top-level forms.
 #[derive(Default)]
@@ -37,6 +37,15 @@ pub struct Form {
 impl Form {
     pub fn text(&self) -> &str {
         &self.window.text[self.span.start as usize..self.span.end as usize]
+    }
+
+    /// A failure for an error whose span refers to this form. Without a span, it points at the start of the form.
+    pub fn failure(&self, error: Error) -> Failure {
+        let start = self.span.start;
+        self.window.failure(match error.span() {
+            Some(span) => error.moved_to(Span { start: span.start + start, end: span.end + start }),
+            None => error.at(Span { start, end: start + 1 }),
+        })
     }
 }
 
@@ -66,6 +75,11 @@ impl Input {
         let name = file.display().to_string();
         let source = File::open(file).map_err(|error| unreadable(&name, &error))?;
         Ok(Input::new(Box::new(source), &name, WINDOW_BYTES))
+    }
+
+    /// Reads a file that is already open.
+    pub fn of(file: File, name: &str) -> Input {
+        Input::new(Box::new(file), name, WINDOW_BYTES)
     }
 
     fn new(source: Box<dyn Read + Send>, name: &str, window_bytes: usize) -> Input {

@@ -1,0 +1,138 @@
+//! What makes datoms readable: the author of a transaction, and the ident or unique value of an entity.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use annals_client::Edn;
+use annals_edn::{Error, Keyword};
+
+use super::log::{Datom, TX_BASE, TX_INSTANT, Transaction};
+use crate::export::idents::resolve;
+use crate::export::reader::Reader;
+use crate::export::references::{is_built_in, is_transaction};
+
+/// The attribute in which the database records who has committed a transaction.
+pub const PRINCIPAL: &str = "annals/principal";
+/// The attribute in which an exported history keeps the principals of the original database.
+pub const ORIGINAL_AUTHOR: &str = "annals-import/author";
+/// The number of entities that one query looks up.
+pub const MAX_ENTITIES: usize = 2000;
+
+/// When a transaction was committed, and by whom. What is unknown is nil.
+pub struct Stamp {
+    pub t: i64,
+    pub time: Edn,
+    pub author: Edn,
+    pub original_author: Edn,
+}
+
+/// The attributes of a database.
+pub struct Names {
+    /// The current ident of each attribute.
+    pub attributes: HashMap<i64, Keyword>,
+    /// The attributes whose superseded values are not retained.
+    pub without_history: HashSet<Keyword>,
+    references: HashSet<Keyword>,
+    /// The unique attributes that can name an entity.
+    keys: Vec<Edn>,
+    /// The current idents of [`PRINCIPAL`] and [`ORIGINAL_AUTHOR`].
+    authors: [Keyword; 2],
+}
+
+/// The readable names of some entities.
+pub struct Labels(HashMap<i64, String>);
+
+impl Names {
+    /// Reads the current schema, whatever the view and the filters of `reader` are.
+    ///
+    /// # Errors
+    /// A query fails.
+    pub async fn read(reader: &Reader<'_>) -> Result<Names, Error> {
+        let mut reader = reader.present();
+        reader.read.filters.clear();
+        let authors = [PRINCIPAL, ORIGINAL_AUTHOR].map(Keyword::new);
+        let renamed = resolve(&reader, &authors).await?;
+        let current = |name| renamed.iter().find(|it| it.name == name).map_or(name, |it| it.current.clone());
+        let (attributes, without_history, references, keys) = Default::default();
+        let mut names =
+            Names { attributes, without_history, references, keys, authors: authors.map(current) };
+        let query = "[:find (pull ?a [:db/id :db/ident :db/unique :db/noHistory {:db/valueType [:db/ident]}]) \
+                     :where [_ :db.install/attribute ?a]]";
+        for row in reader.rows(query, &[]).await? {
+            names.add(&row[0]);
+        }
+        Ok(names)
+    }
+
+    fn add(&mut self, attribute: &Edn) -> Option<()> {
+        let (id, ident) = (attribute.get("db/id")?.as_long()?, attribute.get("db/ident")?.as_keyword()?);
+        self.attributes.insert(id, ident.clone());
+        if attribute.get("db/noHistory").and_then(Edn::as_bool) == Some(true) {
+            self.without_history.insert(ident.clone());
+        }
+        let is_key =
+            attribute.get("db/unique").is_some() && (!is_built_in(id) || ident.as_str() == "db/ident");
+        match attribute.get("db/valueType")?.get("db/ident")?.as_keyword()?.as_str() {
+            "db.type/ref" => drop(self.references.insert(ident.clone())),
+            _ => self.keys.extend(is_key.then(|| Edn::long(id))),
+        }
+        Some(())
+    }
+
+    /// The time and the authors of `transaction`.
+    pub fn stamp(&self, transaction: &Transaction) -> Stamp {
+        let value = |attribute: &str| transaction.annotation(attribute).cloned().unwrap_or_else(Edn::nil);
+        let [author, original_author] = self.authors.each_ref().map(|ident| value(ident.as_str()));
+        Stamp { t: transaction.t, time: value(TX_INSTANT), author, original_author }
+    }
+
+    /// Whether the [`Stamp`] of transaction `t` has the value of `datom`.
+    pub fn is_stamp(&self, t: i64, datom: &Datom) -> bool {
+        datom.e == TX_BASE + t && (datom.a.as_str() == TX_INSTANT || self.authors.contains(&datom.a))
+    }
+
+    /// The entity that `datom` refers to.
+    pub fn target(&self, datom: &Datom) -> Option<i64> {
+        datom.v.as_long().filter(|_| self.references.contains(&datom.a))
+    }
+
+    /// Looks up the entities and the targets of `datoms`. A deleted entity has the last name that it had.
+    ///
+    /// # Errors
+    /// A query fails.
+    pub async fn labels(
+        &self,
+        reader: &Reader<'_>,
+        datoms: impl Iterator<Item = &Datom>,
+    ) -> Result<Labels, Error> {
+        let entities = datoms.flat_map(|datom| self.target(datom).into_iter().chain([datom.e]));
+        let entities: BTreeSet<i64> = entities.filter(|e| !is_transaction(*e)).collect();
+        let query = "[:find ?e ?a ?v ?tx :in $ [?e ...] [?a ...] :where [?e ?a ?v ?tx true]]";
+        let (reader, keys) = (reader.present().history(), Edn::vector(self.keys.clone()).to_string());
+        let mut found = BTreeMap::new();
+        for entities in Vec::from_iter(entities.into_iter().map(Edn::long)).chunks(MAX_ENTITIES) {
+            for row in reader.rows(query, &[Edn::vector(entities.to_vec()).to_string(), keys.clone()]).await?
+            {
+                let [Some(e), Some(a), Some(tx)] = [0, 1, 3].map(|at| row[at].as_long()) else { continue };
+                let label = match self.attributes.get(&a) {
+                    Some(ident) if !is_built_in(a) => format!("{e} [{ident} {}]", row[2]),
+                    _ => row[2].to_string(),
+                };
+                found.insert((e, Reverse(a), tx), label);
+            }
+        }
+        // The last one counts: the latest value of the oldest attribute, which is `:db/ident` if the entity has one.
+        Ok(Labels(found.into_iter().map(|((e, ..), label)| (e, label)).collect()))
+    }
+}
+
+impl Labels {
+    /// The ident of `entity`, or else its id, followed by a lookup ref if there is one.
+    pub fn of(&self, entity: i64) -> String {
+        match self.0.get(&entity) {
+            Some(label) => label.clone(),
+            None if is_transaction(entity) => format!("{entity} (t {})", entity - TX_BASE),
+            None => entity.to_string(),
+        }
+    }
+}
