@@ -22,6 +22,7 @@ mod files;
 mod finalizing;
 mod following;
 mod guides;
+mod histories;
 mod imports;
 mod issuer;
 mod key_pairs;

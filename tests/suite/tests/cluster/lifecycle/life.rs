@@ -27,6 +27,8 @@ pub struct Life<'a> {
     pub first_t: u64,
     /// The backup of this database, unless it may hold data that has been excised since.
     pub backup: Option<String>,
+    /// Data has been excised, from this database or from one that it was made from.
+    pub has_excised: bool,
     seed: u64,
     counter: u64,
     steps: &'a mut Vec<String>,
@@ -49,6 +51,7 @@ impl<'a> Life<'a> {
             model,
             first_t: 2,
             backup: None,
+            has_excised: false,
             seed,
             counter: 0,
             steps,

@@ -22,6 +22,7 @@ const OPERATIONS: &[(u32, Operation)] = &[
     (6, writes::write_as_tenant),
     (4, writes::call_function),
     (4, writes::ensure_spec),
+    (10, writes::revert),
     (4, writes::excise_row),
     (16, writes::excise_attribute),
     (14, changes::rename),
@@ -45,6 +46,7 @@ const OPERATIONS: &[(u32, Operation)] = &[
     (2, storage::back_up),
     (5, storage::restore),
     (3, storage::export_and_import),
+    (4, storage::move_history),
 ];
 
 /// Applies one random operation.

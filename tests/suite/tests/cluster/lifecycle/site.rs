@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use annals_client::{Bearer, Client};
-use annals_suite::harness::{Folder, PATIENCE, Process, eventually};
+use annals_suite::harness::{Cli, Folder, PATIENCE, Process, eventually};
 use annals_transport::auth::keys;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
@@ -139,11 +139,16 @@ impl<'a> Site<'a> {
 
     /// Runs a command on the server or the store.
     pub fn run(&self, arguments: &[&str]) {
+        self.cli().ok(arguments);
+    }
+
+    /// The command line of the admin.
+    pub fn cli(&self) -> Cli {
         let target = self
             .server
             .as_ref()
             .map(|server| self.files.shell().with(&["--profile", &server.folder.file("profile.toml")]));
-        target.unwrap_or_else(|| self.files.store(STORE)).ok(arguments);
+        target.unwrap_or_else(|| self.files.store(STORE))
     }
 
     pub fn back_up(&self, database: &str, location: &str) {

@@ -8,7 +8,7 @@ use annals_wire::v1;
 
 use super::changes::redefine;
 use crate::lifecycle::life::Life;
-use crate::lifecycle::model::{Fact, Facts};
+use crate::lifecycle::model::{Datom, Datoms, Fact, Facts, fold};
 use crate::lifecycle::observer::{assert_same, facts, log};
 use crate::lifecycle::schema::{KEY, Kind, Schema};
 use crate::lifecycle::site::call;
@@ -103,6 +103,39 @@ pub fn export_and_import(life: &mut Life<'_>) -> Option<()> {
     Some(())
 }
 
+/// The copy has the same log, apart from ids. After an excision, it may get composites and rules only at its end.
+pub fn move_history(life: &mut Life<'_>) -> Option<()> {
+    let (schema, name) = (life.model.schema(), life.create_database());
+    let file = format!("{name}.edn");
+    life.note(format!("export the history, and import it into {name}"));
+    life.site.run(&["export", &life.database, &file, "--history"]);
+    life.site.run(&["import", &name, &file]);
+
+    let db = call("the copy", life.site.admin.db(&name));
+    let imported = log(&life.site.admin, &db, &schema);
+    let keyed = |log: &Datoms| -> Datoms {
+        let keys: Facts = log.iter().map(|datom| datom.fact.clone()).filter(|fact| fact.a == KEY).collect();
+        let is_replayed =
+            |it: &&Datom| !life.has_excised || !matches!(schema.kind(it.fact.a), Kind::Composite(_));
+        let convert = with_keys(&keys, &schema);
+        log.iter().filter(is_replayed).map(|datom| Datom { fact: convert(&datom.fact), ..*datom }).collect()
+    };
+    assert_same("the imported log", &keyed(&imported), &keyed(&life.model.log));
+    assert_same(
+        "the imported facts",
+        &by_key(&fold(&imported), &schema),
+        &by_key(&life.model.facts(), &schema),
+    );
+    if db.basis_t() != life.model.t() {
+        assert!(life.has_excised, "the copy has another t");
+        life.model.schemas.resize(db.basis_t() as usize, schema);
+        life.first_t = db.basis_t();
+    }
+    life.model.log = imported;
+    life.move_to(name);
+    Some(())
+}
+
 fn checkpoint(life: &mut Life<'_>) -> v1::DatabaseInfo {
     life.note("index");
     call("an index", life.site.admin.checkpoint(&life.database, DEFAULT_TIMEOUT))
@@ -124,13 +157,19 @@ pub fn add_restore_point(life: &mut Life<'_>) -> String {
 
 /// `facts` with the keys of rows in place of their ids.
 fn by_key(facts: &Facts, schema: &Schema) -> Facts {
+    facts.iter().map(with_keys(facts, schema)).collect()
+}
+
+/// Replaces the ids of rows with the keys that they have in `facts`.
+fn with_keys<'a>(facts: &'a Facts, schema: &'a Schema) -> impl Fn(&Fact) -> Fact + 'a {
     let keys = facts.iter().filter(|fact| fact.a == KEY);
     let keys: BTreeMap<String, &String> = keys.map(|key| (key.e.to_string(), &key.v)).collect();
-    let key = |id: &String| *keys.get(id).unwrap_or_else(|| panic!("row {id} has no key"));
-    let convert = |Fact { e, a, v }: &Fact| Fact {
-        e: key(&e.to_string()).parse().expect("a key is a number"),
-        a: *a,
-        v: if schema.kind(*a) == Kind::Reference { key(v).clone() } else { v.clone() },
-    };
-    facts.iter().map(convert).collect()
+    move |Fact { e, a, v }| {
+        let key = |id: &String| *keys.get(id).unwrap_or_else(|| panic!("row {id} has no key"));
+        Fact {
+            e: key(&e.to_string()).parse().expect("a key is a number"),
+            a: *a,
+            v: if schema.kind(*a) == Kind::Reference { key(v).clone() } else { v.clone() },
+        }
+    }
 }

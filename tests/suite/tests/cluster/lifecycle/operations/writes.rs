@@ -1,9 +1,10 @@
-//! Operations on rows: assertions, retractions and excisions.
+//! Operations on rows: assertions, retractions, reverts and excisions.
 
-use annals_client::{Client, Code};
+use annals_client::{Client, Code, Kind as ErrorKind};
+use annals_suite::harness::errors;
 
 use crate::lifecycle::life::Life;
-use crate::lifecycle::model::{Fact, NEW};
+use crate::lifecycle::model::{Datom, Fact, NEW};
 use crate::lifecycle::schema::{Attr, KEY, Kind, Schema, TENANT, TITLE};
 use crate::lifecycle::site::TENANTS;
 
@@ -102,6 +103,39 @@ pub fn ensure_spec(life: &mut Life<'_>) -> Option<()> {
     Some(())
 }
 
+/// Reverts one of the last writes. That must fail if one of its facts has changed since, and succeed if no fact has.
+pub fn revert(life: &mut Life<'_>) -> Option<()> {
+    let (schema, facts) = (life.model.schema(), life.model.facts());
+    let is_stated =
+        |it: &&Datom| it.t > life.first_t && !matches!(schema.kind(it.fact.a), Kind::Composite(_));
+    let stated: Vec<Datom> = life.model.log.iter().filter(is_stated).cloned().collect();
+    let writes: Vec<&[Datom]> = stated.chunk_by(|x, y| x.t == y.t).rev().take(3).collect();
+    let datoms = *life.random.choice(&writes)?;
+    let (t, side) = (datoms[0].t, |added| datoms.iter().filter(move |datom| datom.added == added));
+    let [added, retracted] = [true, false].map(|added| Vec::from_iter(side(added).map(|it| it.fact.clone())));
+    let expected = life.model.evaluate(&added, &retracted);
+
+    life.note(format!("t {}: revert {t}", life.model.t() + 1));
+    let output = life.site.cli().output(&["revert", &life.database, &t.to_string(), "--yes"]);
+    if output.status.success() {
+        assert!(
+            datoms.iter().all(|it| facts.contains(&it.fact) == it.added),
+            "a later change was overwritten"
+        );
+        life.model.commit(&expected.expect("the model accepts the revert"), schema);
+    } else {
+        let error = errors(&output);
+        life.note(format!("  rejected: {error}"));
+        let codes = [ErrorKind::Incorrect, ErrorKind::Conflict].map(|kind| Some(kind.exit_code().into()));
+        assert!(codes.contains(&output.status.code()), "{error}");
+        assert!(
+            t < writes[0][0].t || life.has_excised || expected.is_err(),
+            "the last write can be reverted"
+        );
+    }
+    Some(())
+}
+
 /// Excises a row, which may have been deleted.
 pub fn excise_row(life: &mut Life<'_>) -> Option<()> {
     let created = life.model.log.iter().filter(|datom| datom.added && datom.fact.a == KEY);
@@ -138,7 +172,7 @@ pub fn excise_attribute(life: &mut Life<'_>) -> Option<()> {
 fn excise(life: &mut Life<'_>, forms: &str, named: impl Fn(&Fact) -> bool, cutoff: u64) -> Option<()> {
     life.transact(&life.site.admin.clone(), forms).expect("the model accepts the excision");
     life.model.excise(named, cutoff);
-    life.backup = None;
+    (life.backup, life.has_excised) = (None, true);
     life.invalidate_feeds();
     Some(())
 }

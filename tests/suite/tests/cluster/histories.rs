@@ -1,0 +1,208 @@
+//! Dated transactions and exported histories are imported with their past, and resume after an interruption.
+
+mod commands;
+mod random;
+
+use annals_suite::harness::{Cli, Folder, assert_exit, errors, one_line, wait_until};
+
+const ONE: &str = ":db/cardinality :db.cardinality/one";
+const PRINCIPAL: &str =
+    "{:db/ident :annals/principal :db/valueType :db.type/string :db/cardinality :db.cardinality/one}";
+/// Written by the first release with `--history`. Never edit it.
+const FROZEN: &str = r#"{:annals/history 1 :schema-flexibility :write}
+[{:db/id 8796093022209 :db/txInstant #inst "2021-01-01T00:00:00.000-00:00"} [:db/retract 8796093022209 :db.ref/onDelete :db/id] {:db/id "4398046512105" :db/ident :p/next :db/valueType :db.type/ref :db/cardinality :db.cardinality/one :db.ref/onDelete :reject} {:db/id "4398046512106" :db/ident :part/p} {:db/force-partition {"4398046512106" 4398046511105}} {:db/id :db.part/db :db.install/partition [4398046512106]}]
+[{:db/id 8796093022210 :db/txInstant #inst "2021-02-01T00:00:00.000-00:00"} {:db/id "13194139534312" :p/next 4406842604127210} [:db/retract "reserves 13194139534313" :db/doc ""] {:db/id "4406842604127210" :db/doc "b"} {:db/force-partition {"4406842604127210" 4398046512106}}]
+{:annals/end true}
+"#;
+
+/// A transaction on a day of January 2021.
+fn dated(day: usize, forms: &str) -> String {
+    format!("[{{:db/id \"annals.tx\" :db/txInstant #inst \"2021-01-{day:02}\"}} {forms}]\n")
+}
+
+fn attribute(name: &str, value_type: &str, rest: &str) -> String {
+    format!("{{:db/ident :{name} :db/valueType :db.type/{value_type} {ONE} {rest}}}")
+}
+
+fn ask(cli: &Cli, database: &str, query: &str, options: &str) -> String {
+    one_line(&cli.ok(&format!("query {database} '{query}' {options}")))
+}
+
+/// Exports the history of `from`, imports it into the new database `to`, and returns the warnings.
+fn copy(exporter: &Cli, importer: &Cli, from: &str, to: &str) -> String {
+    let output = exporter.output(&format!("export {from} {to}.edn --history"));
+    assert!(output.status.success(), "{}", errors(&output));
+    importer.ok(&["db", "create", to]);
+    importer.ok(&format!("import {to} {to}.edn"));
+    errors(&output)
+}
+
+/// The same commands with a new key of a writer.
+fn as_writer(folder: &Folder, name: &str, options: &str) -> Cli {
+    let printed = folder.ok(&format!("access key create {name} --role writer {options}"));
+    let cli = folder.with_key(printed.trim());
+    wait_until("the key is accepted", || cli.output("db list").status.success());
+    cli
+}
+
+#[test]
+fn a_rejected_transaction_stops_the_import_and_a_corrected_file_resumes_it() {
+    let folder = Folder::empty();
+    let (cli, counts) = (folder.store("store"), "[:find ?n :with ?e :where [?e :bin/count ?n]]");
+    let file = |second: &str, third: &str| {
+        let forms = [&attribute("bin/count", "long", ""), second, third, "{:bin/count 4}"];
+        cli.write(
+            "bins.edn",
+            [1, 2, 2, 3].iter().zip(forms).map(|(day, it)| dated(*day, it)).collect::<String>(),
+        );
+    };
+    cli.ok("db create bins");
+    file("{:bin/count 2}", "{:bin/count \"3\"}");
+    assert_exit(&cli.output("import bins bins.edn"), 12, "(line 3, column");
+    assert_eq!(ask(&cli, "bins", counts, ""), "[[2]]");
+
+    file("{:bin/count  2}", "{:bin/count 3}");
+    cli.fails("import bins bins.edn", "if you have changed a transaction that was already imported");
+    file("{:bin/count 2}", "{:bin/count 3}");
+    assert!(cli.ok("import bins bins.edn").ends_with("2 were imported before\n"));
+    assert!(cli.ok("import bins bins.edn").starts_with("0 transactions"));
+    assert_eq!(ask(&cli, "bins", counts, "--as-of 2021-01-02"), "[[2] [3]]");
+    cli.transact("bins", &dated(4, "{:bin/count 5}"));
+    assert_eq!(ask(&cli, "bins", counts, ""), "[[2] [3] [4] [5]]");
+}
+
+#[test]
+fn a_file_that_cannot_be_imported_writes_nothing() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    cli.ok("db create empty");
+    for (text, expected) in [
+        (dated(2, "") + &dated(1, ""), "the previous transaction is later"),
+        (format!("[{{:db/doc \"a\"}}]\n{}", dated(1, "")), "this transaction has no time"),
+        (dated(1, "") + "[{:db/doc", "EDN_UNEXPECTED_EOF"),
+        (dated(1, "").replace(['[', ']'], ""), "a transaction must be a vector"),
+        (FROZEN.replace("{:annals/end true}", ""), "is truncated"),
+        (FROZEN.replace("history 1", "history 2"), "unknown format"),
+        (FROZEN.replace(":write", ":read"), "--schema-flexibility read"),
+    ] {
+        cli.write("bad.edn", text);
+        cli.fails("import empty bad.edn", expected);
+    }
+    cli.write("frozen.edn", FROZEN);
+    cli.ok("import empty frozen.edn --dry-run");
+    assert_eq!(cli.ok("log empty"), "");
+
+    cli.create("used", "[]");
+    cli.fails("import used frozen.edn", "has transactions that are not from this file");
+    cli.fails("export used used.csv --history", "only as EDN");
+    let utf16: Vec<u8> = format!("\u{feff}{FROZEN}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    cli.write("frozen.edn", utf16);
+    cli.ok("import empty frozen.edn");
+    assert_eq!(ask(&cli, "empty", "[:find ?doc . :where [_ :p/next ?e] [?e :db/doc ?doc]]", ""), "\"b\"");
+}
+
+#[test]
+fn a_killed_import_resumes_without_duplicates() {
+    const COUNT: usize = 6000;
+    let folder = Folder::serving(&["--memory"]);
+    let rows = (0..COUNT).map(|n| dated(2, &format!("{{:bin/count {n}}}")));
+    folder.write("bins.edn", dated(1, &attribute("bin/count", "long", "")) + &rows.collect::<String>());
+    folder.ok("db create bins");
+    let (import, follower) =
+        (folder.launch("import bins bins.edn"), folder.launch("log bins --follow --limit 2"));
+    follower.output.until(":t 2").expect("the import has begun");
+    import.kill();
+    assert!(folder.ok("import bins bins.edn").contains("were imported before"));
+    let counts =
+        ask(&folder, "bins", "[:find [(count ?e) (count-distinct ?n)] :where [?e :bin/count ?n]]", "");
+    assert_eq!(counts, format!("[{COUNT} {COUNT}]"));
+}
+
+#[test]
+fn authors_survive_two_imports_and_a_policy_exports_only_what_it_shows() {
+    let folder = Folder::serving(&["--memory"]);
+    let schema = [
+        PRINCIPAL,
+        &attribute("doc/owner", "string", ""),
+        &attribute("doc/link", "ref", ":db.ref/target :doc/owner"),
+        &attribute("doc/text", "string", ":db.attr/preds [doc/by-key?]"),
+        "{:db/ident :doc/own? :db/fn {:params [?e ?who] :where [[?e :doc/owner ?who]]}}",
+        r#"{:db/ident :doc/by-key? :db/fn {:params [_] :where [[(annals/principal) ?who] [(= ?who "key:ann")]]}}"#,
+    ];
+    folder.create("docs", &format!("[{}]", schema.concat()));
+    let [ann, bob, cid] = ["ann", "bob", "cid"].map(|name| as_writer(&folder, name, ""));
+    ann.transact(
+        "docs",
+        r#"[{:db/id "a" :doc/owner "x" :doc/text "secret"} {:doc/owner "key:eve" :doc/link "a"}]"#,
+    );
+    for (importer, from, to) in [(&bob, "docs", "second"), (&cid, "second", "third")] {
+        folder.ok(&format!("export {from} {to}.edn --history"));
+        folder.ok(&["db", "create", to]);
+        importer.ok(&format!("import {to} {to}.edn"));
+    }
+    let authors = "[:find [?author ?earlier ?principal] :where [_ :doc/text _ ?tx] [?tx :annals-import/author ?author] \
+                   [?tx :annals-import/earlier-importers ?earlier] [?tx :annals/principal ?principal]]";
+    assert_eq!(ask(&folder, "third", authors, ""), r#"["key:ann" "key:bob" "key:cid"]"#);
+    assert!(folder.ok("log third --format text").contains("by key:ann (imported by key:cid)"));
+    assert_exit(&cid.run("transact third", r#"[{:doc/text "new"}]"#), 12, "ATTR_PRED");
+
+    let eve = as_writer(&folder, "eve", "--read-policy '(doc/own? ?e ?principal)'");
+    let warnings = copy(&eve, &folder, "docs", "partial");
+    assert!(warnings.contains("the rule of :doc/link") && warnings.contains("your policy"), "{warnings}");
+    assert!(!folder.read("partial.edn").contains("secret"));
+    assert_eq!(
+        ask(&folder, "partial", "[:find [?o ...] :where [?e :doc/link] [?e :doc/owner ?o]]", ""),
+        "[\"key:eve\"]"
+    );
+}
+
+#[test]
+fn a_transaction_beyond_the_default_limits_is_split_at_one_instant() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    let schema = attribute("n/text", "string", "")
+        + &attribute("n/code", "long", ":db/unique :db.unique/value")
+        + &attribute("n/tx", "ref", "");
+    // Each control character takes six bytes in the export.
+    let text = format!(":n/text \"{}\"", "\u{1}".repeat(500_000));
+    let swap = format!(
+        "{{:db/id 1 :n/code 2 {text}}} {{:db/id 2 {text}}} {{:db/id 3 :n/code 1 {text} :n/tx \"annals.tx\"}}"
+    );
+    let later = r#"{:db/id 4 :n/tx "annals.tx"}"#;
+    let forms = [&schema, "{:db/id 1 :n/code 1} {:db/id 3 :n/code 2}", &swap, later];
+    cli.create("large", &forms.iter().zip(1..).map(|(forms, day)| dated(day, forms)).collect::<String>());
+    copy(&cli, &cli, "large", "copy");
+    assert!(cli.read("copy.edn").lines().count() > forms.len() + 2);
+    for query in [
+        "[:find ?e ?code :where [?e :n/code ?code]]",
+        "[:find ?e ?n :where [?e :n/text ?text] [(count ?text) ?n]]",
+        "[:find ?e ?at :where [?e :n/tx ?tx] [?tx :db/txInstant ?at]]",
+    ] {
+        for as_of in (2..=4).map(|day| format!("--as-of 2021-01-0{day}")) {
+            assert_eq!(
+                ask(&cli, "copy", query, &as_of),
+                ask(&cli, "large", query, &as_of),
+                "{query} {as_of}"
+            );
+        }
+    }
+}
+
+#[test]
+fn excised_members_do_not_become_equal_composites() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    let key =
+        attribute("line/key", "tuple", ":db/tupleAttrs [:line/order :line/n] :db/unique :db.unique/identity");
+    let lines = (1..=3).map(|order| {
+        format!("{{:db/id {order} :db/doc \"private {order}\"}} {{:line/order {order} :line/n 1}}")
+    });
+    let schema = attribute("line/order", "ref", "") + &attribute("line/n", "long", "");
+    let transactions =
+        format!("[{schema}] [{key}] [{}] [{{:db/excise 1}} {{:db/excise 2}}]", lines.collect::<String>());
+    cli.create("orders", &transactions);
+    let warnings = copy(&cli, &cli, "orders", "copy");
+    assert!(warnings.contains(":line/key") && warnings.contains("excisions (2)"), "{warnings}");
+    assert_eq!(cli.read("copy.edn").matches("private").count(), 1);
+    assert_eq!(ask(&cli, "copy", "[:find ?key :with ?e :where [?e :line/key ?key]]", ""), "[[[3 1]]]");
+}
