@@ -218,6 +218,10 @@ async fn import(
     mut file: ImportFile,
     tally: &mut Tally,
 ) -> Result<usize, Error> {
+    // A failed export leaves an empty file, whose run would move the database past the times of the real one.
+    if file.source.is_empty() {
+        return Ok(0);
+    }
     runs::begin(client, arguments, &mut file).await?;
     let file = Arc::new(file);
     let (rejections, names) = send_all(client, arguments, &file, tally).await?;

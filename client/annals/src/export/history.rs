@@ -52,13 +52,11 @@ pub async fn write(
     let (schema, authors) = (source.built_in().await?, source.authors().await?);
     let translator = |deferred| Translator::new(schema.clone(), authors, flexibility == "read", deferred);
 
+    writeln!(out, "{{:{HEADER} {VERSION} :{FLEXIBILITY} :{flexibility}}}")?;
     let mut survey = translator(Deferred::default());
     source.replay(&mut survey, &mut std::io::sink(), &advance).await?;
-    let mut needed = survey.needed;
-    needed.constraints |= is_restricted || !needed.composites.is_empty();
 
-    writeln!(out, "{{:{HEADER} {VERSION} :{FLEXIBILITY} :{flexibility}}}")?;
-    let mut translator = translator(needed);
+    let mut translator = translator(survey.into_needed(is_restricted));
     source.replay(&mut translator, &mut out, &advance).await?;
     let mut warnings = deferred::write(reader, &mut translator, &mut out).await?;
     writeln!(out, "{{:{END} true}}")?;

@@ -9,7 +9,7 @@ use annals_client::Edn;
 use annals_edn::{Code, Error};
 use annals_wire::v1::{DatomsMode, IndexKind, TimePoint};
 
-use super::log::{Datom, Log, TX_BASE, Transaction, at, first_t};
+use super::log::{Datom, Log, TX_BASE, TX_INSTANT, Transaction, at, first_t};
 use super::names::{MAX_ENTITIES, Names};
 use crate::export::reader::Reader;
 use crate::output::note;
@@ -35,8 +35,11 @@ pub async fn identify(reader: &Reader<'_>, entity: &str) -> Result<i64, Error> {
     let query = "[:find ?e :in $ ?name :where [(entid $ ?name) ?e]]";
     let rows = reader.rows(query, &[entity.to_owned()]).await.map_err(Error::without_span)?;
     rows.first().and_then(|row| row[0].as_long()).ok_or_else(|| {
-        Error::new(Code::NotAnEntity, format!("{entity} does not identify an entity, now or in the history"))
-            .hint("check the value and its type, or specify the entity id")
+        Error::new(
+            Code::NotAnEntity,
+            format!("{entity} does not identify an entity, whether current or deleted"),
+        )
+        .hint("check the value and its type, or specify the entity id")
     })
 }
 
@@ -132,8 +135,10 @@ impl<'a> Versions<'a> {
         }
         for (t, mut own) in versions {
             own.retain(|datom| datom.e != TX_BASE + t);
-            own.sort_by(|one, other| (&one.a, one.added).cmp(&(&other.a, other.added)));
-            let datoms = [annotations.remove(&t).unwrap_or_default(), own].concat();
+            // This is the order of the log.
+            own.chunk_by_mut(|one, other| one.a == other.a).for_each(|it| it.sort_by_key(|it| it.added));
+            let mut datoms = [annotations.remove(&t).unwrap_or_default(), own].concat();
+            datoms.sort_by_key(|datom| (datom.a.as_str() != TX_INSTANT, datom.e));
             self.ready.push_back(Transaction { t, datoms });
         }
         Ok(())

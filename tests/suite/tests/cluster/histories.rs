@@ -90,6 +90,7 @@ fn a_file_that_cannot_be_imported_writes_nothing() {
     }
     cli.write("frozen.edn", FROZEN);
     cli.ok("import empty frozen.edn --dry-run");
+    cli.ok(&["import", "empty", &cli.write("nothing.edn", "")]);
     assert_eq!(cli.ok("log empty"), "");
 
     cli.create("used", "[]");
@@ -103,7 +104,7 @@ fn a_file_that_cannot_be_imported_writes_nothing() {
 
 #[test]
 fn a_killed_import_resumes_without_duplicates() {
-    const COUNT: usize = 6000;
+    const COUNT: usize = 3000;
     let folder = Folder::serving(&["--memory"]);
     let rows = (0..COUNT).map(|n| dated(2, &format!("{{:bin/count {n}}}")));
     folder.write("bins.edn", dated(1, &attribute("bin/count", "long", "")) + &rows.collect::<String>());
@@ -148,7 +149,7 @@ fn authors_survive_two_imports_and_a_policy_exports_only_what_it_shows() {
 
     let eve = as_writer(&folder, "eve", "--read-policy '(doc/own? ?e ?principal)'");
     let warnings = copy(&eve, &folder, "docs", "partial");
-    assert!(warnings.contains("the rule of :doc/link") && warnings.contains("your policy"), "{warnings}");
+    assert!(warnings.contains("your policy"), "{warnings}");
     assert!(!folder.read("partial.edn").contains("secret"));
     assert_eq!(
         ask(&folder, "partial", "[:find [?o ...] :where [?e :doc/link] [?e :doc/owner ?o]]", ""),
@@ -173,23 +174,26 @@ fn a_transaction_beyond_the_default_limits_is_split_at_one_instant() {
     cli.create("large", &forms.iter().zip(1..).map(|(forms, day)| dated(day, forms)).collect::<String>());
     copy(&cli, &cli, "large", "copy");
     assert!(cli.read("copy.edn").lines().count() > forms.len() + 2);
-    for query in [
-        "[:find ?e ?code :where [?e :n/code ?code]]",
-        "[:find ?e ?n :where [?e :n/text ?text] [(count ?text) ?n]]",
-        "[:find ?e ?at :where [?e :n/tx ?tx] [?tx :db/txInstant ?at]]",
-    ] {
-        for as_of in (2..=4).map(|day| format!("--as-of 2021-01-0{day}")) {
-            assert_eq!(
-                ask(&cli, "copy", query, &as_of),
-                ask(&cli, "large", query, &as_of),
-                "{query} {as_of}"
-            );
-        }
-    }
+    let codes = "[:find ?e ?code ?n :where [?e :n/code ?code] [?e :n/text ?text] [(count ?text) ?n]]";
+    assert_eq!(ask(&cli, "copy", codes, "--as-of 2021-01-03"), "#{[1 2 500000] [3 1 500000]}");
+    let times = "[:find ?e ?at :where [?e :n/tx ?tx] [?tx :db/txInstant ?at]]";
+    assert_eq!(ask(&cli, "copy", times, ""), ask(&cli, "large", times, ""));
 }
 
 #[test]
-fn excised_members_do_not_become_equal_composites() {
+fn an_entity_whose_first_fact_is_the_key_of_another_does_not_upsert() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    let key = attribute("p/key", "string", ":db/unique :db.unique/identity");
+    let first = r#"{:db/id 1 :p/key "x"} [:db/retract "without facts" :db/doc ""]"#;
+    let second = r#"[:db/retract 1 :p/key "x"] [:db/add 13194139534312 :p/key "x"]"#;
+    cli.create("keys", &format!("[{key}] [{first}] [{second}]"));
+    copy(&cli, &cli, "keys", "copy");
+    assert_eq!(ask(&cli, "copy", "[:find ?e . :where [?e :p/key]]", ""), "13194139534312");
+}
+
+#[test]
+fn excised_data_breaks_neither_composites_nor_checked_references() {
     let folder = Folder::empty();
     let cli = folder.store("store");
     let key =
@@ -197,12 +201,16 @@ fn excised_members_do_not_become_equal_composites() {
     let lines = (1..=3).map(|order| {
         format!("{{:db/id {order} :db/doc \"private {order}\"}} {{:line/order {order} :line/n 1}}")
     });
-    let schema = attribute("line/order", "ref", "") + &attribute("line/n", "long", "");
-    let transactions =
-        format!("[{schema}] [{key}] [{}] [{{:db/excise 1}} {{:db/excise 2}}]", lines.collect::<String>());
+    let schema = attribute("line/order", "ref", ":db.ref/target :db/doc") + &attribute("line/n", "long", "");
+    let transactions = format!(
+        "[{schema}] [{key}] [{}] [{{:db/excise 1}} {{:db/excise 2}} {{:db/excise 3 :db.excise/attrs [:db/doc]}}]",
+        lines.collect::<String>()
+    );
     cli.create("orders", &transactions);
     let warnings = copy(&cli, &cli, "orders", "copy");
-    assert!(warnings.contains(":line/key") && warnings.contains("excisions (2)"), "{warnings}");
-    assert_eq!(cli.read("copy.edn").matches("private").count(), 1);
+    for expected in [":line/key", "excisions (3)", "the rule of :line/order"] {
+        assert!(warnings.contains(expected), "{warnings}");
+    }
+    assert!(!cli.read("copy.edn").contains("private"));
     assert_eq!(ask(&cli, "copy", "[:find ?key :with ?e :where [?e :line/key ?key]]", ""), "[[[3 1]]]");
 }

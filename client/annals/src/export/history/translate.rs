@@ -1,7 +1,7 @@
 //! Turns the datoms of a transaction into the facts that recreate them: it drops what the database derives, keeps the
 //! author, and withholds the rules that are deferred.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io::{Result, Write};
 
 use annals_client::Edn;
@@ -39,7 +39,10 @@ pub struct Translator {
     /// What this pass moves to the end.
     pub deferred: Deferred,
     /// What the transactions so far require to be deferred.
-    pub needed: Deferred,
+    needed: Deferred,
+    /// The composites that did not change with the retraction of a member. In a complete history, that is the deletion of an
+    /// entity that was never backfilled.
+    suspects: BTreeSet<i64>,
     /// The current facts of what is deferred.
     pub withheld: Vec<Fact>,
     /// The time of the last transaction.
@@ -57,9 +60,9 @@ impl Authors {
 
 impl Translator {
     pub fn new(schema: Schema, authors: Authors, is_schema_on_read: bool, deferred: Deferred) -> Translator {
-        let (needed, withheld, instant) = Default::default();
+        let (needed, suspects, withheld, instant) = Default::default();
         let encoder = Encoder::new(schema, is_schema_on_read);
-        Translator { encoder, authors, deferred, needed, withheld, instant, excisions: 0 }
+        Translator { encoder, authors, deferred, needed, suspects, withheld, instant, excisions: 0 }
     }
 
     /// Writes transaction `t`, usually as one line.
@@ -67,7 +70,7 @@ impl Translator {
         let stamp = self.take_stamp(TX_BASE + t, &mut facts);
         facts.extend(self.author_attributes(&facts));
         self.excisions += facts.iter().filter(|fact| fact.added && fact.is(EXCISION[0])).count();
-        self.needed.constraints |= self.excisions > 0 || facts.iter().any(depends_on_writer);
+        self.needed.constraints |= facts.iter().any(depends_on_writer);
         facts.retain(|fact| !DERIVED.iter().chain(&EXCISION).any(|name| fact.is(name)));
         let changes =
             Vec::from_iter(facts.iter().filter(|it| is_element(it.e) || it.is("db/ident")).cloned());
@@ -86,6 +89,26 @@ impl Translator {
         parts.into_iter().try_for_each(|part| self.encoder.write(&stamp, part, out))?;
         self.encoder.schema.apply(&changes);
         Ok(())
+    }
+
+    /// What the transactions require to be deferred. `is_restricted` is true if a policy hides a part of them.
+    pub fn into_needed(mut self, is_restricted: bool) -> Deferred {
+        if is_restricted || self.excisions > 0 {
+            self.needed.constraints = true;
+            self.needed.composites.append(&mut self.suspects);
+        }
+        // Backfilling a composite would also compute any other that shares a member with it.
+        let (schema, needed) = (&self.encoder.schema, &mut self.needed.composites);
+        let shares = |one: i64, other: i64| {
+            schema.element(one).members.iter().any(|member| schema.element(other).members.contains(member))
+        };
+        while let Some(&other) =
+            schema.composites.difference(needed).find(|other| needed.iter().any(|one| shares(*one, **other)))
+        {
+            needed.insert(other);
+        }
+        self.needed.constraints |= !self.needed.composites.is_empty();
+        self.needed
     }
 
     /// Removes the time and the principal of the transaction `own` from `facts`, and returns what states them in the copy.
@@ -132,8 +155,10 @@ impl Translator {
         let tuples = Vec::from_iter(facts.extract_if(.., |fact| schema.composites.contains(&fact.a)));
         for &composite in &schema.composites {
             let members = &schema.element(composite).members;
-            if facts.iter().any(|fact| members.contains(&fact.a) && !changed.contains(&(fact.e, composite))) {
-                self.needed.composites.insert(composite);
+            let is_alone =
+                |fact: &&Fact| members.contains(&fact.a) && !changed.contains(&(fact.e, composite));
+            for fact in facts.iter().filter(is_alone) {
+                if fact.added { &mut self.needed.composites } else { &mut self.suspects }.insert(composite);
             }
         }
         let is_replayed = |composite| !self.deferred.composites.contains(&composite);

@@ -56,9 +56,9 @@ fn text_has_names_times_and_authors_and_no_format_passes_on_escapes_or_formulas(
     let expected = r#"t 3 at 2021-01-03T00:00:00.000Z by anonymous
   :db/doc "why"
   1 [:p/name "Ann"]
-    + :p/boss 2 [:p/name "Bob"]
     - :p/note "a"
     + :p/note "=1+1\n\u001b[2J"
+    + :p/boss 2 [:p/name "Bob"]
 "#;
     assert_eq!(cli.ok(&format!("log people --entity {ANN} --from 3 --to 4 --format text")), expected);
     for command in ["log people", "diff people 2 3"] {
