@@ -103,10 +103,7 @@ fn internal(error: std::io::Error) -> Error {
 }
 
 async fn dispatch(arguments: Arguments) -> Outcome {
-    #[cfg(feature = "dev")]
-    let embedded = embedded::client(&arguments).await?;
-    #[cfg(not(feature = "dev"))]
-    let embedded: Option<Client> = None;
+    let embedded = store_client(&arguments).await?;
     let (profile, target) = (arguments.profile.as_deref(), target_options(&arguments));
     let connect = |profile| embedded.clone().map_or_else(|| connect(profile), Ok);
     match arguments.command {
@@ -172,6 +169,15 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         Command::Completions { shell } => manual::completions(shell),
         Command::Man { directory } => manual::pages(&directory),
     }
+}
+
+/// The client of `--store`, if the command has that option.
+#[cfg_attr(not(feature = "dev"), expect(unused_variables, reason = "this build has no --store"))]
+async fn store_client(arguments: &Arguments) -> Result<Option<Client>, Error> {
+    #[cfg(feature = "dev")]
+    return embedded::client(arguments).await;
+    #[cfg(not(feature = "dev"))]
+    Ok(None)
 }
 
 /// The options that select the same cluster or store in a suggested command.

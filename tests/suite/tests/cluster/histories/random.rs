@@ -218,7 +218,7 @@ impl Snapshots {
         let mut names = HashMap::new();
         for row in rows(client.log(database, None, None, db.read()).await.expect("a log")).await {
             let (e, attribute) = (row[1].as_long().expect("an id"), row[2].to_string());
-            if attribute == ":db/ident" && e < TX_BASE && e >= 1 << 42 && row[5] == Edn::bool(true) {
+            if attribute == ":db/ident" && e >> 42 == 1 && row[5] == Edn::bool(true) {
                 names.insert(e, row[3].to_string());
             } else if attribute == ":g/label" && e > TX_BASE {
                 let partition = if e >> 42 > 3 && e >> 42 < 1 << 19 { 0 } else { e >> 42 };
