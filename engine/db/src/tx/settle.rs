@@ -8,6 +8,7 @@ mod unique;
 use std::ops::{Bound, RangeInclusive};
 
 use annals_edn::{Code, Error};
+use rustc_hash::FxHashSet;
 
 use crate::Result;
 use crate::database::Db;
@@ -152,7 +153,7 @@ impl Settler<'_> {
     /// The common case: one fact about an entity and attribute.
     fn single(&mut self, attribute: &Attribute, fact: &mut ResolvedFact) -> Result<()> {
         if fact.added {
-            return self.assertions(attribute, std::slice::from_mut(fact), &[]);
+            return self.assertions(attribute, std::slice::from_mut(fact), &FxHashSet::default());
         }
         self.retractions(fact.e, attribute, std::slice::from_mut(fact)).map(drop)
     }
@@ -163,16 +164,15 @@ impl Settler<'_> {
         e: EntityId,
         attribute: &Attribute,
         facts: &mut [ResolvedFact],
-    ) -> Result<Vec<Value>> {
-        let mut gone: Vec<Value> = Vec::new();
+    ) -> Result<FxHashSet<Value>> {
+        let mut gone = FxHashSet::default();
         if facts.is_empty() || self.fresh.has(e) {
             return Ok(gone);
         }
         for fact in facts {
             let Some(stored) = stored(self.readable, e, attribute, &fact.v)? else { continue };
-            if !gone.contains(&stored) {
-                self.emit(e, attribute.id, stored.clone(), false);
-                gone.push(stored);
+            if gone.insert(stored.clone()) {
+                self.emit(e, attribute.id, stored, false);
             }
         }
         Ok(gone)
@@ -182,7 +182,7 @@ impl Settler<'_> {
         &mut self,
         attribute: &Attribute,
         facts: &mut [ResolvedFact],
-        gone: &[Value],
+        gone: &FxHashSet<Value>,
     ) -> Result<()> {
         let mut last: Option<&Value> = None;
         for fact in facts.iter() {
@@ -197,7 +197,7 @@ impl Settler<'_> {
     }
 
     /// True if the fact is already current; otherwise retracts the value that it replaces.
-    fn holds(&mut self, attribute: &Attribute, fact: &ResolvedFact, gone: &[Value]) -> Result<bool> {
+    fn holds(&mut self, attribute: &Attribute, fact: &ResolvedFact, gone: &FxHashSet<Value>) -> Result<bool> {
         if attribute.cardinality == Cardinality::Many {
             return Ok(stored(self.db, fact.e, attribute, &fact.v)?.is_some());
         }
