@@ -7,6 +7,7 @@
 pub(crate) mod by_value;
 mod count;
 pub(crate) mod cursor;
+pub(crate) mod events;
 pub(crate) mod fill;
 pub(crate) mod fold;
 mod level_endings;

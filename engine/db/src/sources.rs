@@ -105,6 +105,11 @@ impl Sources {
 
     /// The window of this view.
     pub(crate) fn window(&self) -> Window {
+        self.window_of(None)
+    }
+
+    /// The window for a read of only the attribute `a`, which is not careful because of others.
+    pub(crate) fn window_of(&self, a: Option<AttrId>) -> Window {
         let basis = self.basis.0;
         let hi = self.view.as_of.map_or(basis, |t| t.0.min(basis));
         let lo = self.view.since.map_or(0, |t| t.0.saturating_add(1));
@@ -112,7 +117,7 @@ impl Sources {
         let stored = self.stored_t();
         let has_branched = self.base().is_some_and(|base| stored < base.t().0.min(basis));
         let careful = has_branched
-            || ((history || hi < basis) && self.layers.iter().any(|held| held.layer.hides_history()));
+            || ((history || hi < basis) && self.layers.iter().any(|held| held.layer.hides_history(a)));
         Window { lo, hi, history, read: if careful { basis } else { hi }, careful, stored }
     }
 

@@ -157,7 +157,7 @@ impl TxBody {
     pub fn decode(bytes: &[u8]) -> Result<TxBody> {
         let mut reader = Reader::new(bytes);
         let TxHead { t, instant, client_id, request_hash, next_counter, tempids, datom_count } =
-            read_head(&mut reader)?;
+            read_head(&mut reader, true)?;
         let datoms = read_datoms(&mut reader, t, datom_count)?;
         if reader.left() > 0 {
             return Err(damaged("trailing bytes after the datoms"));
@@ -170,7 +170,7 @@ impl TxBody {
     /// # Errors
     /// As [`TxBody::decode`], except that corruption in the datoms is not detected.
     pub fn head(bytes: &[u8]) -> Result<TxHead> {
-        read_head(&mut Reader::new(bytes))
+        read_head(&mut Reader::new(bytes), true)
     }
 
     /// BLAKE3 of [`TxBody::encode`].
@@ -180,7 +180,40 @@ impl TxBody {
     }
 }
 
-fn read_head(reader: &mut Reader<'_>) -> Result<TxHead> {
+/// A position among the datoms of an encoded transaction, for a reader that decodes only some of their values.
+pub(crate) struct EncodedDatoms {
+    /// the number of datoms that have not been read
+    left: usize,
+    /// the entity of the previous datom
+    before: Option<EntityId>,
+}
+
+impl EncodedDatoms {
+    /// Moves `reader` from the start of a transaction to its first datom.
+    pub(crate) fn open(reader: &mut Reader<'_>) -> Result<EncodedDatoms> {
+        Ok(EncodedDatoms { left: read_head(reader, false)?.datom_count, before: None })
+    }
+
+    /// The entity and the attribute of the next datom, and whether it is asserted. Its value follows in `reader`.
+    #[inline]
+    pub(crate) fn next(&mut self, reader: &mut Reader<'_>) -> Result<Option<(EntityId, AttrId, bool)>> {
+        let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
+        let head = reader.varint()?;
+        let (a, same, added) = (head >> 2, head & 2 != 0, head & 1 != 0);
+        if a >= MAX_ATTR {
+            return Err(damaged("attribute id is out of range"));
+        }
+        let e = match self.before {
+            Some(e) if same => e,
+            None if same => return Err(damaged("first datom has no entity")),
+            before => entity(before.map_or(0, |e| e.0).wrapping_add(reader.zigzag()? as u64))?,
+        };
+        (self.left, self.before) = (left, Some(e));
+        Ok(Some((e, AttrId(a as u32), added)))
+    }
+}
+
+fn read_head(reader: &mut Reader<'_>, with_tempids: bool) -> Result<TxHead> {
     let format = reader.u8()?;
     if ![FORMAT, EXCISING, EXCISED, REFERENCING].contains(&format) {
         let message = format!("transaction format {format} is not supported");
@@ -194,9 +227,14 @@ fn read_head(reader: &mut Reader<'_>) -> Result<TxHead> {
         _ => return Err(damaged("invalid client id flag")),
     };
     let (request_hash, next_counter) = (reader.u64()?, reader.varint()?);
-    let count = reader.count(2)?;
-    let tempids = (0..count).map(|_| Ok((reader.text()?.into(), entity(reader.varint()?)?)));
-    let tempids = tempids.collect::<Result<_>>()?;
+    let mut tempids = Vec::new();
+    for _ in 0..reader.count(2)? {
+        if with_tempids {
+            tempids.push((reader.text()?.into(), entity(reader.varint()?)?));
+        } else {
+            reader.blob().and_then(|_| reader.varint())?;
+        }
+    }
     let datom_count = reader.count(3)?;
     Ok(TxHead { t, instant, client_id, request_hash, next_counter, tempids, datom_count })
 }
@@ -207,20 +245,9 @@ fn installs_reference_property(datom: &Datom) -> bool {
 }
 
 fn read_datoms(reader: &mut Reader<'_>, t: T, count: usize) -> Result<Vec<Datom>> {
-    let mut datoms: Vec<Datom> = Vec::with_capacity(count);
-    for _ in 0..count {
-        let head = reader.varint()?;
-        let (a, same, added) = (head >> 2, head & 2 != 0, head & 1 != 0);
-        if a >= MAX_ATTR {
-            return Err(damaged("attribute id is out of range"));
-        }
-        let before = datoms.last().map(|datom| datom.e);
-        let e = match before {
-            Some(e) if same => e,
-            None if same => return Err(damaged("first datom has no entity")),
-            before => entity(before.map_or(0, |e| e.0).wrapping_add(reader.zigzag()? as u64))?,
-        };
-        datoms.push(Datom { e, a: AttrId(a as u32), v: reader.value()?, t, added });
+    let (mut datoms, mut encoded) = (Vec::with_capacity(count), EncodedDatoms { left: count, before: None });
+    while let Some((e, a, added)) = encoded.next(reader)? {
+        datoms.push(Datom { e, a, v: reader.value()?, t, added });
     }
     Ok(datoms)
 }
@@ -232,6 +259,7 @@ fn entity(id: u64) -> Result<EntityId> {
     Ok(EntityId(id))
 }
 
+#[cold]
 fn damaged(what: &str) -> Error {
     Error::new(Code::DataLoss, format!("transaction is corrupt: {what}"))
 }

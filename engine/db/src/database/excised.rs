@@ -149,7 +149,7 @@ pub(super) fn flags_in(body: &TxBody, datom: &Datom, flags: EventFlags) -> Event
 }
 
 /// True for a retraction whose fact `body` asserts again. The writer adds one only if that fact was excised.
-fn ends_excised(body: &TxBody, datom: &Datom) -> bool {
+pub(super) fn ends_excised(body: &TxBody, datom: &Datom) -> bool {
     let order = |other: &Datom| {
         let key = (other.e, other.a, other.added).cmp(&(datom.e, datom.a, true));
         key.then_with(|| other.v.cmp_index(&datom.v))

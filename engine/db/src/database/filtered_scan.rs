@@ -3,14 +3,17 @@
 use std::ops::Bound;
 
 use super::Db;
+use super::log_scan::{LogScan, LogSelection};
 use super::restriction::{Restriction, keep_public, may_be_public};
 use crate::Result;
+use crate::datoms::id::AttrId;
 use crate::datoms::order::Index;
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::range::{BATCH_ROWS, Batch, Columns, Direction, PackedBatch, Range};
 use crate::datoms::value::{Value, ValueType};
 use crate::reads::Region;
 use crate::scan::ViewScan;
+use crate::scan::events::EventScan;
 use crate::scan::stepwise::StepwiseScan;
 use crate::segment::zone::Zone;
 
@@ -32,6 +35,8 @@ pub struct Scan<'a> {
 enum VisibleScan<'a> {
     Plain(ViewScan<'a>),
     Stepwise(Box<StepwiseScan<'a>>),
+    Events(Box<EventScan<'a>>),
+    Log(Box<LogScan<'a>>),
 }
 
 impl VisibleScan<'_> {
@@ -39,6 +44,8 @@ impl VisibleScan<'_> {
         match self {
             VisibleScan::Plain(rows) => rows.next(batch),
             VisibleScan::Stepwise(rows) => rows.next(batch),
+            VisibleScan::Events(rows) => rows.next(batch),
+            VisibleScan::Log(rows) => rows.next(batch),
         }
     }
 }
@@ -51,6 +58,51 @@ enum RowCheck<'a> {
     Datoms(&'a Db),
 }
 
+impl<'a> RowCheck<'a> {
+    /// The check for rows of `attribute`, or of any, and the columns that it needs.
+    fn of(db: &'a Db, attribute: Option<AttrId>) -> (RowCheck<'a>, Columns) {
+        match db.entity_restriction() {
+            Some(restriction) => {
+                let attributes = if attribute.is_none_or(may_be_public) { Columns::A } else { Columns::NONE };
+                (RowCheck::Entities(restriction), Columns::E.with(attributes))
+            }
+            None if db.hides() => (RowCheck::Datoms(db), db.checked_columns()),
+            None => (RowCheck::None, Columns::NONE),
+        }
+    }
+}
+
+/// Scans `ranges` one after the other, each in any order, which is much faster in a history view. With `added`, rows of
+/// the other kind may be skipped. A batch may be empty.
+#[must_use]
+pub fn scan_in_any_order(db: &Db, ranges: Vec<Range>, added: Option<bool>, columns: Columns) -> Scan<'_> {
+    if let Some(recorder) = &db.recorder {
+        ranges.iter().for_each(|range| recorder.region(Region::around(range)));
+    }
+    let (check, needed) = RowCheck::of(db, None);
+    let rows =
+        VisibleScan::Events(Box::new(EventScan::new(&db.sources, ranges, added, columns.with(needed))));
+    Scan { rows, check, columns, unrecorded: None }
+}
+
+/// True if a history view of `db` has only assertions of `a`, which a lookup in its netted view finds faster. This
+/// depends on hidden facts, so it must not affect anything but speed.
+///
+/// # Errors
+/// If the store fails.
+pub fn never_retracts(db: &Db, a: AttrId) -> Result<bool> {
+    db.sources.never_retracts(a)
+}
+
+/// Scans the rows of the view that the selected transactions wrote, one transaction after the other. The first batch
+/// has up to `first_rows` rows, and later ones grow. A batch may be empty. O(datoms of the transactions).
+#[must_use]
+pub fn scan_log(db: &Db, selection: LogSelection, columns: Columns, first_rows: usize) -> Scan<'_> {
+    let (check, needed) = RowCheck::of(db, selection.a);
+    let rows = VisibleScan::Log(Box::new(LogScan::new(db, selection, columns.with(needed), first_rows)));
+    Scan { rows, check, columns, unrecorded: None }
+}
+
 impl<'a> Scan<'a> {
     pub(super) fn new(
         db: &'a Db,
@@ -59,15 +111,7 @@ impl<'a> Scan<'a> {
         direction: Direction,
         first_rows: usize,
     ) -> Scan<'a> {
-        let (check, needed) = match db.entity_restriction() {
-            Some(restriction) => {
-                let attribute = range.attribute().filter(|_| range.index != Index::Eavt);
-                let attributes = if attribute.is_none_or(may_be_public) { Columns::A } else { Columns::NONE };
-                (RowCheck::Entities(restriction), Columns::E.with(attributes))
-            }
-            None if db.hides() => (RowCheck::Datoms(db), db.checked_columns()),
-            None => (RowCheck::None, Columns::NONE),
-        };
+        let (check, needed) = RowCheck::of(db, range.attribute().filter(|_| range.index != Index::Eavt));
         let (sources, read) = (&db.sources, columns.with(needed));
         let rows = match direction {
             Direction::Forward if first_rows >= BATCH_ROWS => {
@@ -139,6 +183,7 @@ impl<'a> Scan<'a> {
         match &mut self.rows {
             VisibleScan::Plain(rows) => rows.wanted = zone,
             VisibleScan::Stepwise(rows) => rows.wanted = zone,
+            VisibleScan::Events(_) | VisibleScan::Log(_) => {}
         }
         self
     }

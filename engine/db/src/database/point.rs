@@ -32,7 +32,7 @@ impl Db {
     }
 
     pub(super) fn held_values(&self, e: EntityId, a: AttrId) -> Result<SmallVec<[(Value, T); 1]>> {
-        let window = self.sources.netting_window();
+        let window = Window { history: false, ..self.sources.window_of(Some(a)) };
         let mut values = SmallVec::new();
         if let Some((column, t)) = self.table_place(e, a) {
             values.extend(self.table_value(column, t, &window)?.map(|v| (v, t)));
@@ -156,8 +156,8 @@ impl Db {
         }
     }
 
-    fn is_held(&self, e: EntityId, a: AttrId, v: &ValueRef<'_>) -> Result<Option<T>> {
-        let window = self.sources.netting_window();
+    pub(super) fn is_held(&self, e: EntityId, a: AttrId, v: &ValueRef<'_>) -> Result<Option<T>> {
+        let window = Window { history: false, ..self.sources.window_of(Some(a)) };
         if let Some((column, t)) = self.table_place(e, a) {
             let held = self.table_value(column, t, &window)?;
             return Ok(held.filter(|held| held.as_ref().identical(v)).map(|_| t));
@@ -314,8 +314,9 @@ impl Db {
         self.sources.avet_is_whole(a)
     }
 
-    /// Visits every event with the given prefix, in unspecified order. For an entity and an attribute, AEVT is better
-    /// than EAVT: its key filters are more selective, and the writer's queries need it sorted anyway.
+    /// Visits the events with the given prefix in unspecified order, except some that cancel each other. For an entity
+    /// and an attribute, AEVT is better than EAVT: its key filters are more selective, and the writer's queries need it
+    /// sorted anyway.
     fn visit_novelty(
         &self,
         index: Index,
@@ -347,7 +348,15 @@ impl Db {
             for run in levels.runs().filter(|run| key.is_none_or(|key| run.may_have(key))) {
                 let run = run.for_view(&span, window.history);
                 let rows = run.positions[run.lower(events, seek)..].iter();
-                rows.map(|at| &events[*at as usize]).take_while(matches).for_each(&mut found);
+                let mut rows = rows.map(|at| &events[*at as usize]).take_while(matches).peekable();
+                while let Some(event) = rows.next() {
+                    // A retraction is followed by its assertion, if that is in the same run.
+                    let cancels = !window.careful && !event.added() && event.t <= span.hi;
+                    let is_its = |next: &&Event| next.added() && next.t < event.t && next.same_fact(event);
+                    if !cancels || rows.next_if(is_its).is_none() {
+                        found(event);
+                    }
+                }
             }
         }
     }

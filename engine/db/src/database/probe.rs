@@ -25,7 +25,7 @@ use crate::datoms::range::{Batch, Columns, PackedProbe, Probe, Range};
 use crate::datoms::value::ValueRef;
 use crate::scan::SOURCE_ROWS;
 use crate::scan::fold::UsableFold;
-use crate::scan::transaction_table::TableColumn;
+use crate::scan::transaction_table::{TableColumn, TableCursor};
 use crate::scan::trees::TreeRow;
 use crate::scan::whole_attribute::{BestSource, WholeAttribute};
 use run::RunSource;
@@ -71,7 +71,14 @@ impl Db {
         let folded = || self.sources.ready_fold(Index::Aevt, a, &window).is_some();
         if TableColumn::of_attr(a).is_some() || (few && !folded()) {
             let mut probe = self.no_probe(a);
+            let column = TableColumn::of_attr(a).filter(|_| entities.len() > 1);
+            let open = |column| TableCursor::open(&self.sources, column, &window, &Range::attr(a));
+            let mut table = column.map(open).transpose()?.flatten();
             for (i, &e) in entities.iter().enumerate() {
+                if let Some((table, t)) = table.as_mut().zip(EntityId(e).as_t()) {
+                    table.find(t)?.into_iter().for_each(|v| probe.push_value(i, v, t.0, with_t));
+                    continue;
+                }
                 for (v, t) in self.held_values(EntityId(e), a)? {
                     probe.push_value(i, v.as_ref(), t.0, with_t);
                 }

@@ -16,6 +16,7 @@ use crate::datoms::split_mix::STEP;
 use crate::datoms::value::{Value, ValueRef, ValueType};
 use crate::novelty::{Layer, SortedRun};
 use crate::schema::Cardinality;
+use crate::schema::bootstrap::attr;
 
 /// The number of positions sampled in a run.
 const PLACES: usize = 256;
@@ -34,14 +35,14 @@ const UNINDEXED_VALUES: u64 = 20;
 const PER_BOUND: u64 = 4;
 
 impl Db {
-    /// Estimates the rows of `range` in the current view. The count is exact for whole index entries and for novelty.
+    /// Estimates the rows of `range` in the current view, without regard to `since`. The count is exact for whole index entries and for novelty.
     /// It is approximate at the edges, and if the basis is so old that it includes only part of a long run. For an
     /// attribute that is not in AVET, the whole attribute is counted. Reads no leaves. O(log n).
     ///
     /// # Errors
     /// If the store fails.
     pub fn count(&self, range: &Range) -> Result<u64> {
-        if self.is_restricted() { self.assumed_count(range) } else { self.sources.count(range) }
+        if self.must_assume(range) { self.assumed_count(range) } else { self.sources.count(range) }
     }
 
     /// Like [`Db::count`], but reads up to two leaves of each tree, at the ends of `range`. The count for one value, one
@@ -50,7 +51,12 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn count_closely(&self, range: &Range) -> Result<u64> {
-        if self.is_restricted() { self.assumed_count(range) } else { self.sources.count_closely(range) }
+        if self.must_assume(range) { self.assumed_count(range) } else { self.sources.count_closely(range) }
+    }
+
+    /// True if the count of `range` could reveal hidden values. The instants of transactions are public.
+    fn must_assume(&self, range: &Range) -> bool {
+        self.is_restricted() && (range.index == Index::Eavt || range.attribute() != Some(attr::TX_INSTANT))
     }
 
     /// Returns the value in which a planner can sample the visible entities with one value of `a`. It keeps the
@@ -68,8 +74,9 @@ impl Db {
         let Some(a) = range.attribute() else {
             return if has_entity { Ok(FEW_FACTS) } else { self.sources.count(&Range::all(Index::Eavt)) };
         };
-        let facts = self.sources.count(&Range::attr(a))?;
+        let facts = self.sources.count_closely(&Range::attr(a))?;
         let parts = match (&range.start, &range.end) {
+            _ if has_entity && self.view().history => self.distinct_entities(a),
             _ if has_entity => self.assumed_entities(a, facts),
             _ if range.index != Index::Avet || !self.avet_is_whole(a) => 1,
             (Bound::Included(start @ Key { v: Some(_), .. }), Bound::Included(end)) if start == end => {
@@ -91,6 +98,8 @@ impl Db {
         match self.schema().attribute(a) {
             Some(attribute) if attribute.unique.is_some() || attribute.component => facts,
             Some(attribute) if attribute.value_type == Some(ValueType::Boolean) => facts.min(2),
+            // A state that entities pass through has many events.
+            Some(attribute) if self.view().history && !attribute.is_ref() => facts.min(UNINDEXED_VALUES),
             Some(attribute) if attribute.kept_in_avet() => facts.div_ceil(FEW_FACTS),
             _ => facts.min(UNINDEXED_VALUES),
         }
@@ -98,7 +107,7 @@ impl Db {
 
     /// The number of facts of `a`, including hidden ones; zero if the store fails.
     fn facts(&self, a: AttrId) -> u64 {
-        self.sources.count(&Range::attr(a)).unwrap_or(0)
+        self.sources.count_facts(&Range::attr(a)).unwrap_or(0)
     }
 
     /// A faster [`Db::count`] for one value of the type of `a`. Available only if the attribute is contiguous and this
@@ -110,10 +119,19 @@ impl Db {
     }
 
     /// Estimates how many entities have `a`, from the statistics of the root and from adjacent rows at a fixed number
-    /// of positions in novelty. Reads no leaves. A view of the past gets the current estimate.
+    /// of positions in novelty. An as-of view gets the current estimate. Only a history view reads leaves.
     #[must_use]
     pub fn distinct_entities(&self, a: AttrId) -> u64 {
-        if self.is_restricted() {
+        let current = self.current_entities(a);
+        if !self.view().history {
+            return current;
+        }
+        // Most entities may have been deleted, and nothing counts those.
+        current.max(self.sources.count_closely(&Range::attr(a)).unwrap_or(0).isqrt())
+    }
+
+    fn current_entities(&self, a: AttrId) -> u64 {
+        if self.is_restricted() || a == attr::TX_INSTANT {
             return self.assumed_entities(a, self.facts(a));
         }
         let stats = self.base().and_then(|base| base.stats.attribute(a));
@@ -124,6 +142,9 @@ impl Db {
     /// Estimates the distinct values of `a`; `None` if it is not in AVET and the root has no statistics for it.
     #[must_use]
     pub fn distinct_values(&self, a: AttrId) -> Option<u64> {
+        if a == attr::TX_INSTANT {
+            return Some(self.facts(a));
+        }
         if self.is_restricted() {
             return Some(self.assumed_values(a, self.facts(a)));
         }

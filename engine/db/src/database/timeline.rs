@@ -399,7 +399,7 @@ impl Db {
         self.holder(t).map(|held| held.layer.body(t))
     }
 
-    fn holder(&self, t: u64) -> Option<&LayerView> {
+    pub(super) fn holder(&self, t: u64) -> Option<&LayerView> {
         self.sources.layers.iter().rev().find(|held| held.layer.t_offset < t && t <= held.upto)
     }
 }

@@ -16,6 +16,7 @@ use crate::datoms::value::{Value, ValueRef, ValueType};
 const MAX_VALUE_DEPTH: u32 = 2;
 
 /// The error for a malformed segment.
+#[cold]
 pub(crate) fn damaged(what: &str) -> Error {
     Error::new(Code::DataLoss, format!("segment is corrupt: {what}"))
 }
@@ -84,10 +85,12 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a varint: seven bits per byte, least significant first, at most ten bytes.
+    #[inline]
     pub(crate) fn varint(&mut self) -> Result<u64> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {
-            let byte = self.u8()?;
+            let Some(&byte) = self.buf.get(self.at) else { return Err(damaged("unexpected end of data")) };
+            self.at += 1;
             let bits = u64::from(byte & 0x7f);
             if shift == 63 && bits > 1 {
                 break;
@@ -128,8 +131,40 @@ impl<'a> Reader<'a> {
         self.nested_value(MAX_VALUE_DEPTH)
     }
 
+    /// Calls `visit` with the next value. A string or a keyword is not copied.
+    #[inline]
+    pub(crate) fn with_value<R>(&mut self, visit: impl FnOnce(ValueRef<'_>) -> R) -> Result<R> {
+        Ok(match self.value_type()? {
+            ValueType::Long => visit(ValueRef::Long(self.zigzag()?)),
+            ValueType::String => visit(ValueRef::String(self.text()?)),
+            ValueType::Keyword => visit(ValueRef::Keyword(self.text()?)),
+            ty => visit(self.value_of(ty, MAX_VALUE_DEPTH)?.as_ref()),
+        })
+    }
+
+    /// Moves past the next value.
+    #[inline]
+    pub(crate) fn skip_value(&mut self) -> Result<()> {
+        use ValueType::{BigDec, BigInt, Bytes, Instant, Keyword, Long, Ref, String, Symbol, Uri};
+        match self.value_type()? {
+            Long | Ref | Instant => self.varint().map(drop),
+            Keyword | Symbol | String | Uri | Bytes | BigInt => self.blob().map(drop),
+            BigDec => self.varint().and_then(|_| self.blob()).map(drop),
+            ty => self.value_of(ty, MAX_VALUE_DEPTH).map(drop),
+        }
+    }
+
+    #[inline]
+    fn value_type(&mut self) -> Result<ValueType> {
+        ValueType::from_tag(self.u8()?).ok_or_else(|| damaged("unknown value type"))
+    }
+
     fn nested_value(&mut self, depth: u32) -> Result<Value> {
-        let ty = ValueType::from_tag(self.u8()?).ok_or_else(|| damaged("unknown value type"))?;
+        let ty = self.value_type()?;
+        self.value_of(ty, depth)
+    }
+
+    fn value_of(&mut self, ty: ValueType, depth: u32) -> Result<Value> {
         Ok(match ty {
             ValueType::Boolean => Value::Boolean(self.u8()? != 0),
             ValueType::Long => Value::Long(self.zigzag()?),

@@ -43,6 +43,11 @@ impl Range {
         self.common(|key| key.a.as_ref()).copied()
     }
 
+    /// The entity that both bounds specify.
+    pub(crate) fn entity_of_bounds(&self) -> Option<EntityId> {
+        self.common(|key| key.e.as_ref()).copied()
+    }
+
     /// A component that is equal in both bounds.
     pub(crate) fn common<'r, X: PartialEq>(
         &'r self,
@@ -145,6 +150,11 @@ impl Columns {
     #[must_use]
     pub const fn with(self, other: Columns) -> Columns {
         Columns(self.0 | other.0)
+    }
+
+    /// The columns that are not in `other`.
+    pub(crate) const fn without(self, other: Columns) -> Columns {
+        Columns(self.0 & !other.0)
     }
 
     /// True if all of `other` are requested.

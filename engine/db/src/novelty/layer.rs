@@ -5,7 +5,7 @@
 //! branches. Readers never block on the writer. Without a maintainer, they wait for each other while one of them sorts
 //! new events. With one, they never wait, and the writer keeps the number of unsorted events small.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use rustc_hash::FxHashMap;
@@ -55,8 +55,8 @@ pub(crate) struct Layer {
     tip: Mutex<u64>,
     /// the number of events of fully appended transactions
     published: AtomicU32,
-    /// some event closes an interval whose history is not kept
-    unkept: AtomicBool,
+    /// the [`attribute_bit`]s of the events that close an interval whose history is not kept
+    unkept: AtomicU64,
     newest: ReplacedValues,
     sorted: [LayerIndex; 3],
     pub(crate) folds: FoldCache,
@@ -74,7 +74,7 @@ impl Layer {
             clients: RwLock::default(),
             tip: Mutex::new(t_offset),
             published: AtomicU32::new(0),
-            unkept: AtomicBool::new(false),
+            unkept: AtomicU64::new(0),
             newest: ReplacedValues::default(),
             sorted: Index::ALL.map(|index| LayerIndex::new(index, tuning)),
             folds: FoldCache::default(),
@@ -113,7 +113,7 @@ impl Layer {
         for datom in &body.datoms {
             let flags = flags(datom);
             if flags.unkept {
-                self.unkept.store(true, Ordering::Release);
+                self.unkept.fetch_or(attribute_bit(datom.a), Ordering::Release);
             }
             self.events.push(Event::new(datom, t, flags));
         }
@@ -222,8 +222,9 @@ impl Layer {
         &self.events
     }
 
-    pub(crate) fn hides_history(&self) -> bool {
-        self.unkept.load(Ordering::Acquire)
+    /// False if no event of `a`, or of any attribute, closes an interval whose history is not kept.
+    pub(crate) fn hides_history(&self, a: Option<crate::AttrId>) -> bool {
+        self.unkept.load(Ordering::Acquire) & a.map_or(u64::MAX, attribute_bit) != 0
     }
 
     /// The newest event for `e` and `a`. `None` unless a value was replaced in this layer, and during a write.
@@ -302,4 +303,9 @@ impl Layer {
             datoms: events.map(datom).collect(),
         }
     }
+}
+
+/// The bit that represents `a` in a small set, which may therefore also seem to contain other attributes.
+fn attribute_bit(a: crate::AttrId) -> u64 {
+    1 << (a.0 % u64::BITS)
 }

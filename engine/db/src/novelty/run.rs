@@ -90,6 +90,11 @@ impl SortedRun {
         self.net.as_ref().filter(|_| !history && self.t_max <= span.hi).unwrap_or(self)
     }
 
+    /// Whether the event in `row` is a retraction. Does not read the arena.
+    pub(crate) fn is_retraction(&self, row: usize) -> bool {
+        self.marks.get(row).is_some_and(|mark| mark & RETRACTION != 0)
+    }
+
     /// False only if no event has this key. O(1).
     #[inline]
     pub(crate) fn may_have(&self, key: KeyHash) -> bool {

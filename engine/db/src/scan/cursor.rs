@@ -52,11 +52,6 @@ impl Cursor {
         }
     }
 
-    /// True if its rows are intervals, which a history view returns as a separate assertion and retraction.
-    pub(crate) fn shows_facts_only(&self, window: &Window) -> bool {
-        matches!(self, Cursor::Tree(tree) if tree.is_history() && window.history)
-    }
-
     /// Emits rows from the head on that come before `bound` (`None`: all), until the batch is full or more must be
     /// loaded.
     pub(crate) fn emit(

@@ -224,7 +224,8 @@ fn choose_netted(cursor: &mut RunCursor, to: usize, room: usize, chosen: &mut Ve
     cursor.at = at;
 }
 
-fn fill(batch: &mut PackedBatch, columns: Columns, events: &Events, base: u64, positions: &[u32]) {
+/// Appends the events at `positions`.
+pub(super) fn fill(batch: &mut PackedBatch, columns: Columns, events: &Events, base: u64, positions: &[u32]) {
     let rows = || positions.iter().map(|&at| -> &Event { &events[at as usize] });
     batch.rows += positions.len();
     if columns.has(Columns::E) {

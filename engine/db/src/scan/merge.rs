@@ -37,9 +37,11 @@ impl Merge {
     pub(crate) fn fill(&mut self, columns: Columns, batch: &mut PackedBatch) -> Result<()> {
         while !fill::is_full(batch) {
             self.place()?;
-            let Some(&least) = self.order.first() else { return Ok(()) };
+            if self.order.is_empty() {
+                return Ok(());
+            }
             let ties = self.ties();
-            if ties > 1 || self.window.careful || self.cursors[least].shows_facts_only(&self.window) {
+            if ties > 1 || self.window.careful {
                 self.fact(ties, columns, batch);
             } else {
                 self.stretch(columns, batch)?;

@@ -16,7 +16,7 @@ use crate::datoms::value::ValueRef;
 use crate::novelty::{LayerView, SeekKey};
 use crate::schema::bootstrap::attr;
 use crate::segment::log_leaf::LogLeaf;
-use crate::segment::log_tree::LogTree;
+use crate::segment::log_tree::{LogTree, first_instant, first_t};
 use crate::sources::Sources;
 
 /// An attribute of transaction entities that lives in the transaction table.
@@ -103,7 +103,7 @@ impl TableCursor {
     /// The first t whose row's comparison with `key` is greater than `limit`.
     fn search(&mut self, key: &Key, limit: Ordering) -> Result<u64> {
         let key = SeekKey::of(key);
-        let (mut low, mut high) = (self.at, self.end);
+        let (mut low, mut high) = self.narrowed(&key, limit);
         while low < high {
             let middle = low + (high - low) / 2;
             let failed = Cell::new(None);
@@ -129,6 +129,28 @@ impl TableCursor {
             }
         }
         Ok(low)
+    }
+
+    /// The bounds of the result of [`Self::search`], from the instants in the directory of the log.
+    fn narrowed(&self, key: &SeekKey<'_>, limit: Ordering) -> (u64, u64) {
+        // The first entry may lack its separator.
+        let log = self.log.as_ref().filter(|_| self.column == TableColumn::Instant);
+        let entries = log.and_then(|log| log.entries().get(1..)).unwrap_or_default();
+        // The later transactions of the root are on another timeline if this value has branched off before them.
+        let stored = self.layers.iter().skip(1).map(|held| held.layer.t_offset).min().unwrap_or(0);
+        let entries = &entries[..entries.partition_point(|entry| first_t(entry).0 <= stored)];
+        let at = entries.partition_point(|entry| {
+            let (e, instant) = (EntityId::of_tx(first_t(entry)).0, ValueRef::Instant(first_instant(entry)));
+            key.cmp_parts(self.index, e, self.column.attr().0, || instant) <= limit
+        });
+        let low = at.checked_sub(1).map_or(0, |before| first_t(&entries[before]).0 + 1);
+        let high = entries.get(at).map_or(u64::MAX, |entry| first_t(entry).0);
+        (low.clamp(self.at, self.end), high.clamp(self.at, self.end))
+    }
+
+    /// The value of transaction `t`, if it is one of the rows. Consecutive calls share their log leaf.
+    pub(crate) fn find(&mut self, t: T) -> Result<Option<ValueRef<'static>>> {
+        if (self.at..self.end).contains(&t.0) { self.value_at(t.0) } else { Ok(None) }
     }
 
     fn value_at(&mut self, t: u64) -> Result<Option<ValueRef<'static>>> {
@@ -199,7 +221,7 @@ impl TableCursor {
 }
 
 /// A cheap check of the bounds. Client ids are visible only to ranges that specify their attribute.
-fn may_hold(range: &Range, column: TableColumn, first: u64, last: u64) -> bool {
+pub(super) fn may_hold(range: &Range, column: TableColumn, first: u64, last: u64) -> bool {
     let key = |bound: &Bound<Key>| match bound {
         Bound::Included(key) | Bound::Excluded(key) => (key.e, key.a),
         Bound::Unbounded => (None, None),

@@ -96,7 +96,7 @@ impl TreeCursor {
         })
     }
 
-    pub(crate) fn is_history(&self) -> bool {
+    fn is_history(&self) -> bool {
         self.role != TreeRole::Current
     }
 
@@ -171,13 +171,17 @@ impl TreeCursor {
     pub(crate) fn emit(&mut self, bound: Option<&DatomRef<'_>>, columns: Columns, batch: &mut PackedBatch) {
         let Some(part) = self.parts.first_mut() else { return };
         let leaf = &*part.leaf;
-        let mut rows = part.rows.start..part.rows.end.min(part.rows.start + BATCH_ROWS - batch.rows);
+        let events_per_row = if self.window.history && leaf.is_history() { 2 } else { 1 };
+        let room = (BATCH_ROWS - batch.rows).div_ceil(events_per_row);
+        let mut rows = part.rows.start..part.rows.end.min(part.rows.start + room);
         if let Some(bound) = bound {
             rows.end = gallop(rows.clone(), |i| leaf.cmp_row(i, bound).is_lt());
         }
         let end = rows.end;
         if part.clear {
             leaf.slice_packed(rows, columns, batch);
+        } else if self.window.history {
+            leaf.events_into(rows, |t, _| self.window.shows(t), columns, batch);
         } else {
             emit_shown(leaf, rows, &self.window, columns, batch);
         }

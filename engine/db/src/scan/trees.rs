@@ -7,13 +7,16 @@ use smallvec::SmallVec;
 use super::tree::{TreeRole, push_marks};
 use crate::Result;
 use crate::attribute_columns::{FactHistory, Window};
-use crate::datoms::id::EntityId;
+use crate::datoms::id::{EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::range::Range;
 use crate::datoms::value::{Value, ValueRef};
 use crate::novelty::Event;
 use crate::segment::{Leaf, Level, Tree};
 use crate::sources::Sources;
+
+/// Up to this many intervals are all visited, instead of filtered first.
+const FEW_ROWS: usize = 8;
 
 /// A reference to a row found by a point read.
 #[derive(Clone, Copy)]
@@ -64,7 +67,21 @@ impl Sources {
         trees
     }
 
-    /// Visits the rows of `range` in the trees, in unspecified order, each with the events that it represents.
+    /// As [`Sources::trees`], each with the last t at which a live fact of an older level was added. An interval that
+    /// began by then is also live in such a level.
+    pub(crate) fn trees_with_older(&self, index: Index, window: &Window) -> SmallVec<[(&Tree, T); 3]> {
+        let (mut trees, mut older) = (SmallVec::new(), T(0));
+        for (tree, role) in self.trees(index, window).into_iter().rev() {
+            trees.push((tree, older));
+            if role == TreeRole::Current {
+                older = older.max(tree.span().added_max);
+            }
+        }
+        trees
+    }
+
+    /// Visits the rows of `range` in the trees, in unspecified order, each with the events that it represents. It may
+    /// skip those that cannot affect which facts hold at the end of `window`.
     pub(crate) fn visit_trees(
         &self,
         window: &Window,
@@ -72,22 +89,26 @@ impl Sources {
         mut visit: impl FnMut(TreeRow<'_>, &FactHistory),
     ) -> Result<()> {
         let mut marks = FactHistory::new();
-        let mut read = |tree: &Tree, range: &Range, leaves: Rows<usize>| -> Result<()> {
+        let mut read = |tree: &Tree, range: &Range, leaves: Rows<usize>, older: T| -> Result<()> {
             for at in leaves {
                 let leaf = tree.leaf(at)?;
-                for i in leaf.rows(range) {
+                let visit_row = |i: usize| {
                     marks.clear();
                     push_marks(&leaf, i, window, &mut marks);
                     visit(TreeRow::Leaf(&leaf, i), &marks);
+                };
+                match leaf.rows(range) {
+                    rows if rows.len() <= FEW_ROWS || window.careful => rows.for_each(visit_row),
+                    rows => leaf.each_relevant(rows, (older, T(window.hi)), visit_row),
                 }
             }
             Ok(())
         };
-        for (tree, _) in self.trees(range.index, window) {
+        for (tree, older) in self.trees_with_older(range.index, window) {
             let leaves = tree.leaf_range(range);
             match self.substitute(tree, range, leaves.clone()) {
-                Some((tree, range, leaves)) => read(tree, &range, leaves)?,
-                None => read(tree, range, leaves)?,
+                Some((tree, range, leaves)) => read(tree, &range, leaves, older)?,
+                None => read(tree, range, leaves, older)?,
             }
         }
         Ok(())

@@ -20,6 +20,8 @@ use crate::transaction::TxBody;
 pub struct LogTree {
     port: Arc<dyn SegmentPort>,
     entries: Arc<[Entry]>,
+    /// the stored bytes before each leaf, then the total
+    bytes_before: Arc<[u64]>,
     end: T,
 }
 
@@ -31,7 +33,7 @@ pub(crate) fn first_t(entry: &Entry) -> T {
     T(entry.sep.e.map_or(1, |e| e.0))
 }
 
-fn first_instant(entry: &Entry) -> i64 {
+pub(crate) fn first_instant(entry: &Entry) -> i64 {
     match entry.sep.v {
         Some(Value::Instant(instant)) => instant,
         _ => i64::MIN,
@@ -49,7 +51,22 @@ impl LogTree {
             None => Vec::new(),
         };
         let end = top.map_or(1, |top| top.count + 1);
-        Ok(LogTree { port: port.clone(), entries: entries.into(), end: T(end) })
+        let sums = entries.iter().scan(0_u64, |sum, entry| {
+            *sum = sum.saturating_add(entry.stored);
+            Some(*sum)
+        });
+        let bytes_before = std::iter::once(0).chain(sums).collect();
+        Ok(LogTree { port: port.clone(), entries: entries.into(), bytes_before, end: T(end) })
+    }
+
+    /// Estimates the stored bytes of the transactions before `t`. Reads no leaves. O(log leaves).
+    pub(crate) fn bytes_before(&self, t: T) -> f64 {
+        let Some(at) = self.entries.partition_point(|entry| first_t(entry) <= t).checked_sub(1) else {
+            return 0.0;
+        };
+        let entry = &self.entries[at];
+        let part = (t.0 - first_t(entry).0).min(entry.count) as f64 / entry.count.max(1) as f64;
+        self.bytes_before[at] as f64 + part * entry.stored as f64
     }
 
     /// The port that provides its segments.

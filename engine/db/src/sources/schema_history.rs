@@ -18,6 +18,8 @@ pub(crate) struct SchemaHistory {
     versions: SchemaVersions,
     /// the last t at which an existing attribute became unique or changed its cardinality; computed on demand
     pub(crate) constrained: OnceLock<T>,
+    /// the attributes that have ever had `:db/noHistory`; computed on demand
+    pub(crate) forgetful: OnceLock<Arc<FxHashSet<AttrId>>>,
     /// for each of the schema's composites: whether it is complete; computed on demand
     pub(crate) complete: Arc<[OnceLock<bool>]>,
 }
@@ -48,7 +50,14 @@ impl SchemaHistory {
 
     fn new(schema: Arc<Schema>, avet: Arc<FxHashSet<AttrId>>, versions: SchemaVersions) -> SchemaHistory {
         let complete = schema.composites().iter().map(|_| OnceLock::new()).collect();
-        SchemaHistory { schema, avet, versions, constrained: OnceLock::new(), complete }
+        SchemaHistory {
+            schema,
+            avet,
+            versions,
+            constrained: OnceLock::new(),
+            forgetful: OnceLock::new(),
+            complete,
+        }
     }
 
     /// The t at which the current version began.

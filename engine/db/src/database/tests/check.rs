@@ -7,11 +7,12 @@ use smallvec::SmallVec;
 use super::model::{Model, viewed};
 use super::random::{Random, attrs, entity, range, value};
 use crate::database::filtered_scan::tests::check_from_both_ends;
+use crate::internal::{LogSelection, Transactions, scan_in_any_order, scan_log};
 use crate::schema::bootstrap::attr;
 use crate::tests::{datoms_of, rows};
 use crate::{
-    AttrId, Batch, Column, Columns, Datom, Db, Dense, EntityId, Index, Key, Point, Range, T, Value,
-    ValueType, View,
+    AttrId, Batch, Column, Columns, Datom, Db, Dense, Direction, EntityId, Index, Key, Point, Range, T,
+    Value, ValueType, View,
 };
 
 pub(super) fn everything(db: &Db, model: &Model, view: View, random: &mut Random, context: &str) {
@@ -20,6 +21,7 @@ pub(super) fn everything(db: &Db, model: &Model, view: View, random: &mut Random
     assert_eq!(db.schema().attributes().count(), model.schema().attributes().count(), "{context}");
     scans(&db, &model, &visible, random, context);
     log(&db, &model, context);
+    logged_rows(&db, &model, &visible, random, context);
     // Reads of one fact are netted, whatever the view shows.
     let model = Model { view: View { history: false, ..view }, ..model };
     let netted = model.visible();
@@ -53,7 +55,10 @@ fn scans(db: &Db, model: &Model, visible: &[Datom], random: &mut Random, context
             parts.iter().flat_map(|part| packed_rows(db.scan(part, Columns::ALL))).collect();
         assert_rows(&in_parts, &expected, &format!("{context} {parts:?}"));
         wanted(db, &range, &expected, context);
-        if model.view == View::default() && counts_exactly(db, &range) {
+        in_any_order(db, &range, &expected, context);
+        let shows_all =
+            model.view == View { history: true, ..View::default() } && !db.sources.window().careful;
+        if (model.view == View::default() || shows_all) && counts_exactly(db, &range) {
             assert_eq!(db.count(&range).unwrap(), expected.len() as u64, "{context} count {range:?}");
         }
     }
@@ -116,6 +121,50 @@ fn narrow(db: &Db, range: &Range, expected: &[Datom], random: &mut Random, conte
         );
     }
     assert_eq!(at, expected.len(), "{context} {range:?}");
+}
+
+/// Sorts rows by their transaction, and then as in EAVT.
+fn by_transaction(mut rows: Vec<Datom>) -> Vec<Datom> {
+    rows.sort_by(|x, y| x.t.cmp(&y.t).then_with(|| Index::Eavt.cmp(&x.as_ref(), &y.as_ref())));
+    rows
+}
+
+fn in_any_order(db: &Db, range: &Range, expected: &[Datom], context: &str) {
+    for added in [None, Some(true), Some(false)] {
+        let of_kind = |rows: Vec<Datom>| {
+            by_transaction(Vec::from_iter(rows.into_iter().filter(|datom| added != Some(!datom.added))))
+        };
+        let found = packed_rows(scan_in_any_order(db, vec![range.clone()], added, Columns::ALL));
+        assert_rows(&of_kind(found), &of_kind(expected.to_vec()), &format!("{context} {range:?} {added:?}"));
+    }
+}
+
+/// The log gives the rows of the indexes, in the order of their transactions.
+fn logged_rows(db: &Db, model: &Model, visible: &[Datom], random: &mut Random, context: &str) {
+    for round in 0..4 {
+        let some = |random: &mut Random| round > 0 && random.one_in(2);
+        let e = some(random).then(|| entity(random));
+        let a = some(random)
+            .then(|| *random.pick(&Vec::from_iter(attrs().chain([attr::TX_ID, attr::TX_INSTANT]))));
+        let added = some(random).then(|| random.one_in(2));
+        let mut ts = Vec::from_iter(if some(random) { random.below(9) } else { 0 }..db.basis().0 + 2);
+        let transactions = match round {
+            0 | 1 => Transactions::Range(ts.first().map_or(u64::MAX, |t| *t)..=u64::MAX, Direction::Backward),
+            _ => {
+                ts.retain(|_| random.one_in(2));
+                Transactions::List(ts.clone().into_iter())
+            }
+        };
+        let mut expected = model.rows(visible, &a.map_or(Range::all(Index::Eavt), Range::attr));
+        expected.retain(|datom| {
+            ts.contains(&datom.t.0) && e.is_none_or(|e| e == datom.e) && added != Some(!datom.added)
+        });
+        let found =
+            packed_rows(scan_log(db, LogSelection { transactions, e, a, added }, Columns::ALL, 1 + round));
+        let context = format!("{context} the log of {e:?} {a:?} {added:?} in {ts:?}");
+        assert!(found.is_sorted_by(|x, y| if round < 2 { x.t >= y.t } else { x.t <= y.t }), "{context}");
+        assert_rows(&by_transaction(found), &by_transaction(expected), &context);
+    }
 }
 
 /// What each transaction asserted and still holds, where the log tells it.

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use super::random::{Random, Walk, attrs, entity, range, value};
 use crate::database::restriction::Restriction;
+use crate::internal::{LogSelection, Transactions, scan_in_any_order, scan_log};
 use crate::reads::Recorder;
 use crate::schema::bootstrap::attr;
 use crate::{
-    Batch, Column, Columns, Datom, Db, Direction, EntityId, Index, Key, Options, Point, Probe, Range, Result,
-    Scan, T, Value, View,
+    AttrId, Batch, Column, Columns, Datom, Db, Direction, EntityId, Index, Key, Options, Point, Probe, Range,
+    Result, Scan, T, Value, View,
 };
 
 /// The arguments of the reads. The datom is often one of the next transaction.
@@ -28,7 +29,7 @@ struct Question {
 /// A read, and its result as text. `None` is not a result: the reader must then use another method.
 type Read = (&'static str, fn(&Db, &Question) -> Option<String>);
 
-const READS: [Read; 19] = [
+const READS: [Read; 22] = [
     ("values", |db, Question { datom, .. }| text(db.values(datom.e, datom.a))),
     ("holds", |db, Question { datom, .. }| text(db.holds(datom.e, datom.a, &datom.v.as_ref()))),
     ("lookup", |db, Question { datom, .. }| text(db.lookup(datom.a, &datom.v.as_ref()))),
@@ -51,6 +52,13 @@ const READS: [Read; 19] = [
     }),
     ("scan of a window", scan_window),
     ("wanting", scan_wanted),
+    ("scan_in_any_order", |db, question| {
+        text(rows(scan_in_any_order(db, vec![question.range.clone()], None, Columns::ALL)))
+    }),
+    ("scan_log of the past", |db, Question { datom, .. }| logged(db, 0..=datom.t.0 - 1, None, datom.a)),
+    ("scan_log of the future", |db, Question { datom, .. }| {
+        logged(db, datom.t.0..=u64::MAX, Some(datom.e), datom.a)
+    }),
     ("tally", |db, _| text(db.tally(&|| true).map(|tally| tally.map(|tally| tally.datoms)))),
     ("log", |db, Question { datom, .. }| text(db.log(T(1), T(datom.t.0 + 1), 1000).map(|log| log.len()))),
     ("log_range", |db, Question { datom, .. }| text(Ok(db.log_range(T(1), T(datom.t.0 + 1))))),
@@ -113,6 +121,16 @@ fn a_recorded_value_offers_no_direct_access_and_passes_its_recorder_on() {
         }
     }
     assert!(offered.iter().all(|count| *count > 0), "{offered:?}");
+}
+
+fn logged(db: &Db, ts: RangeInclusive<u64>, e: Option<EntityId>, a: AttrId) -> Option<String> {
+    let selection = LogSelection {
+        transactions: Transactions::Range(ts, Direction::Forward),
+        e,
+        a: Some(a),
+        added: None,
+    };
+    text(rows(scan_log(db, selection, Columns::ALL, 1)))
 }
 
 fn assert_derived_values_record(db: &Db) {

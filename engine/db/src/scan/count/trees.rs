@@ -34,6 +34,8 @@ pub(super) struct LevelTree<'a> {
     pub(super) stats: &'a Stats,
     /// the last t at which a fact of an older level was added
     pub(super) older: T,
+    /// all of its closed intervals count
+    pub(super) history: bool,
 }
 
 impl LevelTree<'_> {
@@ -47,7 +49,9 @@ impl LevelTree<'_> {
 
     /// Counts them by reading the first and the last leaf of `range`, unless an estimate is about as accurate.
     pub(super) fn count_closely(&self, range: &Range) -> Result<u64> {
-        if range.index != Index::Eavt && matches!(prefix(range), Some(Key { e: None, v: None, .. })) {
+        let is_attribute =
+            range.index != Index::Eavt && matches!(prefix(range), Some(Key { e: None, v: None, .. }));
+        if is_attribute && (self.role == TreeRole::Current || !self.history) {
             return Ok(self.estimate(range));
         }
         let leaves = self.tree.leaf_range(range);
@@ -71,7 +75,7 @@ impl LevelTree<'_> {
 
     /// How many of `rows` change the count. An interval that began in this level retracts nothing from older ones.
     fn counted(&self, leaf: &Leaf, rows: Rows<usize>) -> usize {
-        if self.role == TreeRole::Current || rows.is_empty() {
+        if self.role == TreeRole::Current || self.history || rows.is_empty() {
             return rows.len();
         }
         let places = rows.len().min(SAMPLED_INTERVALS);

@@ -2,8 +2,11 @@
 
 use std::ops::Range as Rows;
 
+use smallvec::SmallVec;
+
 use super::{Leaf, RowPlaces};
 use crate::attribute_columns::Window;
+use crate::datoms::id::T;
 use crate::datoms::packed_column::PackedColumn;
 use crate::datoms::range::{Batch, Columns, PackedBatch};
 use crate::segment::packed::BLOCK;
@@ -38,6 +41,58 @@ impl Leaf {
         if columns.has(Columns::ADDED) {
             batch.added.resize(batch.added.len() + rows.len(), true);
         }
+    }
+
+    /// Appends the events of the intervals `rows` for which `is_wanted(t, added)` holds, each retraction before its
+    /// assertion. A row of a current tree has only an assertion.
+    pub(crate) fn events_into(
+        &self,
+        rows: Rows<usize>,
+        is_wanted: impl Fn(u64, bool) -> bool,
+        columns: Columns,
+        batch: &mut PackedBatch,
+    ) {
+        let (mut chosen, first) = (SmallVec::<[u32; 64]>::with_capacity(2 * rows.len()), batch.t.len());
+        let (mut row, mut ends, flags) = (rows.start, [0; BLOCK], batch.added.len());
+        self.t.chunks(rows, |starts| {
+            if let Some(column) = &self.ended {
+                column.chunks(row..row + starts.len(), |chunk| ends[..chunk.len()].copy_from_slice(chunk));
+            }
+            for (start, end) in starts.iter().zip(&ends) {
+                for (t, added) in [(*end as u64, false), (*start as u64, true)] {
+                    if (added || self.ended.is_some()) && is_wanted(t, added) {
+                        chosen.push(row as u32);
+                        batch.t.push(t);
+                        batch.added.push(added);
+                    }
+                }
+                row += 1;
+            }
+        });
+        if !columns.has(Columns::T) {
+            batch.t.truncate(first);
+        }
+        if !columns.has(Columns::ADDED) {
+            batch.added.truncate(flags);
+        }
+        self.select_into(&Selection::list(&chosen), columns.without(Columns::T.with(Columns::ADDED)), batch);
+    }
+
+    /// Calls `visit` with those of `rows` that can affect which facts hold at `t`: not with intervals that began later,
+    /// or that began after `older` and have ended.
+    pub(crate) fn each_relevant(&self, rows: Rows<usize>, (older, t): (T, T), mut visit: impl FnMut(usize)) {
+        let Some(column) = &self.ended else { return rows.for_each(visit) };
+        let (mut row, mut ends) = (rows.start, [0; BLOCK]);
+        self.t.chunks(rows, |starts| {
+            column.chunks(row..row + starts.len(), |chunk| ends[..chunk.len()].copy_from_slice(chunk));
+            for (at, (start, end)) in starts.iter().zip(&ends).enumerate() {
+                let (start, end) = (*start as u64, *end as u64);
+                if (start <= t.0) & ((start <= older.0) | (t.0 < end)) {
+                    visit(row + at);
+                }
+            }
+            row += starts.len();
+        });
     }
 
     /// Appends the entities of `rows`.
