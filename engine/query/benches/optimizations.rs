@@ -60,7 +60,7 @@ fn invalidated(shop: &Shop, name: &str) -> usize {
 
 fn main() {
     let wanted = Vec::from_iter(std::env::args().skip(1).filter(|argument| !argument.starts_with('-')));
-    let shop = Shop::new(ORDERS);
+    let shop = Shop::with_history(ORDERS, ORDERS / 20);
     println!("| Optimization | With (ms) | Without (ms) | Factor |\n|---|--:|--:|--:|");
     for example in &shop.examples(&mut Random(1)) {
         let name = example.optimization.as_str();

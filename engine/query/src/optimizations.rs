@@ -51,6 +51,20 @@ optimizations! {
     PageScan "page-scan",
     /// Keeps the first rows of a page as soon as their sort key is bound.
     PageOrder "page-order",
+    /// Scans the log for the transactions in a range, or in their order.
+    LogScan "log-scan",
+    /// Looks up transactions in the log.
+    LogLookups "log-lookups",
+    /// Chooses for each batch between the versions of its entities and the datoms of its transactions.
+    KeyChoice "key-choice",
+    /// Orders a page by transaction instead of by its instant.
+    TimeOrder "time-order",
+    /// Keeps the first versions of a page before joining them, even if few are expected.
+    LatestVersions "latest-versions",
+    /// Reads a history view without merging its sources.
+    UnorderedHistory "unordered-history",
+    /// Looks up an attribute without retractions in a history view as in any other.
+    UnretractedFacts "unretracted-facts",
     /// Intersects the adjacency lists of a cyclic pattern.
     Intersections "intersections",
     /// Reads the range of an index that each row bounds.
@@ -87,6 +101,8 @@ optimizations! {
     DirectConditions "direct-conditions",
     /// Looks up a few keys individually.
     FewKeys "few-keys",
+    /// Pairs rows with the matches of a lookup by all their common variables at once.
+    CompoundKeys "compound-keys",
     /// Looks up many scattered keys in a table or in large batches.
     ScatteredLookups "scattered-lookups",
     /// Hashes pairs with repeated strings as integers.

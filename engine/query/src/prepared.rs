@@ -20,7 +20,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 
 use annals_db::segment::Reads;
-use annals_edn::{Edn, Error, Node as Form, Span};
+use annals_edn::{Code, Edn, Error, Node as Form, Span};
 
 use crate::explain::{Actual, Explain, Explanation, Inner, Planned};
 use crate::plan::logical::lower::lower;
@@ -39,7 +39,7 @@ use crate::run::context::BoundArguments;
 use crate::run::meter::{Meter, Spent, Timer};
 use crate::run::resources::Resources;
 use crate::syntax::ast::{Clause, FindShape, Input, Query, visit_clauses};
-use crate::syntax::check::{CheckedQuery, InputShape, check};
+use crate::syntax::check::{CheckedQuery, InputShape, check, check_for_views};
 use crate::syntax::parse::{parse, parse_inputs, parse_text};
 use crate::syntax::stored::link::{Linked, calls_unknown, link};
 use crate::values::argument::Argument;
@@ -87,10 +87,20 @@ impl Prepared {
             _ => InputShape::Data,
         };
         let inputs: Vec<InputShape> = args.iter().map(shape).collect();
-        let checked = Arc::new(check(&parsed, rules.as_ref(), &inputs)?);
+        let has_since = |at: &usize| matches!(&args[*at], Argument::Db(db) if db.view().since.is_some());
+        // A query that is valid for every view is prepared once for all of them.
+        let (checked, recent) = match check(&parsed, rules.as_ref(), &inputs) {
+            Err(error) if error.code() == Code::InsufficientBinding => {
+                let recent = Vec::from_iter((0..args.len()).filter(has_since));
+                (check_for_views(&parsed, rules.as_ref(), &inputs, &recent)?, recent)
+            }
+            checked => (checked?, Vec::new()),
+        };
+        let checked = Arc::new(checked);
         let logic = Arc::new(lower(&checked, &bind::databases(&checked.query, args))?);
         let mut shapes = shapes(&parsed, args, depends_on_facts);
         counts.into_iter().for_each(|(input, count)| shapes[input] = ArgumentShape::Count(count));
+        recent.into_iter().for_each(|input| shapes[input].require_since());
         let point = is_point(&logic);
         let forms = shapes.iter().map(|shape| match shape {
             ArgumentShape::Rules(form) => size::compiled_bytes(form),

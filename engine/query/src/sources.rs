@@ -57,6 +57,8 @@ pub(crate) struct ScanRequest {
     pub wanted: ByPosition<bool>,
     /// which index
     pub index: Index,
+    /// whether the order of that index matters, or the log is read instead
+    pub reading: Reading,
     /// bounds of the value
     pub bounds: (Bound<Value>, Bound<Value>),
     /// the fixed value comes from a variable, so it is compared as is rather than resolved as an identifier
@@ -67,6 +69,17 @@ pub(crate) struct ScanRequest {
     pub part: Option<Box<Range>>,
     /// a position, and the entity ids outside of which its rows may be skipped
     pub window: Option<(usize, RangeInclusive<u64>)>,
+}
+
+/// How a database produces the rows of a scan.
+#[derive(Clone, Debug)]
+pub(crate) enum Reading {
+    /// in the order of the index
+    InOrder,
+    /// from the index, in any order
+    AnyOrder,
+    /// from these transactions of the log, in their order
+    Log(RangeInclusive<u64>),
 }
 
 /// Rows by position; positions that were not wanted are `None`.
@@ -102,6 +115,9 @@ pub(crate) trait Cursor {
     fn next(&mut self) -> Result<Option<Fields>, Error>;
 }
 
+/// A cursor of any source.
+pub(crate) type BoxedCursor<'a> = Box<dyn Cursor + Send + 'a>;
+
 /// A data source that patterns are evaluated on.
 pub(crate) trait Source<'a> {
     /// All rows that match `request`, in the order of its index.
@@ -125,6 +141,12 @@ pub(crate) trait Source<'a> {
         by: usize,
         keys: &DatumColumn,
     ) -> Result<Option<FoundRows>, Error>;
+
+    /// As [`Source::lookup`] for ascending entity ids, if their matches are better read in batches. Those of one id
+    /// follow each other, and include position `by`.
+    fn scan_keys(&self, _: &ScanRequest, _by: usize, _ids: &[u64]) -> Result<Option<BoxedCursor<'a>>, Error> {
+        Ok(None)
+    }
 
     /// Splits a scan into parts of about `rows` rows. Empty if it cannot be split.
     fn split(&self, _: &ScanRequest, _rows: usize) -> Result<Vec<Range>, Error> {

@@ -9,7 +9,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::plan::logical::TableDelta;
 use crate::plan::logical::computed::{Computed, Side};
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Fixed, LogicalPlan};
-use crate::plan::steps::{BindStep, LookupBy, ScanPattern, ScanStep, Step, StepKind};
+use crate::plan::steps::{BindStep, LookupBy, ScanMethod, ScanPattern, ScanStep, Step, StepKind};
 use crate::syntax::ast::Query;
 use crate::syntax::clause_text::{constant, joined};
 use crate::values::variable::{VarId, VarSet};
@@ -190,7 +190,7 @@ impl<'a> VariableNames<'a> {
         match &scan.pattern {
             ScanPattern::Data(pattern) => {
                 let backward = if scan.page.is_some_and(|page| page.descending) { " backward" } else { "" };
-                format!("scan {}{backward} {}", index(scan.index), self.pattern(pattern))
+                format!("scan {}{backward} {}", index(scan), self.pattern(pattern))
             }
             ScanPattern::Tuple(pattern) => {
                 format!("scan relation [{}]", joined(pattern.terms.iter().map(|term| self.term(*term))))
@@ -240,7 +240,15 @@ impl<'a> VariableNames<'a> {
             (None, Some(v)) => format!("all of {a}, rows with {v} kept"),
             (None, None) => self.bounded(&a, scan),
         };
-        Some((index(scan.index), of))
+        let of = match scan.method {
+            ScanMethod::Log { bounds, .. } => match (fixed(pattern.tx), self.bounds(bounds)) {
+                (Some(tx), _) => format!("{of}, in transaction {tx}"),
+                (None, bounds) if bounds.is_empty() => of,
+                (None, bounds) => format!("{of}, in transactions {bounds}"),
+            },
+            _ => of,
+        };
+        Some((index(scan), of))
     }
 
     fn bounded(&self, a: &str, scan: &ScanStep) -> String {
@@ -319,8 +327,9 @@ fn vars(kind: &StepKind) -> Vec<VarId> {
     }
 }
 
-fn index(index: Index) -> &'static str {
-    match index {
+fn index(scan: &ScanStep) -> &'static str {
+    match scan.index {
+        _ if matches!(scan.method, ScanMethod::Log { .. }) => "log",
         Index::Eavt => "eavt",
         Index::Aevt => "aevt",
         Index::Avet => "avet",

@@ -60,6 +60,8 @@ pub(crate) struct LogicalPlan {
     pub lookups: Vec<AttributeLookup>,
     /// the composite tuples that a page plan may scan
     pub composites: Vec<CompositeOrder>,
+    /// a source is a history view
+    pub reads_history: bool,
 }
 
 /// A composite tuple whose index orders the entities that match some patterns with constants by another pattern's value.

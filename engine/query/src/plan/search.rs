@@ -17,6 +17,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use annals_db::CompactSort;
+use annals_db::bootstrap::attr;
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
@@ -28,7 +29,7 @@ use annals_db::split_mix;
 
 use crate::optimizations::Optimization;
 use crate::values::variable::{VarId, VarSet};
-use cost::{PricedPath, PricedTest, Pricing, RangeBounds};
+use cost::{AccessMethod, PricedPath, PricedTest, Pricing, RangeBounds};
 pub(crate) use pages::PageMethod;
 use pages::PageSearch;
 use partial_order::{OrderProgress, OrderSearch, PartialOrder, SemiJoinGroup};
@@ -238,12 +239,17 @@ impl Search<'_, '_> {
         page: &JoinOrder,
         complete: &JoinOrder,
     ) -> Result<bool, Error> {
-        let scan = page.picks.iter().find(|pick| pick.page_rows.is_some()).map(|pick| &nodes[pick.node]);
+        let scan = page.picks.iter().find(|pick| pick.page_rows.is_some());
+        // A scan of the log is limited by its transactions, whose instants are public.
+        let scan = scan.filter(|pick| pick.choice != AccessMethod::LogScan).map(|pick| &nodes[pick.node]);
         let (Some((PageMethod::Scan, _)), Some(Node::Data(pattern))) = (page.page, scan) else {
             return Ok(false);
         };
         let DataPattern { source, a: AttributeTerm::Known(a), .. } = pattern else { return Ok(false) };
-        if pattern.vars().any(|var| self.fixed.has(var)) || !self.statistics.is_restricted(*source) {
+        if a.id == attr::TX_INSTANT
+            || pattern.vars().any(|var| self.fixed.has(var))
+            || !self.statistics.is_restricted(*source)
+        {
             return Ok(false);
         }
         let rows = complete.picks.iter().map(|pick| pick.rows).fold(1.0, f64::max);

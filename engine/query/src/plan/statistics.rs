@@ -6,6 +6,7 @@
 //! Every counted range is recorded. The next run of the query counts these ranges again, and is replanned only if a
 //! count has changed by an order of magnitude. A plan that several databases share is based on [`rounded`] statistics.
 
+mod log;
 pub(crate) mod rounded;
 mod tenant_sample;
 pub(crate) mod value_sample;
@@ -14,12 +15,14 @@ use std::cell::OnceCell;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use annals_db::bootstrap::attr;
 use annals_db::{AttrId, Attribute, Db, Index, Range, Unique, Value};
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use super::logical::{AttributeTerm, DataPattern, Node};
+use super::statistics::log::LogPart;
 use super::statistics::rounded::{Rounding, Statistic};
 use super::statistics::tenant_sample::TenantSample;
 use super::statistics::value_sample::ValueSample;
@@ -52,6 +55,8 @@ pub(crate) struct CountKey {
     bounds: (Bound<VarId>, Bound<VarId>),
     /// instead of a range: the attribute and the text of a search, and what is counted
     search: Option<(VarId, VarId, SearchCount)>,
+    /// instead of a range: a part of the log
+    log: Option<LogPart>,
 }
 
 /// A number that describes a full-text search.
@@ -76,6 +81,7 @@ impl CountKey {
             v: None,
             bounds: (Bound::Unbounded, Bound::Unbounded),
             search: None,
+            log: None,
         }
     }
 
@@ -127,6 +133,8 @@ pub(crate) struct Statistics<'a> {
     pub(crate) inputs: SmallVec<[usize; 4]>,
     /// the data may violate the schema's cardinality-one and uniqueness constraints
     pub(crate) loose: bool,
+    /// the plan is that of a point query
+    pub(crate) is_point: bool,
     /// set if the reads are recorded
     pub(crate) anchors: Option<Anchors>,
     /// cached distinct counts by attribute; the flag selects values rather than entities
@@ -178,6 +186,7 @@ impl<'a> Statistics<'a> {
             asked: Vec::new(),
             inputs: SmallVec::new(),
             loose: false,
+            is_point: false,
             anchors: None,
             samples: FxHashMap::default(),
             value_samples: ValueSamples::default(),
@@ -206,10 +215,12 @@ impl<'a> Statistics<'a> {
 
     /// True if a read policy hides datoms of `source`.
     pub(crate) fn is_restricted(&self, source: SourceId) -> bool {
-        match self.rounded(Statistic::IsRestricted(source)) {
-            Some(is_restricted) => is_restricted > 1.0,
-            None => self.db(source).is_some_and(Db::is_restricted),
-        }
+        self.is(Statistic::IsRestricted(source), source, Db::is_restricted)
+    }
+
+    /// Whether the database of `source` has the `property`, which is `statistic` in a shared plan.
+    fn is(&self, statistic: Statistic, source: SourceId, property: impl Fn(&Db) -> bool) -> bool {
+        self.rounded(statistic).map_or_else(|| self.db(source).is_some_and(property), |holds| holds > 1.0)
     }
 
     /// Rows of a relation.
@@ -267,7 +278,7 @@ impl<'a> Statistics<'a> {
     /// Distinct entities of an attribute, at least one.
     pub(crate) fn entities(&mut self, source: SourceId, attribute: &Arc<Attribute>) -> Result<f64, Error> {
         let datoms = self.attribute(source, attribute)?;
-        if attribute.cardinality == annals_db::Cardinality::One {
+        if attribute.cardinality == annals_db::Cardinality::One && !self.is_history(source) {
             return Ok(datoms.max(1.0));
         }
         if let Some(entities) = self.rounded(Statistic::Entities(source, attribute.id)) {
@@ -305,6 +316,9 @@ impl<'a> Statistics<'a> {
             }
             Node::Data(DataPattern { source, a: AttributeTerm::Known(a), v, .. }) if *v == Some(var) => {
                 self.values(*source, a)
+            }
+            Node::Data(DataPattern { source, tx, .. }) if *tx == Some(var) && self.has_log(*source) => {
+                self.transactions(*source)
             }
             _ => Ok(f64::INFINITY),
         }
@@ -389,7 +403,7 @@ impl<'a> Statistics<'a> {
             AttributeTerm::Known(attribute) => Some(attribute),
             _ => None,
         };
-        let key = CountKey { source, attribute: attribute.map(|a| a.id.0), e, v, bounds, search: None };
+        let key = CountKey { attribute: attribute.map(|a| a.id.0), e, v, bounds, ..CountKey::all(source) };
         if let Some(attribute) = attribute.filter(|a| key.by_value() && !self.finds_values(source, a))
             && self.rounding.is_none()
         {
@@ -413,7 +427,7 @@ impl<'a> Statistics<'a> {
 
     /// True if the schema allows at most one current datom in the range, so that its magnitude is always zero.
     pub(crate) fn is_single(&self, key: &CountKey) -> bool {
-        let db = self.db(key.source);
+        let db = self.db(key.source).filter(|db| !db.view().history);
         let attribute = db.zip(key.attribute).and_then(|(db, a)| db.schema().attribute(AttrId(a)));
         attribute.is_some_and(|attribute| {
             (key.e.is_some() && attribute.cardinality == annals_db::Cardinality::One)
@@ -430,6 +444,9 @@ impl<'a> Statistics<'a> {
     }
 
     fn measure(&self, db: &Db, key: &CountKey, value_samples: &ValueSamples) -> Result<f64, Error> {
+        if let Some(part) = key.log {
+            return self.measure_log(db, key, part);
+        }
         if let Some((a, text, count)) = key.search {
             // Invalid arguments are reported when the step runs.
             let arguments =
@@ -467,10 +484,12 @@ impl<'a> Statistics<'a> {
             },
             (None, None) => Range::all(Index::Eavt),
         };
-        let count = if key.has_parameter() { db.count_closely(&range)? } else { db.count(&range)? } as f64;
+        let is_close = key.has_parameter() || db.view().history;
+        let count = if is_close { db.count_closely(&range)? } else { db.count(&range)? } as f64;
         let Some(a) = attribute else { return Ok(count) };
         let count = self.share(db, &a, key, count);
-        if db.is_restricted() && key.by_value() { self.under_policy(db, &a, key, count) } else { Ok(count) }
+        let is_assumed = db.is_restricted() && a.id != attr::TX_INSTANT;
+        if is_assumed && key.by_value() { self.under_policy(db, &a, key, count) } else { Ok(count) }
     }
 
     /// The fast path for counting the datoms with one value. Every run pays this cost to validate its plan.

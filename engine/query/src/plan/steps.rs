@@ -150,17 +150,38 @@ pub(crate) struct ScanStep {
     pub pattern: ScanPattern,
     /// which index, for a database
     pub index: Index,
+    /// whether the order of that index matters, or the log is read instead
+    pub method: ScanMethod,
     /// bounds of the value, as variables that are fixed
     pub bounds: (Bound<VarId>, Bound<VarId>),
     /// set if the scan produces the rows of a page
     pub page: Option<Page>,
 }
 
+/// How a scan of a database produces its rows.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum ScanMethod {
+    /// in the order of its index
+    InOrder,
+    /// from its index, in any order
+    AnyOrder,
+    /// from the log, in the order of the transactions
+    Log {
+        /// bounds of the transaction, as variables that are fixed
+        bounds: (Bound<VarId>, Bound<VarId>),
+        /// the estimated rows of all those transactions, and of one
+        rows: f64,
+        rows_each: f64,
+    },
+}
+
 /// The order and the batch sizes in which a page plan produces rows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Page {
-    /// the result's first sort variable
+    /// the result's first sort variable, or the transaction whose instant that is
     pub key: VarId,
+    /// `key` is a transaction
+    pub is_by_transaction: bool,
     /// greatest first
     pub descending: bool,
     /// the size of the first batch
@@ -193,6 +214,8 @@ pub(crate) struct LookupStep {
     pub many: bool,
     /// the estimated number of input rows
     pub keys: f64,
+    /// if the transaction is bound too: the number of entities whose versions cost as much to read as one transaction
+    pub entities_per_transaction: Option<f64>,
 }
 
 /// Patterns on reference attributes that connect one variable to bound variables. None of them has a transaction or an
@@ -322,6 +345,8 @@ pub(crate) struct UnionStep {
 pub(crate) struct FixpointStep {
     /// the tables and their rules
     pub program: Arc<FixpointPlan>,
+    /// set if `program` counts forward to a high limit: the plan that takes over if it only goes round cycles
+    pub fallback: Option<FixpointPlan>,
     /// arguments, in order
     pub args: Vec<VarId>,
     /// which of them are bound at the call

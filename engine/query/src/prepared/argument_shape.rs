@@ -24,6 +24,8 @@ pub(super) struct DbShape {
     /// unknown attributes are errors
     schema_on_write: bool,
     history: bool,
+    /// the query is valid only for a view with `since`
+    needs_since: bool,
     /// it may contain facts that violate the current schema's constraints
     loose: bool,
     /// the incarnation and the revision of its schema, if preparing the query has read facts
@@ -34,6 +36,13 @@ impl ArgumentShape {
     /// True for a database that may violate the constraints of its schema.
     pub(super) fn is_loose(&self) -> bool {
         matches!(self, ArgumentShape::Db(shape) if shape.loose)
+    }
+
+    /// Restricts the shape of a database to views with `since`.
+    pub(super) fn require_since(&mut self) {
+        if let ArgumentShape::Db(shape) = self {
+            shape.needs_since = true;
+        }
     }
 
     /// True if only one database has this shape.
@@ -48,6 +57,7 @@ impl DbShape {
             schema: db.schema().fingerprint(),
             schema_on_write: db.options().schema_on_write,
             history: db.view().history,
+            needs_since: false,
             // If this cannot be read, assume no constraints. The run will report the store error.
             loose: db.is_older_than_constraints().unwrap_or(true),
             identity: is_private.then(|| (db.incarnation(), db.schema().revision())),
@@ -79,7 +89,10 @@ fn takes_rules(query: &Query, i: usize) -> bool {
 /// True if argument `i` has this shape.
 pub(super) fn has_shape(query: &Query, i: usize, argument: &Argument, shape: &ArgumentShape) -> bool {
     match (argument, shape) {
-        (Argument::Db(db), ArgumentShape::Db(shape)) => DbShape::of(db, shape.identity.is_some()) == *shape,
+        (Argument::Db(db), ArgumentShape::Db(shape)) => {
+            let needs_since = shape.needs_since && db.view().since.is_some();
+            DbShape { needs_since, ..DbShape::of(db, shape.identity.is_some()) } == *shape
+        }
         (Argument::Form(form), ArgumentShape::Rules(known)) => takes_form(query, i) && form.stands_as(known),
         (Argument::Data(datum), ArgumentShape::Rules(known)) => {
             takes_rules(query, i) && datum.to_edn().stands_as(known)

@@ -30,7 +30,8 @@ const ROWS_PER_CHANGE: f64 = 64.0;
 /// They are never reused after more changes than this, because all of them may affect a small range.
 const MAX_CHANGES: u64 = 1024;
 
-/// What a plan depends on: magnitudes of ranges, types of constants, which depths are small, magnitudes of inputs.
+/// What a plan depends on: magnitudes of ranges, types of constants, which views have a start, which
+/// depths are small, magnitudes of inputs.
 type PlanKey = SmallVec<[u8; 24]>;
 
 /// The caches of a prepared query. A plan that was chosen from exact counts could reveal hidden values, so runs on
@@ -188,6 +189,7 @@ impl PlanCache {
             FrameColumn::Const(datum) => Some(datum.value().map_or(0, |value| value.value_type() as u8)),
             _ => None,
         }));
+        key.extend(databases(bound).map(|db| u8::from(db.view().since.is_some())));
         key.extend(plans.depths.iter().map(|var| u8::from(statistics.is_small(*var))));
         let relations = bound.sources.kinds.iter().filter_map(|source| match source {
             SourceKind::Relation(relation) => Some(relation.rows),

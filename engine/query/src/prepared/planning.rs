@@ -161,7 +161,7 @@ impl Prepared {
             return Ok((plan.clone(), true));
         }
         let mut statistics = self.statistics(bound, check);
-        if self.point && !bound.fallback {
+        if statistics.is_point {
             let plan = self.search(bound, &mut statistics, None)?;
             return Ok((cache.point.get_or_init(|| plan).clone(), false));
         }
@@ -183,7 +183,7 @@ impl Prepared {
         let by_recording = &self.plans.common().plans[usize::from(bound.fallback)];
         let cache = &by_recording[usize::from(bound.sources.are_recorded())];
         let mut statistics = self.statistics(bound, check);
-        statistics.rounding = Some(Rounding::new(self.point && !bound.fallback));
+        statistics.rounding = Some(Rounding::default());
         if reuses && let Some(plan) = cache.find(&statistics) {
             return Ok(Some(plan));
         }
@@ -201,6 +201,7 @@ impl Prepared {
         let mut statistics = Statistics::new(&bound.sources, &bound.fixed, &self.logic_of(bound).main, check);
         statistics.inputs =
             bound.inputs.iter().map(|rows| rows.as_ref().map_or(0, |rows| rows.rows)).collect();
+        statistics.is_point = self.point && !bound.fallback;
         statistics.loose = self.shapes.iter().any(ArgumentShape::is_loose);
         statistics
     }

@@ -7,6 +7,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use annals_db::Column;
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
@@ -21,6 +22,11 @@ use crate::run::paced::{self, RowPairs};
 use crate::run::pipeline::{BatchOperator, collect};
 use crate::values::datum::{DatumColumn, Sharing};
 use crate::values::variable::{VarId, VarSet};
+
+/// A plan with a fallback is checked for cycles in this round, and whenever the number of rounds has doubled.
+const FIRST_CHECKED_ROUND: u64 = 8;
+/// It gives up if it has visited its entities more often than this, without answers to show for it.
+const MAX_VISITS: usize = 4;
 
 /// The rows of one table, numbered in insertion order.
 #[derive(Debug)]
@@ -121,6 +127,19 @@ impl RuleTables {
         Ok(())
     }
 
+    /// True if a table has many times more rows than there are answers and combinations of its entities.
+    fn are_cycling(&self, budget: &Budget<'_>) -> Result<bool, Error> {
+        let Some(largest) = self.tables.iter().max_by_key(|table| table.len()) else { return Ok(false) };
+        let is_count = |col: &&DatumColumn| matches!(col, DatumColumn::Stored(Column::Long(_)));
+        let cols = largest.cols.iter().filter(|col| !is_count(col));
+        let cols = Vec::from_iter(cols.map(|col| FrameColumn::Data(col.clone())));
+        let mut distinct = KeyTable::new(cols.len());
+        if !cols.is_empty() {
+            pace::insert(&budget.pace(), &mut distinct, &Vec::from_iter(&cols), largest.len(), |_, _, _| {})?;
+        }
+        Ok(largest.len() > MAX_VISITS * (distinct.len() + self.tables[0].len()))
+    }
+
     /// The approximate size of the tables and their indexes, in bytes.
     fn bytes(&self) -> usize {
         let of_table = |table: &RuleTable| {
@@ -160,12 +179,14 @@ impl TableIndex {
 pub(crate) struct FixpointJoin {
     fix: Arc<FixpointStep>,
     tables: Option<RuleTables>,
+    /// the fallback has taken over
+    has_fallen_back: bool,
 }
 
 impl FixpointJoin {
     /// Creates the operator for a fixpoint step.
     pub(crate) fn new(fix: Arc<FixpointStep>) -> FixpointJoin {
-        FixpointJoin { fix, tables: None }
+        FixpointJoin { fix, tables: None, has_fallen_back: false }
     }
 }
 
@@ -173,14 +194,18 @@ impl BatchOperator for FixpointJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let fix = &*self.fix;
         let first = self.tables.is_none();
-        let tables = self.tables.get_or_insert_with(|| RuleTables::new(&fix.program));
+        let plan = fix.fallback.as_ref().filter(|_| self.has_fallen_back).unwrap_or(&fix.program);
+        let tables = self.tables.get_or_insert_with(|| RuleTables::new(plan));
         let bound: Vec<VarId> =
             fix.args.iter().zip(&fix.bound).filter(|(_, b)| **b).map(|(v, _)| *v).collect();
-        if let Some(demand) = fix.program.demand {
+        if let Some(demand) = plan.demand {
             let cols = frame.all_bound(&bound)?;
             tables.tables[demand].insert(run.budget, &cols, frame.rows)?;
         }
-        saturate(run, &fix.program, tables, first)?;
+        if !saturate(run, plan, tables, first, fix.fallback.is_some() && !self.has_fallen_back)? {
+            (self.tables, self.has_fallen_back) = (None, true);
+            return self.apply(run, frame, keep);
+        }
         answer(run, fix, tables, frame, &bound, keep)
     }
 
@@ -223,23 +248,33 @@ fn answer(
     Ok(joined)
 }
 
-/// Runs the rules until they reach a fixpoint.
+/// Runs the rules until they reach a fixpoint. With `may_give_up`, returns false once they only go round cycles.
 fn saturate(
     run: Execution<'_, '_>,
     plan: &FixpointPlan,
     tables: &mut RuleTables,
     first: bool,
-) -> Result<(), Error> {
+    may_give_up: bool,
+) -> Result<bool, Error> {
     if first {
         for rule in plan.rules.iter().filter(|rule| rule.delta.is_none()) {
             fire(run, rule, tables)?;
         }
     }
+    let mut round = 0_u64;
     loop {
         run.budget.check()?;
+        round += 1;
+        if may_give_up
+            && round >= FIRST_CHECKED_ROUND
+            && round.is_power_of_two()
+            && tables.are_cycling(run.budget)?
+        {
+            return Ok(false);
+        }
         let grown: Vec<bool> = tables.tables.iter_mut().map(RuleTable::advance).collect();
         if !grown.contains(&true) {
-            return Ok(());
+            return Ok(true);
         }
         for rule in &plan.rules {
             if rule.delta.is_some_and(|table| grown[table]) {

@@ -16,7 +16,7 @@ use annals_edn::{Code, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::optimizations::Optimization;
-use crate::plan::steps::LookupStep;
+use crate::plan::steps::{LookupBy, LookupStep};
 use crate::run::context::Execution;
 use crate::run::lookup::few_keys::FewKeysLookup;
 use crate::run::lookup::matches::DistinctKeys;
@@ -31,6 +31,8 @@ use crate::values::variable::{VarId, VarSet};
 const MAX_BUFFERED_ROWS: usize = 1 << 21;
 /// The assumed size of a buffered row, with the lists that sort and join it.
 const BUFFERED_ROW_BYTES: usize = 96;
+/// With this many rows and this many matches per key, testing all their pairs is slower than hashing.
+const REPEATS: usize = 4;
 
 /// An index join that looks up a bound variable in a source. If it binds nothing that is needed later, it is a
 /// semi-join: each row passes at most once.
@@ -67,17 +69,33 @@ impl LookupJoin {
         shared.map_or(Ok(Strategy::Index), |shared| shared.choose(run, &batch))
     }
 
+    /// The transaction variable, if the transactions of `frame` are faster to read than the versions of its entities.
+    fn cheaper_transactions(
+        &self,
+        run: Execution<'_, '_>,
+        frame: &DataFrame,
+    ) -> Result<Option<VarId>, Error> {
+        let LookupStep { pattern, key, entities_per_transaction, .. } = &*self.lookup;
+        let Some((tx, ratio)) = pattern.tx.zip(*entities_per_transaction).filter(|_| frame.marks.is_empty())
+        else {
+            return Ok(None);
+        };
+        let count = |var| {
+            Ok::<_, Error>(DistinctKeys::of(run.budget, frame.bound(var)?, frame.rows)?.distinct.len() as f64)
+        };
+        Ok(Optimization::KeyChoice.applies(count(tx)? * ratio < count(*key)?).then_some(tx))
+    }
+
     /// Joins `frame` with the matches of its distinct keys in the source.
     fn join_by_index(
         &self,
         run: Execution<'_, '_>,
-        request: &LookupRequest,
+        (request, key): (&LookupRequest, VarId),
         frame: DataFrame,
         keep: &VarSet,
     ) -> Result<DataFrame, Error> {
         let lookup = &*self.lookup;
-        let DistinctKeys { distinct, of_row } =
-            DistinctKeys::of(run.budget, frame.bound(lookup.key)?, frame.rows)?;
+        let DistinctKeys { distinct, of_row } = DistinctKeys::of(run.budget, frame.bound(key)?, frame.rows)?;
         let source = run.context.sources.get(lookup.pattern.source);
         let source = source.ok_or_else(|| Error::new(Code::InvalidDataSource, "unknown data source"))?;
         let found = request.find(run.budget, source, &distinct, lookup.many);
@@ -95,10 +113,22 @@ impl LookupJoin {
         }
         let is_semi_join = request.outs.is_empty();
         let once = is_semi_join && request.tests.is_empty();
-        let mut matches = matches::of_lookup(run.budget, input, distinct.len(), of_row, once)?;
-        for (position, var) in &request.tests {
-            matches.retain_identical(&frame, *var, &fields.take(*position)?);
-        }
+        let tests =
+            request.tests.iter().map(|(position, var)| Ok((frame.col(*var), fields.take(*position)?)));
+        let tests = tests.collect::<Result<Vec<_>, Error>>()?;
+        let repeats = frame.rows.min(input.len()) >= REPEATS * distinct.len();
+        // A failed value matches everything.
+        let is_compound = repeats && !tests.is_empty() && frame.marks.is_empty();
+        let mut matches = match of_row {
+            Some(of_row) if Optimization::CompoundKeys.applies(is_compound) => {
+                matches::of_compound_keys(run.budget, &input, &of_row, &tests)?
+            }
+            of_row => {
+                let mut matches = matches::of_lookup(run.budget, input, distinct.len(), of_row, once)?;
+                tests.iter().for_each(|(bound, found)| matches.retain_identical(frame.rows, bound, found));
+                matches
+            }
+        };
         if is_semi_join && !once {
             matches.keep_first();
         }
@@ -116,16 +146,21 @@ impl BatchOperator for LookupJoin {
         if let Some(few) = Optimization::FewKeys.attempt(|| FewKeysLookup::find(run, &frame, lookup, keep)) {
             return Ok(few.join(run, frame, keep));
         }
-        let request = LookupRequest::new(&run.context.sources, &frame, lookup, keep);
+        if let Some(tx) = self.cheaper_transactions(run, &frame)? {
+            let by = (&lookup.pattern, LookupBy::Transaction);
+            let request = LookupRequest::new(&run.context.sources, &frame, by, keep);
+            return self.join_by_index(run, (&request, tx), frame, keep);
+        }
+        let request = LookupRequest::new(&run.context.sources, &frame, (&lookup.pattern, lookup.by), keep);
         match self.strategy(run, &request, &frame).map_err(|error| error.at(lookup.pattern.at))? {
-            Strategy::Index => self.join_by_index(run, &request, frame, keep),
+            Strategy::Index => self.join_by_index(run, (&request, lookup.key), frame, keep),
             Strategy::Table(table) => {
                 self.wanted_rows = 0;
                 table.join(run.budget, frame, lookup.key, request.outs.first().map(|(_, var)| *var), keep)
             }
             Strategy::LargeBatches { useful_rows } => {
                 let taken = frame.rows;
-                let joined = self.join_by_index(run, &request, frame, keep)?;
+                let joined = self.join_by_index(run, (&request, lookup.key), frame, keep)?;
                 let most = MAX_BUFFERED_ROWS.min(run.budget.share() / BUFFERED_ROW_BYTES);
                 self.wanted_rows = useful_rows.min(most / joined.rows.div_ceil(taken).max(1));
                 Ok(joined)

@@ -201,6 +201,7 @@ impl<'a> RangeReader<'a> {
             fixed: sources::none(terms.len()),
             wanted: sources::none(terms.len()),
             index: Index::Avet,
+            reading: sources::Reading::InOrder,
             bounds: (Bound::Unbounded, Bound::Unbounded),
             identity: false,
             start: None,

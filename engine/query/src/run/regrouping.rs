@@ -1,4 +1,4 @@
-//! Cuts the visible rows of a scan into batches whose sizes do not depend on hidden rows.
+//! Cuts the visible rows of a scan into batches whose sizes depend neither on hidden rows nor on its sources.
 //!
 //! A scan cuts its batches before a policy hides rows. The batch boundaries decide which of several errors a query
 //! reports, and how many rows precede it, so they would reveal how many hidden values lie between two visible ones.
@@ -18,11 +18,18 @@ pub(super) struct Regrouping {
     current: (DataFrame, usize),
     /// the size of the next batch
     rows: usize,
+    /// each batch is this many times as large as the previous one
+    growth: usize,
 }
 
 impl Regrouping {
     pub(super) fn new() -> Regrouping {
-        Regrouping { current: (DataFrame::empty(0), 0), rows: FIRST_ROWS }
+        Regrouping { current: (DataFrame::empty(0), 0), rows: FIRST_ROWS, growth: GROWTH }
+    }
+
+    /// For rows that are expensive in later steps, such as transactions: the first batch has `rows`, and later ones double.
+    pub(super) fn doubling(rows: usize) -> Regrouping {
+        Regrouping { rows: rows.clamp(1, BATCH_ROWS), growth: 2, ..Regrouping::new() }
     }
 
     /// The next batch of the rows that `read` returns. `read` must keep returning `None` after its end.
@@ -44,7 +51,7 @@ impl Regrouping {
                 *used += count;
             }
         }
-        self.rows = (self.rows * GROWTH).min(BATCH_ROWS);
+        self.rows = (self.rows * self.growth).min(BATCH_ROWS);
         Ok(Some(batch).filter(|batch| batch.rows > 0))
     }
 }

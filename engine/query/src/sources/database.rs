@@ -3,9 +3,10 @@
 //! A known attribute is read from AEVT, from AVET if it is indexed by value, or from EAVT for a single entity. An
 //! unknown attribute is read from EAVT, or from the ranges of all attributes that can hold the value. Lookups use the
 //! database's batched probes. Cases that these do not support (retractions and unknown attributes) are scanned one key
-//! at a time.
+//! at a time. [`history`] reads the log, and the versions of many entities.
 
 mod cursor;
+pub(crate) mod history;
 pub(crate) mod keys;
 mod window;
 
@@ -13,7 +14,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use annals_db::bootstrap::attr;
-use annals_db::range::{Batch, Key};
+use annals_db::internal::Transactions;
+use annals_db::range::{BATCH_ROWS, Batch, Key};
 use annals_db::{
     AttrId, Attribute, Column, Columns, CompactSort, Db, Direction, EntityId, Index, PackedColumn,
     PackedProbe, Probe, Range, T, Value, ValueType,
@@ -28,7 +30,7 @@ use crate::values::identify;
 use cursor::{DatabaseCursor, Residual, SingleBatch, equal_rows, transactions};
 use keys::{entities, values_of};
 
-use super::{A, Cursor, E, Fields, FoundRows, OP, ScanRequest, Source, TX, V};
+use super::{A, BoxedCursor, Cursor, E, Fields, FoundRows, OP, Reading, ScanRequest, Source, TX, V};
 
 /// The minimum number of keys for which a merge scan is considered.
 const MERGE_KEYS: usize = 64;
@@ -50,17 +52,24 @@ struct ScanRange {
     value: Option<Value>,
 }
 
+/// The fixed positions of a request, other than the value.
+struct Constants {
+    entity: Option<EntityId>,
+    attribute: Option<Arc<Attribute>>,
+    residual: Residual,
+}
+
 /// The ranges of a scan. A known attribute has only one.
 type ScanRanges = SmallVec<[ScanRange; 1]>;
 
 impl<'a> Source<'a> for Database<'a> {
     fn scan(&self, request: &ScanRequest) -> Result<Box<dyn Cursor + Send + 'a>, Error> {
+        if let Reading::Log(ts) = &request.reading {
+            return self.log(request, Transactions::Range(ts.clone(), Direction::Forward), BATCH_ROWS);
+        }
         let (mut parts, residual) = self.parts(request)?.unwrap_or_default();
         if let (Some(part), [whole]) = (&request.part, &mut parts[..]) {
             whole.range = Range::clone(part);
-        }
-        if let Some(found) = self.of_transaction(request, &parts, &residual)? {
-            return Ok(Box::new(SingleBatch(Some(found))));
         }
         if let Some(found) = self.of_decimal(request, &parts)? {
             return Ok(Box::new(SingleBatch(Some(found))));
@@ -74,6 +83,9 @@ impl<'a> Source<'a> for Database<'a> {
         direction: Direction,
         first_rows: usize,
     ) -> Result<Box<dyn Cursor + Send + 'a>, Error> {
+        if let Reading::Log(ts) = &request.reading {
+            return self.log(request, Transactions::Range(ts.clone(), direction), first_rows);
+        }
         // A scan that has an order has one range.
         let (parts, residual) = self.parts(request)?.unwrap_or_default();
         if let Some(mut found) = self.of_decimal(request, &parts)? {
@@ -92,7 +104,7 @@ impl<'a> Source<'a> for Database<'a> {
         by: usize,
         keys: &DatumColumn,
     ) -> Result<Option<FoundRows>, Error> {
-        let plain = !self.0.view().history
+        let plain = (!self.0.view().history || self.finds_only_facts(request)?)
             && !request.wanted[OP]
             && request.fixed[OP].is_none()
             && (by == V || request.fixed[V].is_none() || request.attribute.is_some());
@@ -113,13 +125,28 @@ impl<'a> Source<'a> for Database<'a> {
         }
     }
 
+    fn scan_keys(
+        &self,
+        request: &ScanRequest,
+        by: usize,
+        ids: &[u64],
+    ) -> Result<Option<BoxedCursor<'a>>, Error> {
+        match by {
+            TX => {
+                let ts = Vec::from_iter(ids.iter().filter_map(|id| EntityId(*id).as_t()).map(|t| t.0));
+                self.log(request, Transactions::List(ts.into_iter()), BATCH_ROWS).map(Some)
+            }
+            E => self.versions(request, ids),
+            _ => Ok(None),
+        }
+    }
+
     fn split(&self, request: &ScanRequest, rows: usize) -> Result<Vec<Range>, Error> {
-        let (parts, residual) = self.parts(request)?.unwrap_or_default();
+        let (parts, _) = self.parts(request)?.unwrap_or_default();
         Ok(match &parts[..] {
             // The split points in AVET are values, which may be hidden.
             [whole] if whole.range.index == Index::Avet && self.0.is_restricted() => Vec::new(),
-            // The rows of one transaction come from the log.
-            [whole] if residual.t.is_none() => self.0.split(&whole.range, rows),
+            [whole] if !matches!(request.reading, Reading::Log(_)) => self.0.split(&whole.range, rows),
             _ => Vec::new(),
         })
     }
@@ -148,6 +175,25 @@ impl<'a> Source<'a> for Database<'a> {
 impl Database<'_> {
     /// The ranges of a scan; `None` when nothing can match.
     fn parts(&self, request: &ScanRequest) -> Result<Option<(ScanRanges, Residual)>, Error> {
+        let Some(Constants { entity, attribute, residual }) = self.constants(request)? else {
+            return Ok(None);
+        };
+        let mut parts: ScanRanges = match attribute {
+            // If the attribute is a variable, an unresolved identifier matches nothing instead of failing.
+            Some(attribute) if request.attribute.is_none() => {
+                unless_unidentified(self.known(request, entity, &attribute))?.into_iter().collect()
+            }
+            Some(attribute) => self.known(request, entity, &attribute)?.into_iter().collect(),
+            None => self.unknown(request, entity)?,
+        };
+        if let Some((position, ids)) = &request.window {
+            parts.iter_mut().for_each(|part| window::narrow(part, *position, ids));
+        }
+        Ok(Some((parts, residual)))
+    }
+
+    /// Resolves the fixed positions other than the value; `None` when nothing can match.
+    fn constants(&self, request: &ScanRequest) -> Result<Option<Constants>, Error> {
         let mut residual = Residual::default();
         if let Some(datum) = &request.fixed[TX] {
             let Some(t) = self.transaction(datum)? else { return Ok(None) };
@@ -172,39 +218,7 @@ impl Database<'_> {
             },
             (None, None) => None,
         };
-        let mut parts: ScanRanges = match attribute {
-            // If the attribute is a variable, an unresolved identifier matches nothing instead of failing.
-            Some(attribute) if request.attribute.is_none() => {
-                unless_unidentified(self.known(request, entity, &attribute))?.into_iter().collect()
-            }
-            Some(attribute) => self.known(request, entity, &attribute)?.into_iter().collect(),
-            None => self.unknown(request, entity)?,
-        };
-        if let Some((position, ids)) = &request.window {
-            parts.iter_mut().for_each(|part| window::narrow(part, *position, ids));
-        }
-        Ok(Some((parts, residual)))
-    }
-
-    /// Reads the rows of one transaction from the log, if the scan would otherwise read a whole attribute or index.
-    fn of_transaction(
-        &self,
-        request: &ScanRequest,
-        parts: &[ScanRange],
-        residual: &Residual,
-    ) -> Result<Option<Fields>, Error> {
-        let whole = request.fixed[E].is_none() && request.fixed[V].is_none() && request.index != Index::Avet;
-        let (Some(t), [part], true) = (residual.t, parts, whole) else { return Ok(None) };
-        if self.0.count(&part.range)? < MERGE_KEYS as u64 {
-            return Ok(None);
-        }
-        let Some(asserted) = self.0.asserted_by(T(t))? else { return Ok(None) };
-        let attribute = match (&request.attribute, &request.fixed[A]) {
-            (Some(attribute), _) => Some(attribute.clone()),
-            (None, datum) => datum.as_ref().and_then(|datum| self.attribute(datum)),
-        };
-        let residual = Residual { attribute: attribute.map(|attribute| attribute.id.0), ..residual.clone() };
-        Ok(Some(residual.fields(&mut asserted.map_values(PackedColumn::Plain), None, &request.wanted)))
+        Ok(Some(Constants { entity, attribute, residual }))
     }
 
     /// Looks up the entities with one decimal, in order, if the scan would otherwise filter the whole attribute.

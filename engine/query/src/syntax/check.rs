@@ -81,6 +81,16 @@ pub struct Identifier {
 /// `UNBOUND_QUERY_VARIABLES`, `INSUFFICIENT_BINDING`, `UNKNOWN_RULE`, `INVALID_RULE`, `UNSTRATIFIABLE`,
 /// `TOO_FEW_INPUTS`, `ARGS_MISMATCH` or a related code, with a span and a hint.
 pub fn check(query: &Query, rules: Option<&Edn>, inputs: &[InputShape]) -> Result<CheckedQuery, Error> {
+    check_for_views(query, rules, inputs, &[])
+}
+
+/// As [`check`]. `recent` lists the inputs that are views with `since`, all of whose datoms a pattern may match.
+pub(crate) fn check_for_views(
+    query: &Query,
+    rules: Option<&Edn>,
+    inputs: &[InputShape],
+    recent: &[usize],
+) -> Result<CheckedQuery, Error> {
     let mut query = query.clone();
     let databases = arguments::check(&query, inputs)?;
     let names = calls::add_rules(&mut query, rules)?;
@@ -88,7 +98,7 @@ pub fn check(query: &Query, rules: Option<&Edn>, inputs: &[InputShape]) -> Resul
     calls::resolve(&mut query, &names)?;
     components::find(&mut query)?;
     arguments::check_sources(&query, &databases)?;
-    safety::check(&query, &databases)?;
+    safety::check(&query, &databases, recent)?;
     let canonical = canonical::order(&query, &databases);
     let given = given::split(&mut query, &databases, inputs);
     let identifiers = given::constants(&query, &databases, inputs);

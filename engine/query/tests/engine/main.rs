@@ -16,6 +16,7 @@ mod functions;
 mod governed;
 mod graphs;
 mod higher_order;
+mod history;
 mod large;
 mod lists;
 mod lookups;

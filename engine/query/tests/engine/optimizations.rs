@@ -43,7 +43,8 @@ fn run(example: &Example, plan: Option<u64>) -> Answer {
 
 #[test]
 fn each_optimization_is_triggered_and_none_changes_the_rows() {
-    let (shop, mut untriggered) = (Shop::new(ORDERS), BTreeSet::from_iter(OPTIMIZATIONS.iter().copied()));
+    let (shop, mut untriggered) =
+        (Shop::with_history(ORDERS, ORDERS / 20), BTreeSet::from_iter(OPTIMIZATIONS.iter().copied()));
     let (mut compared, mut over_limit) = (0, BTreeMap::<String, usize>::new());
     for seed in 0..std::env::var("ANNALS_ROUNDS").map_or(4, |count| count.parse().expect("a number")) {
         let random = &mut Random(seed);

@@ -2,7 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use annals_db::Db;
+use annals_db::{Actor, Db};
+use annals_edn::{Edn, read_all};
+use annals_query::policy::Policies;
 
 use crate::optimizations::shop::Shop;
 use crate::support::{apply, arguments, counted, index, prepared};
@@ -192,7 +194,7 @@ fn a_bound_that_is_computed_after_many_constants_still_limits_its_scan() {
 }
 
 #[test]
-fn a_recursion_of_up_to_64_levels_reads_little_more_for_one_more_level_or_start() {
+fn a_recursion_reads_little_more_for_one_more_level_or_start() {
     let shop = Shop::new(ORDERS);
     let rules = |depth: usize| {
         format!(
@@ -201,11 +203,36 @@ fn a_recursion_of_up_to_64_levels_reads_little_more_for_one_more_level_or_start(
         )
     };
     let from_one = "[:find ?b ?depth :in $ % :where [?a :customer/id 290] (near ?a ?b ?depth)]";
-    assert_no_cliff(&shop.0, 20..=64, |depth| (from_one.to_owned(), rules(depth)));
+    assert_no_cliff(&shop.0, 20..=140, |depth| (from_one.to_owned(), rules(depth)));
     let to_one = "[:find ?a ?depth :in $ % [?a ...] ?b :where (near ?a ?b ?depth)]";
     assert_no_cliff(&shop.0, 254..=259, |starts| {
         let starts = String::from_iter((1..=starts).map(|id| format!("{id} ")));
         (to_one.to_owned(), format!("{} [{starts}] 7", rules(3).replace("referrer", "follows")))
+    });
+}
+
+/// Customer 1 refers to itself, and nobody to the last one.
+#[test]
+fn a_cycle_without_answers_is_not_followed_up_to_a_high_limit() {
+    let query = "[:find ?depth :in $ % :where [?a :customer/id 5] [?b :customer/id 300] (near ?a ?b ?depth)]";
+    let rules = "[[(near ?x ?y ?d) [?x :customer/referrer ?y] [(ground 1) ?d]]
+                  [(near ?x ?y ?d) [?x :customer/referrer ?z] (near ?z ?y ?c) [(< ?c 100000)] [(inc ?c) ?d]]]";
+    let read = datoms_read(&Shop::new(ORDERS).0, query, rules);
+    assert!(read < 200, "{read} datoms");
+}
+
+#[test]
+fn one_more_named_tenant_does_not_multiply_the_reads_under_a_policy() {
+    let db = Shop::new(ORDERS).0;
+    let policy = read_all("(order/of? ?e ?claim/tenant)").unwrap();
+    let actor = Actor { principal: "key:shop".into(), claims: [("tenant".into(), Edn::long(1))].into() };
+    let db = Policies::default().restrict(&db, &db, &policy, &actor).unwrap();
+    assert_no_cliff(&db, 1..=6, |count| {
+        let others = repeated("[?o# :order/id 1#] [?o# :order/tenant 1]", count - 1);
+        (
+            format!("[:find ?o :where {others} [?o :order/tenant 1] [?o :order/total ?t] [(< ?t 500)]]"),
+            String::new(),
+        )
     });
 }
 

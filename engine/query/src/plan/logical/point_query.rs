@@ -6,8 +6,12 @@ use annals_db::Unique;
 use super::{AttributeTerm, DataPattern, LogicalPlan, Node};
 use crate::values::variable::VarSet;
 
-/// True when every pattern of `logic` is reached from a fixed entity or a fixed unique value.
+/// True when every pattern of `logic` is reached from a fixed entity or a fixed unique value. In a history view, an
+/// entity has any number of versions.
 pub(crate) fn is_point(logic: &LogicalPlan) -> bool {
+    if logic.reads_history {
+        return false;
+    }
     let mut known: VarSet = logic.fixed.iter().map(|(var, _)| *var).collect();
     let mut left: Vec<&Node> = logic.main.iter().collect();
     loop {

@@ -35,12 +35,14 @@ use crate::values::variable::{VarId, VarSet};
 pub(super) fn rewrite(logic: &mut LogicalPlan, query: &Query, databases: &[Option<&Db>], optimistic: bool) {
     let obeys = |db: &Db| !db.view().history && db.is_older_than_constraints().is_ok_and(|older| !older);
     let constrained = databases.iter().map(|db| db.is_some_and(obeys)).collect();
+    let histories = Vec::from_iter(databases.iter().map(|db| db.is_some_and(|db| db.view().history)));
+    logic.reads_history = histories.contains(&true);
     // A point query has one plan whatever its constants are.
     let optimistic = optimistic && !is_point(logic);
     let fixed = logic.fixed.iter().map(|(var, _)| *var).collect();
     let (in_composites, bounds_budget) = (VarSet::default(), Cell::new(MAX_WORK));
     let mut rewriter =
-        Rewriter { logic, query, constrained, fixed, optimistic, in_composites, bounds_budget };
+        Rewriter { logic, query, constrained, histories, fixed, optimistic, in_composites, bounds_budget };
     rewriter.apply(Optimization::ConstantFolding, Rewriter::fold_constants);
     rewriter.apply(Optimization::SearchTexts, |it| it.separate_texts(databases));
     rewriter.apply(Optimization::LiteralLists, Rewriter::analyze_lists);
@@ -64,6 +66,8 @@ struct Rewriter<'a> {
     query: &'a Query,
     /// by source: the visible facts obey the schema's cardinality and uniqueness constraints
     constrained: Vec<bool>,
+    /// by source: it is a history view
+    histories: Vec<bool>,
     /// the variables of `logic.fixed`
     fixed: VarSet,
     /// computed values and assumed types may be added

@@ -8,6 +8,7 @@ mod access_path;
 mod branches;
 mod fulltext;
 mod lists;
+mod log;
 mod narrow_reads;
 mod range_bounds;
 mod row_bounds;
@@ -28,8 +29,9 @@ use crate::plan::steps::LookupBy;
 use crate::syntax::ast::SourceId;
 use crate::values::variable::{VarId, VarSet};
 pub(crate) use access_path::{AccessMethod, AccessPath, PricedPath};
+pub(crate) use log::LogCosts;
 pub(crate) use narrow_reads::anchors;
-pub(crate) use range_bounds::{RangeBounds, bounds, value_bounds};
+pub(crate) use range_bounds::{RangeBounds, bounds, transaction_bounds, value_bounds};
 pub(crate) use row_bounds::{comparisons, row_bounds};
 
 /// Opening a scan or a lookup.
@@ -46,12 +48,14 @@ const SINGLE: f64 = 5.0;
 /// A fixed cost that rules out the full-batch rate for few keys.
 const FULL_BATCHES: f64 = 300_000.0;
 const VALUE_PROBE: f64 = 150.0;
-/// One key in a history view, which needs its own scan.
-const HISTORY_KEY: f64 = 2500.0;
-/// The assumed number of facts that a transaction asserts.
-const ASSERTED: f64 = 100.0;
-/// Reading those facts from the log and checking which are still current.
-const TRANSACTION_KEY: f64 = 100_000.0;
+/// One entity in a history view, which is searched in every source, and one value, which needs its own scan.
+const HISTORY_KEY: f64 = 500.0;
+const HISTORY_VALUE: f64 = 2000.0;
+/// An attribute with no more events per entity probably has no retractions, and is looked up as in any other view.
+const FEW_VERSIONS: f64 = 1.05;
+/// The assumed number of facts of an entity, and of its events in a history view.
+const ENTITY_FACTS: f64 = 6.0;
+const HISTORY_FACTS: f64 = 40.0;
 /// Inserting one row into the build side of a hash join.
 pub(crate) const BUILD_ROW: f64 = 30.0;
 /// Probing a hash table with one row.
@@ -204,7 +208,7 @@ impl Pricing<'_, '_> {
             e: is_key(pattern.e),
             v: is_key(pattern.v),
             a: matches!(pattern.a, AttributeTerm::Var(var) if is_key(Some(var))),
-            tx: is_key(pattern.tx) && !self.is_history(pattern.source),
+            tx: is_key(pattern.tx),
             fixed_e,
             fixed_v,
             bounds: value_bounds(self.statistics, self.bounds, pattern),
@@ -222,6 +226,7 @@ impl Pricing<'_, '_> {
             }
             _ => self.any_attribute(pattern, &shape, before.unit, most)?,
         };
+        self.add_log_paths(pattern, &shape, most, &mut ways)?;
         if let Some(anchors) = &self.statistics.anchors {
             narrow_reads::prefer(anchors, pattern, &shape, &mut ways);
         }
@@ -239,6 +244,8 @@ impl Pricing<'_, '_> {
         let datoms = self.statistics.attribute(pattern.source, attribute)?;
         let (e, v) = (shape.fixed_e, shape.fixed_v);
         let matching = self.statistics.restricted(pattern.source, &pattern.a, e, v, shape.bounds)?;
+        let least = self.least_per_value(pattern, attribute, datoms);
+        let matching = if v.is_some() && e.is_none() { matching.max(least) } else { matching };
         let avet = attribute.kept_in_avet();
         // Without AVET, the whole attribute is read. A fixed value filters during the scan, but bounds only later.
         let read = if avet || shape.fixed_e.is_some() { matching } else { datoms };
@@ -251,9 +258,8 @@ impl Pricing<'_, '_> {
             }
             let hash =
                 AccessPath::each(AccessMethod::Hash(scan_index(shape, avet)), matching, once, PROBE_ROW);
-            let by_transaction = shape.tx.then(|| by_transaction(matching.min(ASSERTED)));
             let range = self.range(pattern, attribute, before.bound, matching);
-            return Ok([by_transaction, Some(hash), range].into_iter().flatten().collect());
+            return Ok([Some(hash), range].into_iter().flatten().collect());
         }
         // The bounds of an already bound value were accounted for where it was bound.
         let share = if shape.v { 1.0 } else { (matching / datoms.max(1.0)).min(1.0) };
@@ -262,7 +268,7 @@ impl Pricing<'_, '_> {
         let hash = |ratio: f64| {
             AccessPath::each(AccessMethod::Hash(scan_index(shape, avet)), ratio, once, PROBE_ROW)
         };
-        let history = self.is_history(pattern.source);
+        let history = self.statistics.is_history(pattern.source);
         if shape.e {
             let ratio = match shape.v {
                 true => (per_entity * per_value / datoms.max(1.0)).clamp(CORRELATED, 1.0),
@@ -274,19 +280,20 @@ impl Pricing<'_, '_> {
                 return Ok(vec![edge_test(ratio), hash(ratio)]);
             }
             let is_single = attribute.cardinality == Cardinality::One && !shape.v;
-            return Ok(by_entity(hash(ratio), datoms, history, is_single));
+            let has_versions = per_entity > FEW_VERSIONS || pattern.op.is_some();
+            return Ok(by_entity(hash(ratio), datoms, history && has_versions, is_single));
         }
         if shape.fixed_e.is_some() {
             let ratio = (matching * per_value / datoms.max(1.0)).clamp(CORRELATED, 0.5);
             let edge = is_edge(self.statistics, pattern).then(|| edge_test(ratio));
             return Ok([hash(ratio)].into_iter().chain(edge).collect());
         }
-        let ratio = per_value.min(matching.max(0.01));
+        let ratio = per_value.max(least).min(matching.max(0.01));
         let look_up =
             |once, each| AccessPath::each(AccessMethod::Lookup(LookupBy::Value), ratio, SEEK + once, each);
         Ok(match avet {
             false => vec![hash(ratio)],
-            true if history => vec![look_up(0.0, HISTORY_KEY), hash(ratio)],
+            true if history => vec![look_up(0.0, HISTORY_VALUE), hash(ratio)],
             // Lookups by reference cost the same as lookups by entity.
             true if attribute.is_ref() => by_id(look_up, datoms, hash(ratio)),
             true => vec![look_up(0.0, VALUE_PROBE), hash(ratio)],
@@ -327,7 +334,8 @@ impl Pricing<'_, '_> {
         skewed: bool,
         datoms: f64,
     ) -> Result<(f64, f64), Error> {
-        let per_entity = match shape.e && attribute.cardinality != Cardinality::One {
+        let is_many = attribute.cardinality != Cardinality::One || self.statistics.is_history(source);
+        let per_entity = match shape.e && is_many {
             true => datoms / self.statistics.entities(source, attribute)?,
             false => 1.0,
         };
@@ -340,10 +348,6 @@ impl Pricing<'_, '_> {
         Ok((per_entity, per_value))
     }
 
-    fn is_history(&self, source: SourceId) -> bool {
-        self.statistics.db(source).is_some_and(|db| db.view().history)
-    }
-
     fn any_attribute(
         &mut self,
         pattern: &DataPattern,
@@ -351,25 +355,15 @@ impl Pricing<'_, '_> {
         unit: bool,
         most: f64,
     ) -> Result<Vec<AccessPath>, Error> {
-        let none = (Bound::Unbounded, Bound::Unbounded);
-        let all = self.statistics.restricted(pattern.source, &pattern.a, shape.fixed_e, None, none)?;
-        let mut rows = if shape.fixed_v.is_some() { (all * 0.05).max(1.0) } else { all };
-        if matches!(pattern.a, AttributeTerm::Var(var) if self.fixed.has(var)) {
-            rows *= ATTRIBUTE_SHARE;
-        }
-        if pattern.tx.is_some_and(|var| self.fixed.has(var)) && !self.is_history(pattern.source) {
-            rows = rows.min(ASSERTED);
-        }
+        let (_, rows) = any_attribute_rows(self.statistics, self.fixed, pattern)?;
         let look_up =
             |by, ratio: f64, each| AccessPath::each(AccessMethod::Lookup(by), ratio.min(most), SEEK, each);
         if shape.e {
-            let ratio = if shape.v || shape.a { 1.0 } else { 6.0 };
+            let facts = if self.statistics.is_history(pattern.source) { HISTORY_FACTS } else { ENTITY_FACTS };
+            let ratio = if shape.v || shape.a { 1.0 } else { facts };
             return Ok(vec![look_up(LookupBy::Entity, ratio, 600.0)]);
         }
         let mut found = Vec::new();
-        if shape.tx {
-            found.push(by_transaction(ASSERTED.min(most)));
-        }
         if shape.v {
             found.push(look_up(LookupBy::Value, 3.0, 20_000.0));
         } else if shape.a {
@@ -435,8 +429,18 @@ fn edge_test(ratio: f64) -> AccessPath {
     AccessPath::each(AccessMethod::Edge, ratio, SEEK, EDGE_TEST)
 }
 
-fn by_transaction(ratio: f64) -> AccessPath {
-    AccessPath::each(AccessMethod::Lookup(LookupBy::Transaction), ratio, SEEK, TRANSACTION_KEY)
+/// The datoms of a pattern with a variable or blank attribute, without and with regard to its value.
+fn any_attribute_rows(
+    statistics: &mut Statistics<'_>,
+    fixed: &VarSet,
+    pattern: &DataPattern,
+) -> Result<(f64, f64), Error> {
+    let (e, none) = (pattern.e.filter(|e| fixed.has(*e)), (Bound::Unbounded, Bound::Unbounded));
+    let all = statistics.restricted(pattern.source, &pattern.a, e, None, none)?;
+    let rows = if pattern.v.is_some_and(|v| fixed.has(v)) { (all * 0.05).max(1.0) } else { all };
+    let share =
+        if matches!(pattern.a, AttributeTerm::Var(a) if fixed.has(a)) { ATTRIBUTE_SHARE } else { 1.0 };
+    Ok((all * share, rows * share))
 }
 
 /// The scans by entity and by value that can start a pipeline, for an attribute with `matching` of `datoms` datoms.
@@ -465,7 +469,6 @@ struct PatternShape {
     e: bool,
     v: bool,
     a: bool,
-    /// the transaction is bound and can be used for a lookup
     tx: bool,
     fixed_e: Option<VarId>,
     fixed_v: Option<VarId>,

@@ -5,6 +5,7 @@
 //! with that order. Each page plan therefore has a fallback, which takes over once the page plan has done as much work
 //! as the fallback is estimated to need.
 
+use annals_db::bootstrap::attr;
 use annals_edn::Error;
 
 use super::cost::{RangeBounds, value_bounds};
@@ -13,7 +14,7 @@ use crate::optimizations::Optimization;
 use crate::plan::logical::{AttributeTerm, CompositeOrder, DataPattern, LogicalPlan, Node};
 use crate::plan::result_order::{WantedOrder, has_no_ties};
 use crate::plan::steps::Page;
-use crate::values::variable::VarSet;
+use crate::values::variable::{VarId, VarSet};
 
 /// A query that takes fewer nanoseconds gains nothing from a page plan.
 const NEGLIGIBLE: f64 = 3_000.0;
@@ -26,6 +27,8 @@ const MARGIN: (f64, f64) = (1.1, 4.0);
 const FILTERED_MARGIN: f64 = 1.6;
 /// A page plan may use at least this multiple of its first batch.
 const PATIENCE: usize = 4;
+/// The assumed fraction of an entity's versions that a page contains, if the estimates say that it has most of them.
+const SKEWED_SHARE: f64 = 0.05;
 
 /// How a page plan orders its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,26 +75,79 @@ impl Search<'_, '_> {
             return Ok(Vec::new());
         };
         let share = (wanted as f64 / complete.rows).min(1.0);
-        let values = self.distinct_keys(nodes, order)?;
-        let scan = PageSearch { method: PageMethod::Scan, order, share, values, start: None };
         let seeds = Seeds::unit();
         let input = SearchInput { nodes, groups: &[], bounds, seeds: &seeds, out, lead: None, page: None };
-        let ordered = match order.compared {
-            true => {
-                self.page_plan(input, PageSearch { method: PageMethod::Order, ..scan }, complete.total)?
-            }
-            false => None,
-        };
+        let by_transaction = self.transaction_of(nodes, order.lead).map(|lead| WantedOrder { lead, ..order });
+        let mut searches = Vec::new();
+        for order in [order].into_iter().chain(by_transaction) {
+            let values = self.distinct_keys(nodes, order)?;
+            searches.push(PageSearch { method: PageMethod::Scan, order, share, values, start: None });
+        }
+        let ordered = if order.compared { self.order_plan(input, &searches, complete.total)? } else { None };
         let fallback = ordered.as_ref().unwrap_or(complete).total;
         let mut scans = Vec::new();
         for composite in &logic.composites {
-            scans.extend(self.composite_plan(input, scan, composite, fallback)?);
+            scans.extend(self.composite_plan(input, searches[0], composite, fallback)?);
         }
         // A composite has a subset of the rows of the sort key's own index.
         if scans.is_empty() {
-            scans.extend(self.page_plan(input, scan, fallback)?);
+            for search in searches {
+                scans.extend(self.page_plan(input, search, fallback)?);
+            }
         }
-        Ok(scans.into_iter().min_by(|x, y| x.total.total_cmp(&y.total)).into_iter().chain(ordered).collect())
+        let plans = Vec::from_iter(fastest(scans).into_iter().chain(ordered));
+        if plans.iter().filter_map(|plan| plan.page).any(|(_, page)| page.key != order.lead) {
+            Optimization::TimeOrder.count();
+        }
+        Ok(plans)
+    }
+
+    /// The transaction whose instant is `var`. Instants never decrease, so rows in its order are in the order of `var`.
+    fn transaction_of(&self, nodes: &[Node], var: VarId) -> Option<VarId> {
+        patterns(nodes).find_map(|pattern| {
+            let is_instant = matches!(&pattern.a, AttributeTerm::Known(a) if a.id == attr::TX_INSTANT);
+            let tx = pattern.e.filter(|tx| is_instant && pattern.v == Some(var) && !self.fixed.has(*tx))?;
+            // Other entities can have that attribute too.
+            let is_transaction = patterns(nodes).any(|other| other.tx == Some(tx));
+            let applies = is_transaction && Optimization::TimeOrder.is_enabled();
+            (applies && self.statistics.has_log(pattern.source)).then_some(tx)
+        })
+    }
+
+    /// The best plan with an order step for one of `searches`, if it is faster than `complete` nanoseconds.
+    fn order_plan(
+        &mut self,
+        input: SearchInput<'_>,
+        searches: &[PageSearch],
+        complete: f64,
+    ) -> Result<Option<JoinOrder>, Error> {
+        let mut plans = Vec::new();
+        for search in searches {
+            plans.extend(self.page_plan(
+                input,
+                PageSearch { method: PageMethod::Order, ..*search },
+                complete,
+            )?);
+        }
+        let is_version = |search: &&PageSearch| {
+            let is_history = |pattern: &DataPattern| self.statistics.is_history(pattern.source);
+            patterns(input.nodes).any(|pattern| pattern.tx == Some(search.order.lead) && is_history(pattern))
+        };
+        let Some(versions) = searches.iter().find(is_version).filter(|_| plans.is_empty()) else {
+            return Ok(fastest(plans));
+        };
+        // A few entities have far more versions than the average, and an order step costs little for the others.
+        let skewed =
+            PageSearch { method: PageMethod::Order, share: versions.share.min(SKEWED_SHARE), ..*versions };
+        let found = self.page_plan(input, skewed, f64::INFINITY)?;
+        let mut found = Optimization::LatestVersions.attempt(|| found);
+        if let Some(JoinOrder { page: Some((_, page)), total, .. }) = &mut found {
+            let wanted = versions.order.rows.unwrap_or(0) as f64;
+            page.first = page.first.max((wanted * MARGIN.0 + MARGIN.1) as usize);
+            page.most = page.most.max(page.first.saturating_mul(PATIENCE));
+            *total = complete;
+        }
+        Ok(found)
     }
 
     /// The best plan for `search`, if it is faster than a fallback that takes `fallback` nanoseconds.
@@ -107,7 +163,7 @@ impl Search<'_, '_> {
         };
         let found = self.best(SearchInput { page: Some(search), ..input }, fallback / gain)?;
         Ok(optimization.attempt(|| found).map(|found| JoinOrder {
-            page: Some((search.method, self.page(&found, search, fallback))),
+            page: Some((search.method, self.page(input.nodes, &found, search, fallback))),
             ..found
         }))
     }
@@ -171,8 +227,9 @@ impl Search<'_, '_> {
     fn distinct_keys(&mut self, nodes: &[Node], order: WantedOrder) -> Result<f64, Error> {
         let mut values = f64::INFINITY;
         for node in nodes {
-            if let Node::Data(DataPattern { a: AttributeTerm::Known(_), v, .. }) = node
-                && *v == Some(order.lead)
+            if let Node::Data(DataPattern { a, v, tx, .. }) = node
+                && ((matches!(a, AttributeTerm::Known(_)) && *v == Some(order.lead))
+                    || *tx == Some(order.lead))
             {
                 values = values.min(self.statistics.values_of(node, order.lead)?);
             }
@@ -181,7 +238,7 @@ impl Search<'_, '_> {
     }
 
     /// The batch sizes of `found`, whose fallback takes `fallback` nanoseconds.
-    fn page(&mut self, found: &JoinOrder, search: PageSearch, fallback: f64) -> Page {
+    fn page(&mut self, nodes: &[Node], found: &JoinOrder, search: PageSearch, fallback: f64) -> Page {
         let PageSearch { method, order, share, values, start } = search;
         let needed = found.picks.iter().find_map(|pick| pick.page_rows).unwrap_or(1.0);
         let is_filtered =
@@ -197,6 +254,22 @@ impl Search<'_, '_> {
             Some(dice) => (1 + dice.roll(4), 1 << dice.roll(8)),
             None => (first, most.max(first.saturating_mul(PATIENCE))),
         };
-        Page { key: order.lead, descending: order.descending, first, most, composite: None }
+        let is_by_transaction = patterns(nodes).any(|pattern| pattern.tx == Some(order.lead));
+        Page {
+            key: order.lead,
+            is_by_transaction,
+            descending: order.descending,
+            first,
+            most,
+            composite: None,
+        }
     }
+}
+
+fn fastest(plans: Vec<JoinOrder>) -> Option<JoinOrder> {
+    plans.into_iter().min_by(|x, y| x.total.total_cmp(&y.total))
+}
+
+fn patterns(nodes: &[Node]) -> impl Iterator<Item = &DataPattern> {
+    nodes.iter().filter_map(|node| if let Node::Data(pattern) = node { Some(pattern) } else { None })
 }

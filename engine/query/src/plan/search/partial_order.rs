@@ -337,6 +337,14 @@ impl<'n> OrderSearch<'n> {
         if partial.unit && matches!(self.input.nodes[node], Node::Not(_) | Node::Filter(_) | Node::Same(..)) {
             return None;
         }
+        // The versions of one entity may all be old, and a page scan already bets that they are not.
+        let has_later_versions = self.input.nodes.iter().enumerate().any(|(other, pattern)| {
+            matches!(pattern, Node::Data(DataPattern { e: Some(e), tx, .. })
+                if *tx == Some(page.order.lead) && self.fixed.has(*e) && other != node && !partial.taken.has(other))
+        });
+        if has_later_versions {
+            return None;
+        }
         let binds = |node: &usize| self.vars[*node].contains(&page.order.lead);
         let is_bound = partial.bound.has(page.order.lead) || binds(&node) || freed.iter().any(binds);
         is_bound.then(|| page.needed(tally.rows))

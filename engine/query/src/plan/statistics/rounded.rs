@@ -38,22 +38,19 @@ pub(crate) enum Statistic {
     IsBound(SourceId, AttrId, VarId),
     /// magnitude 1 if the database has a read policy, and 0 otherwise
     IsRestricted(SourceId),
+    /// the same for a replica
+    IsReplica(SourceId),
+    /// the same for a view with `since`
+    HasSince(SourceId),
     /// magnitude 1 if the fixed variable is a small integer, and 0 otherwise
     IsSmall(VarId),
 }
 
 /// What the planner has learned.
+#[derive(Default)]
 pub(crate) struct Rounding {
-    /// a point query has the same plan at any size, so its sizes are assumed instead of counted
-    is_point: bool,
     /// `None` if counting failed
     seen: RefCell<FxHashMap<Statistic, Option<u8>>>,
-}
-
-impl Rounding {
-    pub(crate) fn new(is_point: bool) -> Rounding {
-        Rounding { is_point, seen: RefCell::default() }
-    }
 }
 
 impl Statistics<'_> {
@@ -68,7 +65,7 @@ impl Statistics<'_> {
     pub(crate) fn magnitude_of(&self, statistic: &Statistic) -> Option<u8> {
         let rounding = self.rounding.as_ref()?;
         let seen = rounding.seen.borrow().get(statistic).copied();
-        seen.unwrap_or_else(|| self.compute(statistic, rounding.is_point).ok())
+        seen.unwrap_or_else(|| self.compute(statistic).ok())
     }
 
     /// The middle of the magnitude of `statistic`, which is at least one. `None` if statistics are not rounded.
@@ -79,7 +76,9 @@ impl Statistics<'_> {
         Some(middle(found.unwrap_or(0)))
     }
 
-    fn compute(&self, statistic: &Statistic, is_point: bool) -> Result<u8, Error> {
+    fn compute(&self, statistic: &Statistic) -> Result<u8, Error> {
+        // A point query has the same plan at any size, so its sizes are assumed instead of counted.
+        let is_point = self.is_point;
         let of = |source: &SourceId, count: &dyn Fn(&Db) -> u64| {
             magnitude(self.db(*source).map_or(0, count) as f64)
         };
@@ -93,6 +92,10 @@ impl Statistics<'_> {
             Statistic::Input(input) => magnitude(self.exact_input_rows(*input)),
             Statistic::Relation(source) => magnitude(self.sources.rows(*source)),
             Statistic::IsRestricted(source) => u8::from(self.db(*source).is_some_and(Db::is_restricted)),
+            Statistic::IsReplica(source) => u8::from(self.db(*source).is_some_and(Db::is_replica)),
+            Statistic::HasSince(source) => {
+                u8::from(self.db(*source).is_some_and(|db| db.view().since.is_some()))
+            }
             Statistic::IsSmall(var) => u8::from(self.is_small(*var)),
             Statistic::IsBound(source, a, var) => {
                 let attribute = self.db(*source).and_then(|db| db.schema().attribute(*a));

@@ -62,7 +62,7 @@ impl Statistics<'_> {
     ) -> Result<f64, Error> {
         let value = key.v.and_then(|var| self.fixed(var)).map(|datum| identify::value(db, a, datum));
         let rows = match value.transpose()?.flatten() {
-            _ if self.is_single(key) || !db.avet_is_whole(a.id) => return Ok(assumed),
+            _ if (key.v.is_some() && a.unique.is_some()) || !db.avet_is_whole(a.id) => return Ok(assumed),
             Some(value) => self.with_value(db, key.source, a, &value, assumed)?,
             None if key.v.is_some() => assumed,
             None => self.within_bounds(db, a, key, assumed)?,

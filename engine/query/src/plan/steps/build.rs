@@ -11,8 +11,8 @@ use super::distinctness::{Distinctness, FactRepetition};
 use super::intersections::side;
 use super::{
     BindStep, ClosureStep, Edge, EdgeBody, ExistsStep, ExtremumStep, FixpointStep, HashStep, IntersectStep,
-    LookupBy, LookupStep, NotStep, Page, Pipeline, RangeStep, ScanPattern, ScanStep, Step, StepKind,
-    TableStep, UnionStep,
+    LookupBy, LookupStep, NotStep, Page, Pipeline, RangeStep, ScanMethod, ScanPattern, ScanStep, Step,
+    StepKind, TableStep, UnionStep,
 };
 use crate::optimizations::Optimization;
 use crate::plan::logical::extremum::{extremum, is_plain};
@@ -21,13 +21,16 @@ use crate::plan::logical::{
     AttributeTerm, ClauseId, Conjunction, DataPattern, Node, NotNode, OrNode, RuleNode, TuplePattern,
 };
 use crate::plan::search::cost::{
-    self, AccessMethod, BUILD_ROW, DISTINCT_ROW, MOST_ROWS, ORDER_ROW, PricedPath, RangeBounds, is_reference,
+    self, AccessMethod, BUILD_ROW, DISTINCT_ROW, LogCosts, MOST_ROWS, ORDER_ROW, PricedPath, RangeBounds,
+    is_reference,
 };
 use crate::plan::search::{JoinOrder, PageMethod, Search, Seeds};
 use crate::values::variable::{VarId, VarSet};
 
 /// Duplicates are removed before a step whose fan-out exceeds this.
 const MULTIPLIES: f64 = 1.2;
+/// In a history view, rows are rarely proven to be distinct even if they are.
+const MULTIPLIES_IN_HISTORY: f64 = 2.0;
 /// With at most `FEW` rows, duplicates are removed only before a step that produces more than `VERY_MANY`.
 const FEW: f64 = 16.0;
 const VERY_MANY: f64 = 1024.0;
@@ -43,10 +46,12 @@ pub(crate) struct BuiltPipeline {
 }
 
 impl BuiltPipeline {
-    /// The type of `lead`, if the scan orders the rows by it and not an order step.
+    /// The type of `lead`, if an index orders the rows by it, and not the log, its transaction or an order step.
     pub(crate) fn ordering_scan(&self, lead: VarId) -> Option<Option<ValueType>> {
         self.pipeline.steps.iter().rev().find_map(|step| match &step.kind {
             StepKind::Order(_) => Some(None),
+            StepKind::Scan(scan) if scan.method != ScanMethod::InOrder => Some(None),
+            StepKind::Scan(scan) if scan.page.is_some_and(|page| page.key != lead) => Some(None),
             StepKind::Scan(scan) => Some(match &scan.pattern {
                 ScanPattern::Data(DataPattern { a: AttributeTerm::Known(a), v, .. }) if *v == Some(lead) => {
                     Some(a.value_type)
@@ -73,6 +78,8 @@ struct PipelineDraft<'n> {
     page: Option<Page>,
     /// the scan produces the page, instead of an order step
     scans_page: bool,
+    /// the result depends on the order of the scan
+    is_scan_ordered: bool,
 }
 
 impl Search<'_, '_> {
@@ -86,7 +93,9 @@ impl Search<'_, '_> {
         out: &VarSet,
     ) -> Result<BuiltPipeline, Error> {
         let picks = self.with_intersections(nodes, &order.picks, &seeds.bound);
-        let needed = needed(nodes, &picks, out);
+        let mut out = out.clone();
+        out.extend(order.page.map(|(_, page)| page.key));
+        let needed = needed(nodes, &picks, &out);
         let mut at = PipelineDraft {
             nodes,
             done: Vec::with_capacity(picks.len()),
@@ -96,12 +105,15 @@ impl Search<'_, '_> {
             distinct: Distinctness::new(&self.fixed, &seeds.bound, self.width),
             page: order.page.map(|(_, page)| page),
             scans_page: matches!(order.page, Some((PageMethod::Scan, _))),
+            is_scan_ordered: order.sorted && !matches!(order.page, Some((PageMethod::Order, _))),
         };
         let mut i = 0;
         for joined in picks.chunk_by(|_, next| next.choice == AccessMethod::Side) {
             let distinct = if i == 0 { f64::INFINITY } else { picks[i - 1].distinct };
             let worth_it = at.rows > FEW || joined[0].rows > VERY_MANY;
-            if distinct < at.rows || (i > 0 && worth_it && joined[0].rows > at.rows * MULTIPLIES) {
+            let is_history = self.facts(&nodes[joined[0].node]) == FactRepetition::Events;
+            let multiplies = if is_history { MULTIPLIES_IN_HISTORY } else { MULTIPLIES };
+            if distinct < at.rows || (i > 0 && worth_it && joined[0].rows > at.rows * multiplies) {
                 self.drop_repeats(&mut at, &needed[i], distinct);
             }
             if let Some(key) = joined[0].sorts.filter(|_| joined.len() == 1) {
@@ -169,7 +181,10 @@ impl Search<'_, '_> {
         cost: f64,
         origin: ClauseId,
     ) {
-        match kind {
+        match &kind {
+            StepKind::Lookup(lookup) if lookup.by == LookupBy::Transaction => {
+                Optimization::LogLookups.count()
+            }
             StepKind::Intersect(_) => Optimization::Intersections.count(),
             StepKind::Range(_) => Optimization::RangeJoin.count(),
             StepKind::Sort(_) => Optimization::SortedLookups.count(),
@@ -194,7 +209,7 @@ impl Search<'_, '_> {
 
     /// True for a semi-join: it binds nothing that is `needed` later, so each row passes at most once.
     fn is_test(&self, node: &Node, choice: AccessMethod, bound: &VarSet, needed: &VarSet) -> bool {
-        let joins = !matches!(node, Node::Bind(..)) && !matches!(choice, AccessMethod::Scan(_));
+        let joins = !matches!(node, Node::Bind(..)) && !choice.is_scan();
         joins && !node.vars().without(bound).without(&self.fixed).meets(needed)
     }
 
@@ -252,23 +267,27 @@ impl Search<'_, '_> {
         needed: &VarSet,
     ) -> Result<StepKind, Error> {
         let value_bounds = cost::value_bounds(self.statistics, bounds, pattern);
+        let method = match choice {
+            AccessMethod::LogScan | AccessMethod::LogHash => {
+                Optimization::LogScan.count();
+                let log = LogCosts::of(self.statistics, &self.fixed, bounds, pattern)?;
+                let bounds = cost::transaction_bounds(bounds, pattern);
+                ScanMethod::Log { bounds, rows: log.rows(), rows_each: log.rows_each() }
+            }
+            AccessMethod::Scan(_) if at.is_scan_ordered => ScanMethod::InOrder,
+            _ => ScanMethod::AnyOrder,
+        };
+        let page = at.page.filter(|_| at.scans_page && choice.is_scan());
         let scan = |index| ScanStep {
             pattern: ScanPattern::Data(pattern.clone()),
             index,
+            method,
             bounds: value_bounds,
-            page: None,
+            page,
         };
+        let vars = || Vec::from_iter(pattern.vars().filter(|var| !self.fixed.has(*var)));
         Ok(match choice {
-            AccessMethod::Lookup(by) => {
-                let (many, key) = (self.may_be_many(pattern, by), by.key(pattern).ok_or_else(no_key)?);
-                StepKind::Lookup(Arc::new(LookupStep {
-                    pattern: pattern.clone(),
-                    by,
-                    key,
-                    many,
-                    keys: at.rows,
-                }))
-            }
+            AccessMethod::Lookup(by) => StepKind::Lookup(Arc::new(self.lookup(pattern, by, bounds, at)?)),
             AccessMethod::Edge | AccessMethod::Side => {
                 // A constant is the key, so that its list is read only once.
                 let var = if pattern.v.is_some_and(|v| self.fixed.has(v)) { pattern.e } else { pattern.v };
@@ -284,15 +303,27 @@ impl Search<'_, '_> {
                 let bounds = (either(start, value_bounds.0), either(end, value_bounds.1));
                 StepKind::Range(Arc::new(RangeStep { pattern: pattern.clone(), bounds }))
             }
-            AccessMethod::Hash(index) => {
-                let vars: Vec<VarId> = pattern.vars().filter(|var| !self.fixed.has(*var)).collect();
-                self.hash(scan(index), &vars, at, needed)
-            }
-            AccessMethod::Scan(index) => {
-                StepKind::Scan(Arc::new(ScanStep { page: at.page.filter(|_| at.scans_page), ..scan(index) }))
-            }
-            AccessMethod::Plain => StepKind::Scan(Arc::new(scan(Index::Eavt))),
+            AccessMethod::Hash(index) => self.hash(scan(index), &vars(), at, needed),
+            AccessMethod::LogHash => self.hash(scan(Index::Eavt), &vars(), at, needed),
+            AccessMethod::Scan(index) => StepKind::Scan(Arc::new(scan(index))),
+            AccessMethod::LogScan | AccessMethod::Plain => StepKind::Scan(Arc::new(scan(Index::Eavt))),
         })
+    }
+
+    fn lookup(
+        &mut self,
+        pattern: &DataPattern,
+        by: LookupBy,
+        bounds: &RangeBounds,
+        at: &PipelineDraft<'_>,
+    ) -> Result<LookupStep, Error> {
+        let (many, key) = (self.may_be_many(pattern, by), by.key(pattern).ok_or_else(no_key)?);
+        let has_both = by == LookupBy::Entity && pattern.tx.is_some_and(|tx| at.bound.has(tx));
+        let entities_per_transaction = match has_both && self.statistics.is_history(pattern.source) {
+            true => LogCosts::of(self.statistics, &self.fixed, bounds, pattern)?.entities_per_transaction(),
+            false => None,
+        };
+        Ok(LookupStep { pattern: pattern.clone(), by, key, many, keys: at.rows, entities_per_transaction })
     }
 
     /// Whether one lookup key can match so many rows that they should be read in batches.
@@ -311,6 +342,7 @@ impl Search<'_, '_> {
         let scan = ScanStep {
             pattern: ScanPattern::Tuple(pattern.clone()),
             index: Index::Eavt,
+            method: ScanMethod::InOrder,
             bounds: open,
             page: None,
         };
@@ -337,6 +369,9 @@ impl Search<'_, '_> {
     fn build_side(&mut self, scan: &ScanStep) -> (f64, ClauseId) {
         match &scan.pattern {
             ScanPattern::Tuple(pattern) => (self.statistics.relation_rows(pattern.source), pattern.origin),
+            ScanPattern::Data(pattern) if let ScanMethod::Log { rows, .. } = scan.method => {
+                (rows, pattern.origin)
+            }
             ScanPattern::Data(pattern) => {
                 let fixed = |var: Option<VarId>| var.filter(|var| self.fixed.has(*var));
                 let (e, v) = (fixed(pattern.e), fixed(pattern.v));
@@ -449,12 +484,20 @@ impl Search<'_, '_> {
         let mut small = self.small_counters(rule);
         let calls = at.rows * self.batches;
         let forward = Optimization::DepthCounters
-            .attempt(|| rewrites.then(|| self.counting_forward(rule, &bound, &small, calls))?);
+            .attempt(|| rewrites.then(|| self.counting_forward(rule, &bound, Some(&small), calls))?);
+        let may_count = rewrites && forward.is_none() && Optimization::DepthCounters.is_enabled();
+        let tentative = match may_count.then(|| self.counting_forward(rule, &bound, None, calls)).flatten() {
+            Some(counting) => self.tail_plan(&counting, rule.goal, &bound)?,
+            None => None,
+        };
         // The added argument starts at a small literal.
         small.extend(forward.is_some().then_some(true));
-        let program =
-            Arc::new(self.fixpoint(forward.as_ref().unwrap_or(&rule.program), rule.goal, &bound, &small)?);
-        Ok(StepKind::Fixpoint(Arc::new(FixpointStep { program, args: rule.args.clone(), bound })))
+        let plan = self.fixpoint(forward.as_ref().unwrap_or(&rule.program), rule.goal, &bound, &small)?;
+        let (program, fallback) = match Optimization::DepthCounters.attempt(|| tentative) {
+            Some(tentative) => (Arc::new(tentative), Some(plan)),
+            None => (Arc::new(plan), None),
+        };
+        Ok(StepKind::Fixpoint(Arc::new(FixpointStep { program, fallback, args: rule.args.clone(), bound })))
     }
 
     fn closure(&mut self, closure: Closure, args: &[VarId], bound: &[bool]) -> Result<ClosureStep, Error> {

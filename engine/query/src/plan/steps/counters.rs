@@ -4,7 +4,7 @@
 //! it demands the answers of every node that is reachable at any depth. The counter depends only on the number of
 //! steps, so it can count on the way into the call instead, in a further argument. The limit then ends the demand, and
 //! the call usually becomes a [tail call](super::tail_recursion). On a cycle it counts to the limit even if there are no
-//! answers, so the start and the limit must be small.
+//! answers, so with a high limit it needs a [fallback](super::FixpointStep::fallback). The start must be small.
 
 use std::ops::Bound;
 
@@ -64,12 +64,12 @@ impl Search<'_, '_> {
     }
 
     /// An equivalent of the called rule that counts before it recurses, if that reduces the demand of `calls` calls with
-    /// these arguments bound.
+    /// these arguments bound. With `small`, the limit must be small too.
     pub(super) fn counting_forward(
         &mut self,
         call: &RuleNode,
         bound: &[bool],
-        small: &[bool],
+        small: Option<&[bool]>,
         calls: f64,
     ) -> Option<RuleComponent> {
         let [rule] = call.program.preds.as_slice() else { return None };
@@ -83,8 +83,10 @@ impl Search<'_, '_> {
         }
         let is_passed_on = |at: usize| steps.iter().all(|(branch, call)| branch.head[at] == call.args[at]);
         let constant: Vec<bool> = (0..rule.arity).map(|at| bound[at] && is_passed_on(at)).collect();
-        let is_finite = (0..rule.arity)
-            .any(|at| small[at] && agree(steps.iter().map(|step| self.stride_to_small_limit(*step, at))));
+        let is_finite = (0..rule.arity).any(|at| {
+            small.is_some_and(|small| small[at])
+                && agree(steps.iter().map(|step| self.stride_to_small_limit(*step, at)))
+        });
         let counter = (0..rule.arity).find(|at| {
             agree(bases.iter().map(|base| self.counter_start(base, *at).map(|(_, start)| start)))
                 && agree(steps.iter().map(|step| self.counter_step(*step, *at, &constant, small, is_finite)))
@@ -152,7 +154,7 @@ impl Search<'_, '_> {
         (branch, call): LinearBranch<'_>,
         at: usize,
         constant: &[bool],
-        small: &[bool],
+        small: Option<&[bool]>,
         is_finite: bool,
     ) -> Option<CounterStep> {
         let (RuleBranch { head, body }, before, after) = (branch, call.args[at], branch.head[at]);
@@ -164,8 +166,9 @@ impl Search<'_, '_> {
             comparisons(body, var).map(|(comparison, other)| Some((comparison, limit(other)?))).collect()
         };
         let limits = [limits_of(before)?, limits_of(after)?];
-        let is_small = |var| match limit(var) {
-            Some(Limit::Argument(at)) => small[at],
+        let is_small = |var| match (limit(var), small) {
+            (limit, None) => limit.is_some(),
+            (Some(Limit::Argument(at)), Some(small)) => small[at],
             _ => self.statistics.is_small(var),
         };
         let stride = match is_finite {

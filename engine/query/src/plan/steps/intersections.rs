@@ -80,7 +80,14 @@ pub(super) fn side(pattern: &DataPattern, var: VarId) -> Option<LookupStep> {
         (e, v) if e == var => (LookupBy::Value, v),
         _ => return None,
     };
-    Some(LookupStep { pattern: pattern.clone(), by, key, many: true, keys: 0.0 })
+    Some(LookupStep {
+        pattern: pattern.clone(),
+        by,
+        key,
+        many: true,
+        keys: 0.0,
+        entities_per_transaction: None,
+    })
 }
 
 fn is_many(pattern: &DataPattern) -> bool {

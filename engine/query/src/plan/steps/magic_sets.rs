@@ -87,15 +87,8 @@ impl Search<'_, '_> {
         bound: &[bool],
         small: &[bool],
     ) -> Result<FixpointPlan, Error> {
-        let tail = self.dice.as_mut().is_none_or(|dice| dice.roll(2) == 0);
-        if let Some(form) =
-            Optimization::TailRecursion.attempt(|| tail.then(|| self.tail_form(program, goal, bound))?)
-        {
-            let mut rules = Vec::new();
-            for draft in form.drafts {
-                self.versions(draft, &mut rules)?;
-            }
-            return Ok(FixpointPlan { arities: form.arities, demand: Some(1), rules });
+        if let Some(plan) = self.tail_plan(program, goal, bound)? {
+            return Ok(plan);
         }
         let mut tables = DemandTables { known: Vec::new(), arities: Vec::new(), open: VecDeque::new() };
         let demand = tables.of(goal, bound, program.preds[goal].arity).demand;
@@ -111,6 +104,24 @@ impl Search<'_, '_> {
             self.versions(draft, &mut rules)?;
         }
         Ok(FixpointPlan { arities: tables.arities, demand, rules })
+    }
+
+    /// As [`Search::fixpoint`], if every recursive call is a tail call.
+    pub(super) fn tail_plan(
+        &mut self,
+        program: &RuleComponent,
+        goal: usize,
+        bound: &[bool],
+    ) -> Result<Option<FixpointPlan>, Error> {
+        let tail = self.dice.as_mut().is_none_or(|dice| dice.roll(2) == 0);
+        let form =
+            Optimization::TailRecursion.attempt(|| tail.then(|| self.tail_form(program, goal, bound))?);
+        let Some(form) = form else { return Ok(None) };
+        let mut rules = Vec::new();
+        for draft in form.drafts {
+            self.versions(draft, &mut rules)?;
+        }
+        Ok(Some(FixpointPlan { arities: form.arities, demand: Some(1), rules }))
     }
 
     /// Drafts one branch of an adorned rule: a rule for its answers, and a demand rule for each call in it.

@@ -2,7 +2,7 @@
 //! most a few datoms per value and gives up on large values.
 
 use annals_db::schema::TupleKind;
-use annals_db::{Db, EntityId, Index, Value};
+use annals_db::{Batch, Columns, Db, EntityId, Index, Range, Value};
 use annals_edn::{Code, Edn, Error};
 use rustc_hash::FxHashSet;
 use smallvec::SmallVec;
@@ -130,6 +130,9 @@ impl<'e, 'a> Evaluator<'e, 'a> {
         if !db.avet_is_whole(a) {
             return None;
         }
+        if db.view().history {
+            return only_entity(db, &Range::attr_value(a, value));
+        }
         let value = value.as_ref();
         let dense =
             db.dense(Index::Avet, a, |dense| dense.of_value(&value).next().map(|row| dense.entities()[row]));
@@ -167,6 +170,17 @@ impl<'e, 'a> Evaluator<'e, 'a> {
             false => limits.min_by(|x, y| compare(x, y)).cloned(),
         }
     }
+}
+
+/// The entity of all rows of `range`, as a solution. Unavailable if they have several, or if there are many rows.
+fn only_entity(db: &Db, range: &Range) -> Option<Option<Datum>> {
+    const MAX_ROWS: usize = 64;
+    let (mut scan, mut batch, mut found) = (db.scan(range, Columns::E), Batch::new(None), Vec::new());
+    while found.len() <= MAX_ROWS && scan.next(&mut batch).ok()? {
+        found.append(&mut batch.e);
+    }
+    let is_one = found.len() <= MAX_ROWS && found.iter().all(|e| *e == found[0]);
+    is_one.then(|| found.first().map(|e| Value::Ref(EntityId(*e)).into()))
 }
 
 fn entities(db: &Db, idents: &Datum, paired: bool) -> Option<Datum> {

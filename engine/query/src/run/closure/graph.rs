@@ -306,6 +306,7 @@ fn edge_request(pattern: &DataPattern, wanted: &[usize]) -> ScanRequest {
         fixed: sources::none(5),
         wanted,
         index: Index::Aevt,
+        reading: sources::Reading::InOrder,
         bounds,
         identity: false,
         start: None,

@@ -7,13 +7,13 @@ use annals_db::Column;
 use annals_edn::Error;
 
 use crate::batches::frame::{self, DataFrame, FrameColumn, selected};
-use crate::batches::key_table::{self, IntegerColumn, NONE};
-use crate::batches::radix_sort;
+use crate::batches::key_table::{self, IntegerColumn, KeyTable, NONE, RowGroups};
 use crate::batches::sort::{self, SortKey};
+use crate::batches::{pace, radix_sort};
 use crate::run::budget::Budget;
 use crate::run::paced::{self, RowPairs};
 use crate::values::datum::DatumColumn;
-use crate::values::variable::{VarId, VarSet};
+use crate::values::variable::VarSet;
 
 /// Flipping this bit makes longs sort correctly as unsigned integers.
 const SIGN: u64 = 1 << 63;
@@ -110,6 +110,29 @@ pub(super) fn of_lookup(
     Matches::grouped(budget, &of_row, &starts)
 }
 
+/// As [`of_lookup`], but only the pairs in which each of `tests`, a column of the rows and one of the found rows, is
+/// identical. Unlike a test of every pair, this is linear even if many rows and many matches have the same key.
+pub(super) fn of_compound_keys(
+    budget: &Budget<'_>,
+    input: &[u32],
+    of_row: &[u32],
+    tests: &[(&FrameColumn, FrameColumn)],
+) -> Result<Matches, Error> {
+    let numbers =
+        |keys: &[u32]| FrameColumn::from(Column::Long(keys.iter().map(|key| i64::from(*key)).collect()));
+    let (row_keys, found_keys) = (numbers(of_row), numbers(input));
+    let rows = Vec::from_iter(tests.iter().map(|test| test.0).chain([&row_keys]));
+    let found = Vec::from_iter(tests.iter().map(|test| &test.1).chain([&found_keys]));
+    let (mut table, mut ids) = (KeyTable::new(found.len()), Vec::with_capacity(input.len()));
+    pace::insert(&budget.pace(), &mut table, &found, input.len(), |_, id, _| ids.push(id))?;
+    let (groups, mut pairs) = (RowGroups::new(&ids, table.len(), &budget.pace())?, RowPairs::default());
+    for (id, row) in table.find(&rows, of_row.len()).into_iter().zip(0..).filter(|(id, _)| *id != NONE) {
+        budget.check_size(pairs.left.len() + groups.of(id).len(), 0)?;
+        pairs.add(budget, row, groups.of(id))?;
+    }
+    Ok(Matches { input: Some(pairs.left), found: Some(pairs.right) })
+}
+
 /// There is no early exit, so that the loop vectorizes. `numbers` must not descend.
 fn is_strictly_ascending(numbers: &[u32]) -> bool {
     let pairs = numbers.iter().zip(numbers.get(1..).unwrap_or_default());
@@ -140,11 +163,10 @@ impl Matches {
         Ok(Matches { input: Some(pairs.left), found: Some(pairs.right) })
     }
 
-    /// Keeps the pairs in which `var` of `frame` is identical to `column`, or has failed.
-    pub(super) fn retain_identical(&mut self, frame: &DataFrame, var: VarId, column: &FrameColumn) {
-        let input = self.input.take().unwrap_or_else(|| (0..frame.rows as u32).collect());
+    /// Keeps the pairs in which `bound`, a column of the `rows` input rows, is identical to `column`, or has failed.
+    pub(super) fn retain_identical(&mut self, rows: usize, bound: &FrameColumn, column: &FrameColumn) {
+        let input = self.input.take().unwrap_or_else(|| (0..rows as u32).collect());
         let found = self.found.take().unwrap_or_else(|| (0..input.len() as u32).collect());
-        let bound = frame.col(var);
         let holds = |(x, y): &(u32, u32)| {
             bound.failed(*x as usize) || key_table::identical(bound, *x as usize, column, *y as usize)
         };

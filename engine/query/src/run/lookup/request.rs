@@ -7,11 +7,14 @@ use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
+use crate::batches::key_table;
 use crate::batches::pace::BULK;
-use crate::plan::steps::{LookupBy, LookupStep};
+use crate::plan::logical::DataPattern;
+use crate::plan::steps::LookupBy;
 use crate::run::budget::Budget;
 use crate::run::pipeline::positions;
-use crate::sources::{self, FoundRows, QuerySources, ScanRequest, Source};
+use crate::sources::database::keys::entities;
+use crate::sources::{self, FoundRows, QuerySources, Reading, ScanRequest, Source};
 use crate::values::datum::DatumColumn;
 use crate::values::variable::{VarId, VarSet};
 
@@ -32,18 +35,20 @@ pub(super) struct LookupRequest {
     pub(super) outs: Positions,
     /// positions that must equal a variable that is bound per row
     pub(super) tests: Positions,
+    /// the keys are transactions, or entities of a history view
+    is_by_time: bool,
 }
 
 impl LookupRequest {
-    /// The request of `lookup` for the rows of `frame`.
+    /// The request of a lookup for the rows of `frame`.
     pub(super) fn new(
         sources: &QuerySources<'_>,
         frame: &DataFrame,
-        lookup: &LookupStep,
+        (pattern, by): (&DataPattern, LookupBy),
         keep: &VarSet,
     ) -> LookupRequest {
-        let (attribute, terms) = positions(&lookup.pattern);
-        let by = match lookup.by {
+        let (attribute, terms) = positions(pattern);
+        let by = match by {
             LookupBy::Entity => sources::E,
             LookupBy::Attribute => sources::A,
             LookupBy::Value => sources::V,
@@ -67,13 +72,21 @@ impl LookupRequest {
             fixed,
             wanted,
             index: Index::Aevt,
+            reading: Reading::AnyOrder,
             bounds: (Bound::Unbounded, Bound::Unbounded),
             identity: false,
             start: None,
             part: None,
             window: sources.window_of(&terms),
         };
-        LookupRequest { scan, by, outs, tests }
+        let is_history = || sources.database(pattern.source).is_some_and(|db| db.view().history);
+        LookupRequest {
+            scan,
+            by,
+            outs,
+            tests,
+            is_by_time: by == sources::TX || (by == sources::E && is_history()),
+        }
     }
 
     /// Looks up `keys`, which are distinct and ascending. Very many keys or matches are read in pieces.
@@ -84,6 +97,11 @@ impl LookupRequest {
         keys: &DatumColumn,
         may_be_many: bool,
     ) -> Result<FoundRows, Error> {
+        if self.is_by_time
+            && let Some(found) = self.scan_keys(budget, source, keys)?
+        {
+            return Ok(found);
+        }
         if may_be_many && keys.len() <= FEW_KEYS && source.weight(&self.scan, self.by, keys)? > HEAVY {
             return self.scan_each(budget, source, keys);
         }
@@ -107,6 +125,31 @@ impl LookupRequest {
     fn look_up(&self, source: &dyn Source<'_>, keys: &DatumColumn) -> Result<FoundRows, Error> {
         let found = source.lookup(&self.scan, self.by, keys)?;
         found.ok_or_else(|| Error::new(Code::Internal, "the data source does not support this lookup"))
+    }
+
+    /// Reads the matches of all keys in batches, if the source does that, and checks the budget between them.
+    fn scan_keys(
+        &self,
+        budget: &Budget<'_>,
+        source: &dyn Source<'_>,
+        keys: &DatumColumn,
+    ) -> Result<Option<FoundRows>, Error> {
+        let ((ids, numbers), mut request) = (entities(keys), self.scan.clone());
+        request.wanted[self.by] = true;
+        let Some(mut cursor) = source.scan_keys(&request, self.by, &ids)? else { return Ok(None) };
+        let (mut found, mut at) = (FoundRows::default(), 0);
+        while let Some(mut fields) = cursor.next()? {
+            budget.check()?;
+            budget.check_size(found.input.len() + fields.rows, self.outs.len())?;
+            let column = fields.take(self.by)?;
+            let Some(of_rows) = key_table::ints(&column).filter(|_| fields.rows > 0) else { continue };
+            for row in 0..fields.rows {
+                at += ids[at..].iter().take_while(|id| **id < of_rows.get(row)).count();
+                found.input.push(numbers.as_ref().map_or(at as u32, |numbers| numbers[at]));
+            }
+            found.fields.append(fields);
+        }
+        Ok(Some(found))
     }
 
     /// Scans the matches of each key, and checks the budget between batches.

@@ -53,6 +53,7 @@ impl LookupTable {
         let mut scan = request.scan.clone();
         scan.wanted[request.by] = true;
         scan.index = if request.by == V { Index::Avet } else { Index::Aevt };
+        scan.reading = crate::sources::Reading::InOrder;
         let mut cursor = source.scan(&scan)?;
         let mut keys = KeyIndex::new(rows, budget.share());
         let mut values = TableValues::new(rows, budget.share());

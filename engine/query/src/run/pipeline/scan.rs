@@ -1,6 +1,6 @@
 //! The scan of a pipeline: sends the request to its source, and turns the batches into frames.
 
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use annals_db::{Db, Direction, Range, Value};
@@ -9,15 +9,19 @@ use annals_edn::{Code, Error};
 use super::composite::CompositeCursor;
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::plan::logical::{AttributeTerm, DataPattern};
-use crate::plan::steps::{ScanPattern, ScanStep, Step};
+use crate::plan::steps::{Page, ScanMethod, ScanPattern, ScanStep, Step};
 use crate::run::budget::Budget;
 use crate::run::context::{Execution, RunContext};
 use crate::run::lookup::few_keys::FewKeysLookup;
 use crate::run::paced;
 use crate::run::regrouping::Regrouping;
-use crate::sources::{self, Cursor, Fields, ScanRequest, Source};
+use crate::sources::database::history::transactions_within;
+use crate::sources::{self, Cursor, Fields, Reading, ScanRequest, Source};
 use crate::values::datum::Datum;
 use crate::values::variable::VarId;
+
+/// The scan of a page may always read this many transactions.
+const MIN_TRANSACTIONS: u64 = 4;
 
 /// The scan that a pipeline pulls from.
 pub(super) struct PipelineScan<'a> {
@@ -28,6 +32,8 @@ pub(super) struct PipelineScan<'a> {
     pub part: Option<Box<Range>>,
     /// the number of rows that it may still produce
     allowed: usize,
+    /// it reads only the first of its transactions
+    is_shortened: bool,
 }
 
 /// A scan in progress.
@@ -36,14 +42,21 @@ struct OpenScan<'a> {
     cursor: Box<dyn Cursor + Send + 'a>,
     /// the position and variable of each output column
     outs: Vec<(usize, VarId)>,
-    /// set for a restricted database
+    /// set for a restricted database, and for a page of transactions
     regrouping: Option<Regrouping>,
 }
 
 impl<'a> PipelineScan<'a> {
     pub(super) fn new(step: &Arc<Step>, scan: &Arc<ScanStep>) -> PipelineScan<'a> {
         let allowed = scan.page.map_or(usize::MAX, |page| page.most);
-        PipelineScan { step: step.clone(), scan: scan.clone(), open: None, part: None, allowed }
+        PipelineScan {
+            step: step.clone(),
+            scan: scan.clone(),
+            open: None,
+            part: None,
+            allowed,
+            is_shortened: false,
+        }
     }
 
     /// The next rows; `None` at the end, or once a page plan has read too many.
@@ -59,7 +72,7 @@ impl<'a> PipelineScan<'a> {
 
     /// True if the scan has stopped before its end.
     pub(super) fn is_abandoned(&self) -> bool {
-        self.allowed == 0 && self.open.is_some()
+        self.is_shortened || (self.allowed == 0 && self.open.is_some())
     }
 
     /// Opens the scan and returns its first rows, joined with `left`.
@@ -80,11 +93,16 @@ impl<'a> PipelineScan<'a> {
             return Ok(Some(frame));
         }
         let (request, outs) = request(run.context, &left, scan, start, |var| step.keep.has(var))?;
-        let request = ScanRequest { part: self.part.take(), ..request };
+        let mut request = ScanRequest { part: self.part.take(), ..request };
         let db = match &scan.pattern {
             ScanPattern::Data(pattern) => run.context.sources.database(pattern.source),
             ScanPattern::Tuple(_) => None,
         };
+        if let (Some(db), Some(page), ScanMethod::Log { rows_each, .. }, Reading::Log(ts)) =
+            (db, scan.page, scan.method, &mut request.reading)
+        {
+            self.is_shortened = shorten(db, ts, page, rows_each);
+        }
         let cursor = ask_source(run.context, scan, |source| match scan.page {
             Some(page) => {
                 let direction = if page.descending { Direction::Backward } else { Direction::Forward };
@@ -101,7 +119,10 @@ impl<'a> PipelineScan<'a> {
             }
             None => source.scan(&request),
         })?;
-        let regrouping = db.is_some_and(Db::is_restricted).then(Regrouping::new);
+        let regrouping = match scan.page.filter(|page| page.is_by_transaction) {
+            Some(page) => Some(Regrouping::doubling(page.first)),
+            None => db.is_some_and(Db::is_restricted).then(Regrouping::new),
+        };
         self.open = Some(OpenScan { left, cursor, outs, regrouping });
         self.next(run.budget)
     }
@@ -149,6 +170,18 @@ impl OpenScan<'_> {
         }
         Ok(all)
     }
+}
+
+/// Limits the scan of a page to the transactions that should have as many rows as it may produce. Otherwise it could
+/// pass the whole log without finding any. True if it omits some.
+fn shorten(db: &Db, ts: &mut RangeInclusive<u64>, page: Page, rows_each: f64) -> bool {
+    let (first, last) = (*ts.start(), (*ts.end()).min(db.basis().0));
+    let most = ((page.most as f64 / rows_each) as u64).max(MIN_TRANSACTIONS);
+    let is_long = last.saturating_sub(first) > most;
+    if is_long {
+        *ts = if page.descending { last - most..=*ts.end() } else { first..=first + most };
+    }
+    is_long
 }
 
 /// The one row of `left`, `rows` times.
@@ -220,12 +253,22 @@ fn request(
         Bound::Unbounded => Bound::Unbounded,
     };
     let bounds = (bound(&scan.bounds.0), bound(&scan.bounds.1));
+    let reading = match (scan.method, &scan.pattern) {
+        (ScanMethod::Log { bounds: (start, end), .. }, ScanPattern::Data(pattern))
+            if let Some(db) = context.sources.database(pattern.source) =>
+        {
+            Reading::Log(transactions_within(db, (bound(&start), bound(&end))))
+        }
+        (ScanMethod::AnyOrder, _) => Reading::AnyOrder,
+        _ => Reading::InOrder,
+    };
     Ok((
         ScanRequest {
             attribute,
             fixed,
             wanted,
             index: scan.index,
+            reading,
             bounds,
             identity: false,
             start,

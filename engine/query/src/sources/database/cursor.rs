@@ -3,21 +3,26 @@
 use std::ops::Bound;
 
 use annals_db::PackedColumn::Plain;
+use annals_db::internal::scan_in_any_order;
 use annals_db::range::PackedBatch;
 use annals_db::{
     AttrId, Column, Columns, Db, Decimal, Direction, EntityId, Index, PackedColumn, Scan, T, Value, ValueRef,
+    ValueType,
 };
 use annals_edn::Error;
+use rustc_hash::FxHashMap;
 
 use super::ScanRange;
 use crate::batches::frame::{FrameColumn, selected};
 use crate::batches::text_places::test_by_place;
-use crate::sources::{A, ByPosition, Cursor, E, Fields, OP, ScanRequest, TX, V};
+use crate::optimizations::Optimization;
+use crate::sources::{A, ByPosition, Cursor, E, Fields, OP, Reading, ScanRequest, TX, V};
 
 /// The residual predicate: conditions that rows must satisfy in addition to being in the range.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Residual {
-    pub(crate) attribute: Option<u32>,
+    /// the only attributes, each with its only value
+    pub(crate) values: Option<FxHashMap<u32, Value>>,
     pub(crate) t: Option<u64>,
     pub(crate) added: Option<bool>,
 }
@@ -34,6 +39,8 @@ pub(crate) struct DatabaseCursor<'a> {
     bounds: (Bound<Value>, Bound<Value>),
     /// the direction and the size of the first batch, for a scan that is likely to stop early
     start: Option<(Direction, usize)>,
+    /// the ranges are read in any order
+    is_unordered: bool,
 }
 
 /// A cursor over one precomputed batch.
@@ -71,7 +78,20 @@ impl<'a> DatabaseCursor<'a> {
             wanted,
             columns,
             start: None,
+            is_unordered: db.view().history && matches!(request.reading, Reading::AnyOrder),
         }
+    }
+
+    /// Creates a cursor over the rows of `scan` that satisfy `residual`. Their values have the type `ty`.
+    pub(super) fn of_scan(
+        db: &'a Db,
+        request: &ScanRequest,
+        residual: Residual,
+        ty: Option<ValueType>,
+        scan: impl FnOnce(Columns) -> Scan<'a>,
+    ) -> DatabaseCursor<'a> {
+        let cursor = DatabaseCursor::new(db, request, smallvec::SmallVec::new(), residual);
+        DatabaseCursor { open: Some((scan(cursor.columns), None, PackedBatch::of_type(ty))), ..cursor }
     }
 
     /// Reads in `direction`, starting with a batch of about `first_rows` rows.
@@ -91,6 +111,9 @@ impl Cursor for DatabaseCursor<'_> {
                         Some((direction, rows)) => {
                             self.db.scan_from(&part.range, self.columns, direction, rows)
                         }
+                        None if Optimization::UnorderedHistory.applies(self.is_unordered) => {
+                            scan_in_any_order(self.db, vec![part.range], self.residual.added, self.columns)
+                        }
                         None => self.db.scan(&part.range, self.columns),
                     };
                     let scan = scan.wanting(self.bounds.clone());
@@ -108,14 +131,11 @@ impl Cursor for DatabaseCursor<'_> {
 }
 
 impl Residual {
-    /// True if there are no conditions.
-    pub(crate) fn is_open(&self) -> bool {
-        self.attribute.is_none() && self.t.is_none() && self.added.is_none()
-    }
-
     /// Extracts the matching rows of a batch.
     pub(crate) fn fields(&self, batch: &mut PackedBatch, value: Option<&Value>, wanted: &[bool]) -> Fields {
-        if self.is_open() && value.is_none() {
+        let has_other = |added: bool| batch.added.contains(&!added);
+        if self.values.is_none() && self.t.is_none() && !self.added.is_some_and(has_other) && value.is_none()
+        {
             let mut cols = vec![None; 5];
             cols[E] = wanted[E].then(|| Column::Ref(std::mem::take(&mut batch.e)).into());
             cols[A] = wanted[A].then(|| attributes(&batch.a));
@@ -133,7 +153,8 @@ impl Residual {
         let mut rows = equal_rows(&batch.v, value, batch.rows);
         rows.retain(|row| {
             let i = *row as usize;
-            self.attribute.is_none_or(|a| batch.a[i] == a)
+            let has = |value: &Value| batch.v.get(i).identical(&value.as_ref());
+            self.values.as_ref().is_none_or(|values| values.get(&batch.a[i]).is_some_and(has))
                 && self.t.is_none_or(|t| batch.t[i] == t)
                 && self.added.is_none_or(|added| batch.added[i] == added)
         });
@@ -192,8 +213,8 @@ fn columns(request: &ScanRequest, residual: &Residual, valued: bool) -> Columns 
         }
     };
     add(request.wanted[E], Columns::E);
-    add(request.wanted[A] || residual.attribute.is_some(), Columns::A);
-    add(request.wanted[V] || valued, Columns::V);
+    add(request.wanted[A] || residual.values.is_some(), Columns::A);
+    add(request.wanted[V] || valued || residual.values.is_some(), Columns::V);
     add(request.wanted[TX] || residual.t.is_some(), Columns::T);
     add(request.wanted[OP] || residual.added.is_some(), Columns::ADDED);
     columns

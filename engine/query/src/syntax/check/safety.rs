@@ -7,6 +7,7 @@
 use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
+use crate::functions::Function;
 use crate::syntax::ast::{
     Call, Clause, FindElem, Input, Or, Pattern, Query, RuleCall, SourceId, Term, VarId, visit_vars,
 };
@@ -18,9 +19,9 @@ const MAX_CHAIN: usize = 200;
 /// Which variables are bound, by number.
 type BoundVariables = Vec<bool>;
 
-/// Checks that every result variable is bound and every clause can run.
-pub(crate) fn check(query: &Query, databases: &[bool]) -> Result<(), Error> {
-    let mut safety = Safety::new(query, databases);
+/// Checks that every result variable is bound and every clause can run. `recent` lists the inputs with `since`.
+pub(crate) fn check(query: &Query, databases: &[bool], recent: &[usize]) -> Result<(), Error> {
+    let mut safety = Safety::new(query, databases, recent);
     let mut bound = vec![false; query.vars.len()];
     for input in &query.inputs {
         if let Input::Binding(binding, _) = input {
@@ -78,6 +79,10 @@ type BoundRule = (usize, Vec<bool>);
 struct Safety<'a> {
     query: &'a Query,
     databases: &'a [bool],
+    /// the inputs that are views with `since`
+    recent: &'a [usize],
+    /// the variables that are compared or that order a page, which selects a part of the log if they are transactions
+    limited: Vec<VarId>,
     /// rules are called on databases, not on relations
     rules_read_databases: bool,
     known: FxHashMap<BoundRule, RuleStatus>,
@@ -111,8 +116,23 @@ fn productive(query: &Query) -> Vec<bool> {
     }
 }
 
+/// The variables of the top-level comparisons, and the first sort key of a query with a limit.
+fn limited(query: &Query) -> Vec<VarId> {
+    let compared = query.clauses.iter().filter_map(|clause| match clause {
+        Clause::Predicate(call) if matches!(call.function, Function::Compare(_) | Function::Equal) => {
+            Some(call.vars())
+        }
+        _ => None,
+    });
+    let key = query.order_by.first().filter(|_| query.limit.is_some());
+    compared
+        .flatten()
+        .chain(key.and_then(|key| query.find.elements.get(key.column)).map(FindElem::var))
+        .collect()
+}
+
 impl<'a> Safety<'a> {
-    fn new(query: &'a Query, databases: &'a [bool]) -> Safety<'a> {
+    fn new(query: &'a Query, databases: &'a [bool], recent: &'a [usize]) -> Safety<'a> {
         let mut rules_read_databases = true;
         super::calls::visit(&query.clauses, &mut |clause| {
             if let Clause::Rule(call) = clause
@@ -125,7 +145,18 @@ impl<'a> Safety<'a> {
         .expect("the visitor refuses nothing");
         let (known, explained) = (FxHashMap::default(), Vec::new());
         let productive = productive(query);
-        Safety { query, databases, rules_read_databases, known, chain: 0, productive, explained }
+        let limited = limited(query);
+        Safety {
+            query,
+            databases,
+            recent,
+            limited,
+            rules_read_databases,
+            known,
+            chain: 0,
+            productive,
+            explained,
+        }
     }
 
     /// Runs the clauses that can run, and returns the indexes of the others. Rule calls go last, so that as many of
@@ -178,7 +209,7 @@ impl<'a> Safety<'a> {
         let [Term::Var(e), rest @ ..] = pattern.terms.as_slice() else { return false };
         let reads_database = self.databases.get(usize::from(pattern.source.0)).copied().unwrap_or(false);
         let blank = rest.len() >= 2 && rest.iter().all(|term| *term == Term::Blank);
-        reads_database && blank && !named[e.0 as usize]
+        reads_database && blank && !named[e.0 as usize] && !self.selects_transactions(pattern)
     }
 
     fn pattern_ready(&self, pattern: &Pattern, bound: &BoundVariables) -> bool {
@@ -191,7 +222,13 @@ impl<'a> Safety<'a> {
             Term::Const(_) => true,
             Term::Blank => false,
         };
-        !reads_database || pattern.terms.iter().any(known)
+        !reads_database || pattern.terms.iter().any(known) || self.selects_transactions(pattern)
+    }
+
+    fn selects_transactions(&self, pattern: &Pattern) -> bool {
+        let source = self.query.sources.get(usize::from(pattern.source.0));
+        source.is_some_and(|source| self.recent.contains(&source.input))
+            || matches!(pattern.term(3), Term::Var(tx) if self.limited.contains(&tx))
     }
 
     /// The first branch that cannot run, with the variables that it leaves unbound.
@@ -289,7 +326,7 @@ impl<'a> Safety<'a> {
         let (message, hint) = match clause {
             Clause::Pattern(_) => (
                 "the pattern would scan the whole database".to_owned(),
-                "specify an attribute, or bind one of the pattern's variables",
+                "specify an attribute, bind one of the pattern's variables, or select transactions with since",
             ),
             Clause::Predicate(call) | Clause::Function(call, _) => {
                 let unbound = self.names(call.vars(), bound);

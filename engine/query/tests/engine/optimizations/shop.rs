@@ -12,7 +12,7 @@ use crate::random::Random;
 use crate::segments::write_index;
 
 /// The name, the type and further properties of each attribute.
-const ATTRIBUTES: [(&str, &str, &str); 17] = [
+const ATTRIBUTES: [(&str, &str, &str); 19] = [
     ("customer/id", "long", ":db/unique :db.unique/identity"),
     ("customer/country", "string", ":db/index true"),
     ("customer/follows", "ref", ":db/cardinality :db.cardinality/many"),
@@ -20,6 +20,8 @@ const ATTRIBUTES: [(&str, &str, &str); 17] = [
     ("product/id", "long", ":db/unique :db.unique/identity"),
     ("product/brand", "string", ":db/index true"),
     ("product/price", "long", ":db/index true"),
+    ("product/stock", "long", ""),
+    ("audit/user", "long", ":db/index true"),
     ("order/id", "long", ":db/unique :db.unique/identity"),
     ("order/customer", "ref", ""),
     ("order/product", "ref", ""),
@@ -50,7 +52,7 @@ pub struct Example {
 }
 
 fn commit(db: &Db, text: &str) -> Db {
-    let (now, functions) = (db.basis().0 as i64, &Datalog::default());
+    let (now, functions) = (db.basis().0 as i64 + 1, &Datalog::default());
     let context = Context { now, limits: Limits::default(), functions, client_id: None, request_hash: 0 };
     let body = transact(db, &read_one(text).expect("it is EDN"), &context).expect("it is accepted");
     db.apply(&body).expect("it is the next transaction")
@@ -59,7 +61,14 @@ fn commit(db: &Db, text: &str) -> Db {
 impl Shop {
     /// One customer per 20 orders, and one product per 10. Customers follow their neighbors and a few hubs, and each was
     /// referred by the previous one.
+    #[allow(dead_code, reason = "the benchmark needs a history")]
     pub fn new(orders: usize) -> Shop {
+        Shop::with_history(orders, 0)
+    }
+
+    /// Adds transactions that change the stock of the first product and of eight others, except that the first, by user
+    /// 0, sets all stocks. Transaction t is at t milliseconds.
+    pub fn with_history(orders: usize, transactions: usize) -> Shop {
         let (customers, products, random) = (orders / 20, orders / 10, &mut Random(1));
         let definition = |(name, ty, more): (&str, &str, &str)| {
             let cardinality = if more.contains("many") { "" } else { ":db/cardinality :db.cardinality/one" };
@@ -89,6 +98,17 @@ impl Shop {
         for batch in ids.chunks(BATCH) {
             db = commit(&db, &format!("[{}]", String::from_iter(batch.iter().map(|id| entity(*id)))));
         }
+        for number in 0..transactions {
+            let (count, start) = (if number == 0 { products - 1 } else { 8 }, random.below(products));
+            let changed = (0..count).map(|at| 1 + (start + at) % (products - 1)).chain([0]);
+            let stocks = String::from_iter(
+                changed.map(|at| format!("{{:db/id {} :product/stock {number}}}", customers + 1 + at)),
+            );
+            db = commit(
+                &db,
+                &format!("[{{:db/id \"annals.tx\" :audit/user {}}} {stocks}]", number.min(1 + number % 50)),
+            );
+        }
         Shop(db.adopt(write_index(&db, Arc::default())).expect("it is its own index"))
     }
 
@@ -113,6 +133,9 @@ impl Shop {
                 Actor { principal: "key:shop".into(), claims: [("tenant".into(), tenant.clone())].into() };
             let policy = read_all("(order/of? ?e ?claim/tenant)").expect("it is EDN");
             db = Policies::default().restrict(&db, &db, &policy, &actor).expect("it is valid");
+        }
+        if form.get("history").is_some() {
+            db = db.history();
         }
         Example {
             optimization: form.get("for").and_then(Edn::as_str).expect("a name").to_owned(),

@@ -2,14 +2,15 @@
 //! when the arguments are bound, and its variables become fixed. The planner can then count the ranges that they
 //! select, and start with a scan of one.
 //!
-//! Such clauses are cheap calls, the entity of a unique value, and the cardinality-one value of an entity.
+//! Such clauses are cheap calls, the entity of a unique value, and the cardinality-one value of an entity. In a history
+//! view, a unique value is assumed to have had only one entity.
 
 use annals_db::bootstrap::attr;
 use annals_db::{Cardinality, ValueType};
 use rustc_hash::FxHashMap;
 
 use super::{Rewriter, value_type};
-use crate::plan::logical::computed::Computed;
+use crate::plan::logical::computed::{Computed, SourceAttribute};
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Fixed, Node};
 use crate::syntax::ast::Binding;
 use crate::values::variable::{VarId, VarSet};
@@ -72,7 +73,10 @@ impl Rewriter<'_> {
     fn fold_pattern(&mut self, pattern: &DataPattern, positions: &Positions) -> bool {
         let fixed = |var: Option<VarId>| var.filter(|var| self.fixed.has(*var));
         let (e, v, ty) = (fixed(pattern.e), fixed(pattern.v), value_type(pattern));
-        let Some(of) = self.constrained_attribute(pattern) else { return false };
+        let of = self.constrained_attribute(pattern);
+        let Some(of) = of.or_else(|| self.history_attribute(pattern).filter(|_| e.is_none())) else {
+            return false;
+        };
         // Client ids are not stored as datoms.
         if ty.is_none() || of.attribute.id == attr::TX_ID {
             return false;
@@ -91,6 +95,14 @@ impl Rewriter<'_> {
         let var = var.unwrap_or_else(|| self.fresh());
         self.fix(var, value);
         true
+    }
+
+    /// The attribute of `pattern`, if it reads a history view and ignores transactions.
+    fn history_attribute(&self, pattern: &DataPattern) -> Option<SourceAttribute> {
+        let AttributeTerm::Known(attribute) = &pattern.a else { return None };
+        let is_history = self.histories.get(usize::from(pattern.source.0)) == Some(&true);
+        (is_history && (pattern.tx, pattern.op) == (None, None))
+            .then(|| SourceAttribute { source: pattern.source, attribute: attribute.clone() })
     }
 
     fn fold_call(&mut self, call: &Call, binding: &Binding, positions: &Positions) -> bool {

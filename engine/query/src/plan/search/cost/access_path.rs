@@ -27,6 +27,10 @@ const TABLE_ROWS: f64 = 8.0;
 pub(crate) enum AccessMethod {
     /// a scan of this index, at the start of its pipeline
     Scan(Index),
+    /// a scan of the log, at the start of its pipeline
+    LogScan,
+    /// a hash join with a scan of the log
+    LogHash,
     /// a batched lookup
     Lookup(LookupBy),
     /// a hash join with a scan of this index
@@ -39,6 +43,18 @@ pub(crate) enum AccessMethod {
     Range,
     /// the only way this node runs
     Plain,
+}
+
+impl AccessMethod {
+    /// True for a scan that starts a pipeline.
+    pub(crate) fn is_scan(self) -> bool {
+        matches!(self, AccessMethod::Scan(_) | AccessMethod::LogScan)
+    }
+
+    /// True for a hash join.
+    pub(super) fn is_hash(self) -> bool {
+        matches!(self, AccessMethod::Hash(_) | AccessMethod::LogHash)
+    }
 }
 
 /// One way to run a node, independent of its input cardinality.
@@ -103,7 +119,7 @@ impl AccessPath {
 
     /// Costs this path for `node`, given `rows` input rows sorted by `sorted`.
     pub(crate) fn after(&self, rows: f64, node: usize, sorted: Option<VarId>) -> PricedPath {
-        let is_scan = matches!(self.choice, AccessMethod::Scan(_));
+        let is_scan = self.choice.is_scan();
         let astray = if is_scan || self.lead == sorted { 0.0 } else { self.astray };
         let cost = self.once + rows * (self.each + astray);
         let pick = PricedPath::new(node, self.choice, self.rows + rows * self.ratio, cost);

@@ -40,9 +40,13 @@ pub(super) fn prefer(
     ways: &mut Vec<AccessPath>,
 ) {
     let is_lookup =
-        |way: &AccessPath| matches!(way.choice, AccessMethod::Lookup(LookupBy::Entity | LookupBy::Value));
+        |way: &AccessPath| matches!(way.choice, AccessMethod::Lookup(by) if by != LookupBy::Attribute);
     if ways.iter().any(is_lookup) {
-        ways.retain(|way| !matches!(way.choice, AccessMethod::Hash(_)));
+        ways.retain(|way| !way.choice.is_hash());
+    }
+    // A scan of the log depends on all values of the attribute.
+    if shape.fixed_v.is_some() || shape.bounds != (Bound::Unbounded, Bound::Unbounded) {
+        ways.retain(|way| !matches!(way.choice, AccessMethod::LogScan | AccessMethod::LogHash));
     }
     let is_unique = matches!(&pattern.a, AttributeTerm::Known(attribute) if attribute.unique.is_some());
     let is_page = anchors.page_descends.is_some() && pattern.v.is_some() && pattern.v == anchors.lead;
@@ -58,9 +62,7 @@ pub(super) fn prefer(
         None => 3.0,
     };
     let degree = degree + if anchors.page_descends.is_some() && !is_page { BEYOND_PAGE } else { 0.0 };
-    for way in
-        ways.iter_mut().filter(|way| matches!(way.choice, AccessMethod::Scan(_) | AccessMethod::Hash(_)))
-    {
+    for way in ways.iter_mut().filter(|way| way.choice.is_scan() || way.choice.is_hash()) {
         way.once += degree * SHARED_SCAN;
     }
 }

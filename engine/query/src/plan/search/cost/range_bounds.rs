@@ -1,4 +1,4 @@
-//! Derives bounds on the values of a pattern from comparisons with constants.
+//! Derives bounds on the values and transactions of patterns from comparisons with constants.
 
 use std::ops::Bound;
 
@@ -13,7 +13,7 @@ use crate::values::variable::{VarId, VarSet};
 /// Bounds that predicates put on variables, by variable.
 pub(crate) type RangeBounds = FxHashMap<VarId, (Bound<VarId>, Bound<VarId>)>;
 
-/// The bounds on pattern values from comparisons with fixed variables and from prefix tests. `ends` maps each prefix to
+/// The bounds on values and transactions from comparisons with fixed variables and from prefix tests. `ends` maps each prefix to
 /// the end of its range. Of several bounds on one side the last is used, which the rewrites have made the tightest.
 pub(crate) fn bounds(nodes: &[Node], fixed: &VarSet, ends: &FxHashMap<VarId, VarId>) -> RangeBounds {
     let mut bounds = RangeBounds::default();
@@ -23,6 +23,14 @@ pub(crate) fn bounds(nodes: &[Node], fixed: &VarSet, ends: &FxHashMap<VarId, Var
             && let Some(end) = ends.get(&prefix)
         {
             bounds.insert(text, (Bound::Included(prefix), Bound::Excluded(*end)));
+        }
+        if let Node::Filter(Call { function: Function::Equal, args, .. }) = node
+            && let [CallArg::Var(x), CallArg::Var(y)] = args[..]
+            && let (tx, limit) = if fixed.has(x) { (y, x) } else { (x, y) }
+            && fixed.has(limit)
+            && nodes.iter().any(|node| matches!(node, Node::Data(pattern) if pattern.tx == Some(tx)))
+        {
+            bounds.insert(tx, (Bound::Included(limit), Bound::Included(limit)));
         }
         let Node::Filter(Call { function: Function::Compare(comparison), args, .. }) = node else { continue };
         let [CallArg::Var(left), CallArg::Var(right)] = args.as_slice() else { continue };
@@ -39,8 +47,9 @@ pub(crate) fn bounds(nodes: &[Node], fixed: &VarSet, ends: &FxHashMap<VarId, Var
             Comparison::GreaterOrEqual => entry.0 = Bound::Included(limit),
         }
     }
-    let value = |node: &Node| if let Node::Data(pattern) = node { pattern.v } else { None };
-    let values: VarSet = nodes.iter().filter(|_| !bounds.is_empty()).filter_map(value).collect();
+    let terms =
+        |node: &Node| if let Node::Data(pattern) = node { [pattern.v, pattern.tx] } else { [None; 2] };
+    let values: VarSet = nodes.iter().filter(|_| !bounds.is_empty()).flat_map(terms).flatten().collect();
     bounds.retain(|var, _| Optimization::RangeBounds.applies(values.has(*var)));
     bounds
 }
@@ -62,4 +71,12 @@ pub(crate) fn value_bounds(
         _ => Bound::Unbounded,
     };
     bounds.get(&v).map_or(open, |(start, end)| (usable(*start), usable(*end)))
+}
+
+/// The bounds that predicates put on the pattern's transaction.
+pub(crate) fn transaction_bounds(
+    bounds: &RangeBounds,
+    pattern: &DataPattern,
+) -> (Bound<VarId>, Bound<VarId>) {
+    pattern.tx.and_then(|tx| bounds.get(&tx)).copied().unwrap_or((Bound::Unbounded, Bound::Unbounded))
 }
