@@ -120,7 +120,7 @@ struct Run {
     #[arg(long, value_name = "MS", default_value = "500")]
     warm_up: u64,
     /// Maximum database size of the application, analytics, bursts, growth and operation suites, in datoms;
-    /// 10,000,000 takes about 4 GiB
+    /// 10,000,000 takes about 4 GiB. For the history suite, the number of versions
     #[arg(long, value_name = "N", default_value = "1000000")]
     largest: u64,
     /// An older `annals` binary; turns the rolling restart of the operation suite into an upgrade, and is the baseline
@@ -173,6 +173,8 @@ enum Suite {
     Reads,
     /// reads without a policy and with row-level policies, compared with PostgreSQL's row-level security
     Policies,
+    /// audit questions about old databases, compared with PostgreSQL's tables of versions
+    History,
     /// transactions in memory
     Writes,
     /// one small transaction of each kind as the database grows
@@ -234,7 +236,10 @@ fn run(run: &Run) -> Result<()> {
     let work = run.work.clone().map_or_else(opponents::default_work_dir, Ok)?;
     // These suites start their own baseline.
     let needs_install = run.opponents
-        && !run.suites.iter().all(|suite| matches!(suite, Suite::Tenants | Suite::Serializable));
+        && !run
+            .suites
+            .iter()
+            .all(|suite| matches!(suite, Suite::Tenants | Suite::Serializable | Suite::History));
     let opponents = needs_install.then(|| install_opponents(run, &mut report, &work, timing)).transpose()?;
     let systems = opponents.as_ref().map(Opponents::systems).unwrap_or_default();
     let setup = Setup { options: &run.workload, timing, datoms: run.largest, work: &work, systems };
@@ -249,6 +254,7 @@ fn run(run: &Run) -> Result<()> {
             Suite::Analytics => suites::analytics(&mut report, &setup, &run.also)?,
             Suite::Reads => suites::reads(&mut report, timing, &run.also)?,
             Suite::Policies => suites::policies(&mut report, timing, &run.also)?,
+            Suite::History => suites::history(&mut report, &setup, run.opponents)?,
             Suite::Writes => suites::writes(&mut report)?,
             Suite::Growth => suites::growth(&mut report, run.largest)?,
             Suite::Storage => storage::storage(&mut report)?,

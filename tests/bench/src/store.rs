@@ -36,6 +36,11 @@ impl Store {
         Store { db, clock: self.clock }
     }
 
+    /// Sets the time of the next transaction, which may be dated up to then.
+    pub fn set_clock(&mut self, millis: i64) {
+        self.clock = millis;
+    }
+
     /// Decides and applies `tx_data`.
     pub fn transact(&mut self, tx_data: &Edn) -> Result<Arc<TxBody>> {
         self.clock += 1;
