@@ -24,6 +24,7 @@ fn the_guides_show_what_is_printed() {
         "schema-changes.md",
         "from-sql.md",
         "search.md",
+        "history.md",
     ];
     for guide in guides {
         let file = docs().join(guide);
