@@ -120,11 +120,34 @@ pub fn build_with_small_leaves(
     build_within(limits, LevelPolicy::FORMAT, db, build, lineage, sink)
 }
 
+/// Implements [`crate::internal::build_replayed`].
+pub(crate) fn build_replayed(
+    db: &Db,
+    source: &Db,
+    build: Build,
+    lineage: Lineage,
+    sink: &mut dyn SegmentSink,
+) -> Result<Hash> {
+    let partial = source.partly_excised(T(db.base_t().0 + 1), db.basis())?;
+    run_job((NodeLimits::FORMAT, LevelPolicy::FORMAT), db, &partial, build, lineage, sink)
+}
+
 /// Runs an index job with the given node limits and level policy.
 pub(crate) fn build_within(
     limits: NodeLimits,
     policy: LevelPolicy,
     db: &Db,
+    build: Build,
+    lineage: Lineage,
+    sink: &mut dyn SegmentSink,
+) -> Result<Hash> {
+    run_job((limits, policy), db, &[], build, lineage, sink)
+}
+
+fn run_job(
+    (limits, policy): (NodeLimits, LevelPolicy),
+    db: &Db,
+    partial: &[T],
     build: Build,
     lineage: Lineage,
     sink: &mut dyn SegmentSink,
@@ -136,7 +159,7 @@ pub(crate) fn build_within(
     let has_words = sink.accepts_word_indexes() || base.is_some_and(|base| base.words().is_some());
     let removal = ExcisedRows::of(db, base)?;
     let writer = Writer::new(build, limits, sink);
-    let mut job = Job { db, base, writer, removal: removal.as_ref(), gone: FxHashMap::default() };
+    let mut job = Job { db, base, writer, removal: removal.as_ref(), partial, gone: FxHashMap::default() };
     let mut changes = TreeChanges::of(db, base, &pace)?;
     if let Some(removal) = &removal {
         removal.settle(&mut changes);
@@ -166,6 +189,8 @@ struct Job<'a> {
     base: Option<&'a Base>,
     writer: Writer<'a>,
     removal: Option<&'a ExcisedRows<'a>>,
+    /// the unindexed transactions that had lost a part before they were applied, in order
+    partial: &'a [T],
     /// the number of excised facts removed from the trees, per attribute
     gone: FxHashMap<AttrId, u64>,
 }
@@ -368,6 +393,7 @@ impl<'j> Job<'j> {
                 self.base.map(|base| (&base.log, base.root.log.as_ref())),
                 self.db,
                 self.removal,
+                self.partial,
             )?,
             ids,
             levels,

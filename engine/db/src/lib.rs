@@ -73,6 +73,21 @@ pub mod internal {
     pub use crate::database::recording::{shorten_to_page, unrecorded};
     pub use crate::schema::references::reference_property;
 
+    /// Like [`crate::build::build`], for a database whose unindexed transactions were replayed from the log of `source`.
+    /// Those that have lost a part to an excision there are marked in the new log too.
+    ///
+    /// # Errors
+    /// As [`crate::build::build`].
+    pub fn build_replayed(
+        db: &crate::Db,
+        source: &crate::Db,
+        build: crate::segment::Build,
+        lineage: crate::Lineage,
+        sink: &mut dyn crate::build::SegmentSink,
+    ) -> crate::Result<crate::segment::Hash> {
+        crate::build::build_replayed(db, source, build, lineage, sink)
+    }
+
     /// Whether a database has ever declared a checked reference, so that earlier releases cannot open it.
     #[must_use]
     pub fn has_checked_references(schema: &crate::Schema) -> bool {

@@ -1,8 +1,8 @@
 //! Creates a database from a backup, at any t that the backup covers, or as a fork of another database.
 
 use annals_client::{Client, Code, Error};
-use annals_db::build::build;
 use annals_db::build::replay::Replay;
+use annals_db::internal::build_replayed;
 use annals_db::segment::{Base, Build, Hash};
 use annals_db::{Db, Lineage, T};
 use annals_store::{Kept, Store};
@@ -153,7 +153,7 @@ fn root_at(store: &Store, scratch: &Store, database: &Kept, t: T) -> Result<Hash
     };
     let index = |db: &Db, lineage| {
         let options = Build { incarnation: database.incarnation, raft_index: db.basis().0 };
-        build(db, options, lineage, &mut scratch.sink())
+        build_replayed(db, &latest, options, lineage, &mut scratch.sink())
     };
     let (replay, mut novelty) = (Replay::of(&latest)?, 0);
     while db.basis() < t {

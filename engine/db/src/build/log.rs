@@ -19,12 +19,13 @@ const LEAF_WEIGHT: usize = 256 << 10;
 const SMALL_LEAF_BYTES: usize = 16 << 10;
 
 /// Appends the unindexed transactions of `db` to the old log (its tree and the root's reference to it), and drops the
-/// data in `removal`.
+/// data in `removal`. The sorted transactions `partial` are marked as partly excised.
 pub(super) fn append(
     writer: &mut Writer<'_>,
     old: Option<(&LogTree, Option<&TreeRef>)>,
     db: &Db,
     removal: Option<&ExcisedRows<'_>>,
+    partial: &[T],
 ) -> Result<Option<TreeRef>> {
     let inner = match old {
         Some((log, top)) => OldTree::read(&**log.port(), top)?,
@@ -60,7 +61,11 @@ pub(super) fn append(
     for t in db.base_t().0 + 1..=db.basis().0 {
         writer.pace.pause();
         for body in whole.log(T(t), T(t + 1), 1)? {
-            rows.push(without_excised(new_row(&body), &body, removal)?);
+            let mut row = new_row(&body);
+            if partial.binary_search(&body.t).is_ok() {
+                row.body = Cow::Owned(body.encode_rest());
+            }
+            rows.push(without_excised(row, &body, removal)?);
         }
     }
     let mut rows = rows.as_slice();

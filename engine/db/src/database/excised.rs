@@ -109,6 +109,44 @@ impl Db {
         Ok(())
     }
 
+    /// The transactions of `first..=last` that have lost a part to an excision, pending or applied, in order.
+    pub(crate) fn partly_excised(&self, first: T, last: T) -> Result<Vec<T>> {
+        let (mut found, mut last_excision) = (Vec::new(), None);
+        for t in (first.0..=last.0).map(T) {
+            if self.is_marked_as_lost(t, &mut last_excision)? || self.is_losing_part(t)? {
+                found.push(t);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whether the log row of `t` shows that a part of it was removed. `last_excision` caches [`Db::last_excision`].
+    fn is_marked_as_lost(&self, t: T, last_excision: &mut Option<T>) -> Result<bool> {
+        let row = self.base().filter(|_| t <= self.base_t()).map(|base| base.log.row(t)).transpose()?;
+        let Some((leaf, row)) = row.flatten().filter(|(leaf, row)| TxBody::is_rest(leaf.body_bytes(*row)))
+        else {
+            return Ok(false);
+        };
+        let last = last_excision.map_or_else(|| self.last_excision(), Ok)?;
+        *last_excision = Some(last);
+        // An earlier excision marks a transaction that asserts an excised fact again, although it loses no change.
+        // Without history, the record of a later excision may be gone. So it is after a restore to an earlier t, but only
+        // then has a marked row the digest of what remains.
+        let is_after_excisions = self.options().keep_history && (1..t.0).contains(&last.0);
+        Ok(!is_after_excisions || leaf.digest(row) == leaf.body(row)?.digest())
+    }
+
+    /// Whether a pending excision removes more from `t` than the retractions that only end an excised fact.
+    fn is_losing_part(&self, t: T) -> Result<bool> {
+        if !self.has_excised() {
+            return Ok(false);
+        }
+        let stored = self.with_excised();
+        let Some(body) = stored.log(t, T(t.0 + 1), 1)?.pop() else { return Ok(false) };
+        let changes = rest_of(&[], &stored, &body)?;
+        Ok(rest_of(self.excisions(), &stored, changes.as_ref().unwrap_or(&body))?.is_some())
+    }
+
     /// A log transaction without its excised data.
     pub(super) fn spared_of(&self, body: Arc<TxBody>) -> Result<Arc<TxBody>> {
         if !self.has_excised() {

@@ -11,13 +11,12 @@ use annals_edn::{Code, Error, Subcode};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Result;
-use crate::database::{Db, rest_of};
+use crate::database::Db;
 use crate::datoms::datom::Datom;
 use crate::datoms::id::{EntityId, Partition, T};
 use crate::datoms::value::Value;
 use crate::schema::bootstrap::{FIRST_ELEMENT, attr};
 use crate::schema::{Cardinality, Schema};
-use crate::transaction::TxBody;
 use crate::tx::functions::Caller;
 use crate::tx::guard::Guard;
 use crate::tx::refusal::attribute_name;
@@ -151,18 +150,10 @@ pub(super) fn check_independent(reverts: &[Revert]) -> Result<()> {
 
 /// The sorted datoms of transaction `t`, and whether an excision, pending or applied, has removed a part of it.
 fn logged(whole: &Db, t: T) -> Result<(Vec<Datom>, bool)> {
-    let stored = whole.with_excised();
-    let Some(body) = past::bodies(&stored, t, 1)?.pop() else { return Ok((Vec::new(), true)) };
-    let row = whole.base().filter(|_| t <= whole.base_t()).map(|base| base.log.row(t)).transpose()?;
-    let is_marked = row.flatten().is_some_and(|(leaf, row)| TxBody::is_rest(leaf.body_bytes(row)));
-    // An earlier excision marks a transaction that asserts an excised fact again, although it loses no change.
-    // Without history, the record of a later excision may be gone.
-    let is_excised = (is_marked
-        && !(whole.options().keep_history && (1..t.0).contains(&whole.last_excision()?.0)))
-        || (whole.has_excised() && rest_of(whole.excisions(), &stored, &body)?.is_some());
+    let Some(body) = past::bodies(&whole.with_excised(), t, 1)?.pop() else { return Ok((Vec::new(), true)) };
     let mut datoms = body.datoms;
     settle::sort(&mut datoms);
-    Ok((datoms, is_excised))
+    Ok((datoms, !whole.partly_excised(t, t)?.is_empty()))
 }
 
 /// The error for a transaction that changed the schema, an ident, a function or a spec, or that requested an excision.

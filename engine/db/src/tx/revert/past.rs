@@ -30,12 +30,12 @@ pub(super) fn with_older_facts(
     entities: impl Iterator<Item = EntityId>,
     fuel: &Fuel,
 ) -> Result<FxHashSet<EntityId>> {
-    let (before, after) = (readable.as_of(T(t.0 - 1)), readable.as_of(t));
+    let after = readable.as_of(t);
     let (mut older, mut unknown) = (FxHashSet::default(), FxHashSet::default());
     for e in entities {
         if find_fact(&after, e, |fact| fact.t < t)? {
             older.insert(e);
-        } else if !find_fact(&before, e, |_| true)? {
+        } else {
             unknown.insert(e);
         }
     }

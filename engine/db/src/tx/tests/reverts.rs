@@ -196,3 +196,18 @@ fn an_excision_counts_after_its_record_is_gone() {
     assert_eq!(world.db.last_excision().unwrap(), T(2));
     assert_eq!(world.refuse("[[:db/revert 3]]").subcode(), Some(Subcode::NotRevertible));
 }
+
+#[test]
+fn an_entity_that_kept_only_facts_without_history_is_not_revived() {
+    let mut world = people_after(&[
+        "[{:db/id :p/age :db/noHistory true}]",
+        "[{:db/id 1 :p/nick :a :p/age 1} {:db/id 2 :p/nick :b :p/age 1}]",
+        "[[:db/retract 1 :p/nick :a]]",
+        "[[:db/retractEntity 1] [:db/retractEntity 2]]",
+    ]);
+    for db in [world.db.clone(), indexed(&world)] {
+        world.db = db;
+        assert_eq!(world.refuse("[[:db/revert 4]]").subcode(), Some(Subcode::RevertConflict));
+        assert!(world.decide("[[:db/revert 5]]").is_ok());
+    }
+}
