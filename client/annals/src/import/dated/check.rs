@@ -14,6 +14,8 @@ use crate::output::shell::word;
 
 /// The number of transactions among which the first uncommitted one is searched at a time.
 const WINDOW: usize = 4096;
+/// The likely remedy if the database has transactions that the file does not.
+const UNDO_EDIT: &str = "if you have changed a transaction that was already imported, undo that and add a new one after the imported ones";
 
 /// How far the import of a file has come.
 #[derive(Default)]
@@ -50,6 +52,9 @@ pub async fn check(client: &Client, database: &str, file: &DatedFile) -> Result<
         (Some(wanted), Some(_)) => check_empty(client, database, file, wanted, basis > position.t).await?,
         (None, Some(Some(next))) if basis > position.t => {
             check_later(client, database, file, (next, basis), position.committed).await?;
+        }
+        (None, Some(None)) if basis > position.t && position.committed > 0 => {
+            return Err(undated_after_others(database, file, position.committed).into());
         }
         _ => {}
     }
@@ -135,7 +140,7 @@ async fn check_empty(
     )))
 }
 
-/// The `next` transaction of a file must not be before the one at `basis`, which is not from that file.
+/// The `next` transaction of a file must be later than the one at `basis`, which is not from that file.
 async fn check_later(
     client: &Client,
     database: &str,
@@ -150,14 +155,26 @@ async fn check_later(
         return Ok(());
     };
     // At the same instant, transactions after a line that was edited would be applied a second time.
-    if next > last || (next == last && committed == 0) {
+    if next > last {
         return Ok(());
     }
     let (name, number, next, last) = (&file.name, committed + 1, time(next), time(last));
     let message =
         format!("{name}: transaction {number} is dated {next}, but {database} has another one at {last}");
     Err(Error::new(Code::PastTxInstant, message).hint(match committed {
-        0 => "import dated transactions into a new database, before anything else is written to it",
-        _ => "if you have changed a transaction that was already imported, undo that; otherwise use a new database",
+        0 => format!(
+            "{UNDO_EDIT}; otherwise import into a new database, before anything else is written to it"
+        ),
+        _ => format!("{UNDO_EDIT}; otherwise use a new database"),
     }))
+}
+
+/// Without a time, nothing shows whether the other transactions are an earlier version of the rest of the file.
+fn undated_after_others(database: &str, file: &DatedFile, committed: u64) -> Error {
+    let (name, number) = (&file.name, committed + 1);
+    let message = format!(
+        "{name}: transaction {number} has no time, and {database} has other transactions after number {committed}"
+    );
+    Error::new(Code::InvalidArgument, message)
+        .hint(format!("{UNDO_EDIT}; otherwise commit the rest with 'annals transact'"))
 }

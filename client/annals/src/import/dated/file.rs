@@ -65,9 +65,8 @@ pub fn open(path: &Path, arguments: &ImportArguments) -> Result<Opened, Error> {
     let text = String::from_utf8_lossy(start);
     // Without its zeros and its byte order mark, UTF-16 has the same delimiters and names.
     let ascii = text.contains('\0').then(|| text.replace(['\0', char::REPLACEMENT_CHARACTER], ""));
-    if arguments.format.is_some_and(|it| it != FileFormat::Edn)
-        || !is_dated(ascii.as_deref().unwrap_or(&text))
-    {
+    let may_be_edn = arguments.format.map_or_else(|| !names_other_format(path), |it| it == FileFormat::Edn);
+    if !may_be_edn || !is_dated(ascii.as_deref().unwrap_or(&text)) {
         return if is_file { bytes_of(path) } else { read_rest(path, head, rest) }.map(Opened::Records);
     }
     let is_utf8 =
@@ -97,6 +96,27 @@ fn copy(path: &Path, mut content: impl Read) -> Result<File, Error> {
     })
 }
 
+/// Whether the extension of `path`, apart from that of gzip, is that of a table or of JSON.
+fn names_other_format(path: &Path) -> bool {
+    let name = path.to_string_lossy().to_ascii_lowercase();
+    let name = name.strip_suffix(".gz").or_else(|| name.strip_suffix(".gzip")).unwrap_or(&name);
+    [".csv", ".tsv", ".tab", ".psv", ".json", ".geojson", ".ndjson", ".jsonl"]
+        .iter()
+        .any(|it| name.ends_with(it))
+}
+
+/// Whether `text` begins with transaction data or a map, and not with the header of a table.
+fn starts_like_edn(text: &str) -> bool {
+    let is_skipped = |it: char| it.is_whitespace() || matches!(it, ',' | '[' | '(' | ']' | '\u{feff}');
+    let mut rest = text.trim_start_matches(is_skipped);
+    while rest.starts_with(';') {
+        rest = rest.split_once('\n').map_or("", |(_, rest)| rest).trim_start_matches(is_skipped);
+    }
+    // A call of a function begins with a symbol, but within two brackets.
+    let is_nested = text[..text.len() - rest.len()].matches(['[', '(']).count() > 1;
+    is_nested || ["{", ":", "#:", "#_"].iter().any(|start| rest.starts_with(start))
+}
+
 /// A file with a syntax error before its first date counts too: importing it as records would move the database to the present.
 fn is_dated(text: &str) -> bool {
     let is_dated = |form: Edn| {
@@ -104,6 +124,7 @@ fn is_dated(text: &str) -> bool {
             || time_of(form.as_vector().unwrap_or(std::slice::from_ref(&form))).is_some()
     };
     (text.contains(TX_INSTANT) || text.contains(HEADER))
+        && starts_like_edn(text)
         && (text.contains(".tx\" :db/txInstant #inst")
             || Forms::new(text).map_while(Result::ok).any(is_dated))
 }
@@ -198,6 +219,7 @@ mod tests {
             r#"[{:a 1}] [[:db/add #db/id[:db.part/tx] :db/txInstant #inst "2020"]]"#,
             r#"[{:a 1 :b} {:db/id "datomic.tx" :db/txInstant #inst "2020"}]"#,
             "{:annals/history 1}",
+            "\u{feff}; stock\n[ ; first\n[:db/add \"annals.tx\" :db/txInstant #inst \"2020\"]]",
         ] {
             assert!(is_dated(dated), "{dated}");
         }
@@ -206,6 +228,7 @@ mod tests {
             r#"{:db/doc "{:db/id \"annals.tx\" :db/txInstant #inst \"2020\"} :annals/history"}"#,
             r#"{:db/ident :f :db/fn {:params [?at] :tx [[:db/add "annals.tx" :db/txInstant ?at]]}}"#,
             "name,db/txInstant\nAnn,2020-01-01",
+            "name\tnote\nAnn\tuse {:db/id \"annals.tx\" :db/txInstant #inst \"2020\"} here",
         ] {
             assert!(!is_dated(records), "{records}");
         }
