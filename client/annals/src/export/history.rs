@@ -4,8 +4,9 @@
 //! [`translate`] turns each transaction of the log into the facts that must be stated, [`split`] divides it if it would be
 //! too large, and [`encode`] writes it, with the [`ids`] that the copy will allocate and the [`schema`] that it will have.
 //! The log is read twice. The first pass finds the rules that a replay could violate, and the second moves them to the
-//! end ([`deferred`]).
+//! end ([`deferred`]), where [`backfill`] orders the composites.
 
+mod backfill;
 mod deferred;
 mod encode;
 mod ids;
@@ -63,6 +64,13 @@ pub async fn write(
     out.flush()?;
     if translator.excisions > 0 {
         warnings.push(format!("warning: not exported: the records of excisions ({})", translator.excisions));
+    }
+    if let Some(first) = translator.splits.first() {
+        warnings.push(format!(
+            "warning: transactions are split into several with the same time ({}, the first at t {first}); only the last \
+             part has the annotations, and later transactions have another t in the copy",
+            translator.splits.len()
+        ));
     }
     Ok(warnings)
 }

@@ -10,6 +10,7 @@ use annals_client::Edn;
 use annals_edn::{Error, Node};
 use annals_wire::v1::{DatomsMode, IndexKind};
 
+use super::backfill::Backfills;
 use super::schema::{Fact, Schema};
 use super::split::pack;
 use super::translate::Translator;
@@ -20,6 +21,7 @@ use crate::history::log::Datom;
 
 /// The number of composite tuples that are backfilled together.
 const MAX_TUPLES: usize = 10_000;
+const UNIQUE: &str = "db/unique";
 
 #[derive(Default)]
 pub struct Deferred {
@@ -42,15 +44,8 @@ pub async fn write(
     let (mut constraints, definitions): (Vec<_>, Vec<_>) =
         std::mem::take(&mut translator.withheld).into_iter().partition(is_constraint);
     let schema = translator.encoder.schema.clone();
-    let mut composites = Vec::from_iter(translator.deferred.composites.iter().copied());
-    // A composite can be backfilled through a member that a smaller one does not have, but not the other way.
-    composites.sort_by_key(|composite| schema.element(*composite).members.len());
-    for &composite in &composites {
-        let definition = definitions.iter().filter(|fact| fact.e == composite);
-        append(translator, definition.map(|fact| with_current_members(&schema, fact)).collect(), out)?;
-        backfill(reader, translator, composite, out).await?;
-    }
-    let mut warnings = Vec::new();
+    let composites = translator.deferred.composites.clone();
+    let mut warnings = install_composites(reader, translator, &schema, &definitions, out).await?;
     let is_rule = |fact: &Fact| fact.is(TARGET) || fact.is(ON_DELETE);
     for a in BTreeSet::from_iter(constraints.iter().filter(|fact| is_rule(fact)).map(|fact| fact.e)) {
         let target = constraints.iter().find(|fact| fact.e == a && fact.is(TARGET));
@@ -75,6 +70,36 @@ pub async fn write(
     Ok(warnings)
 }
 
+/// Installs and backfills the deferred composites, and returns the warnings about those that differ in the copy.
+async fn install_composites(
+    reader: &Reader<'_>,
+    translator: &mut Translator,
+    schema: &Schema,
+    definitions: &[Fact],
+    out: &mut impl Write,
+) -> Result<Vec<String>, Failure> {
+    let unique = BTreeSet::from_iter(definitions.iter().filter(|fact| fact.is(UNIQUE)).map(|fact| fact.e));
+    let plan = Backfills::plan(reader, schema, &translator.deferred.composites, unique.clone()).await?;
+    for &composite in &plan.order {
+        let is_omitted = |fact: &Fact| fact.is(UNIQUE) && plan.inexact.contains(&composite);
+        let definition = definitions.iter().filter(|fact| fact.e == composite && !is_omitted(fact));
+        append(translator, definition.map(|fact| with_current_members(schema, fact)).collect(), out)?;
+        backfill(reader, translator, &plan, composite, out).await?;
+    }
+    let warning = |composite: &i64| {
+        let name = describe(schema, *composite);
+        let consequence = if unique.contains(composite) {
+            format!(", so its :{UNIQUE} is not exported")
+        } else {
+            String::new()
+        };
+        format!(
+            "warning: the copy computes {name} for entities that do not have it in the original{consequence}"
+        )
+    };
+    Ok(plan.inexact.iter().map(warning).collect())
+}
+
 fn append(translator: &mut Translator, facts: Vec<Fact>, out: &mut impl Write) -> std::io::Result<()> {
     let Translator { encoder, instant, .. } = translator;
     pack(&encoder.schema, facts).into_iter().try_for_each(|part| encoder.write(instant, part, out))
@@ -93,6 +118,7 @@ fn with_current_members(schema: &Schema, fact: &Fact) -> Fact {
 async fn backfill(
     reader: &Reader<'_>,
     translator: &mut Translator,
+    plan: &Backfills<'_>,
     composite: i64,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
@@ -101,8 +127,7 @@ async fn backfill(
     let mut members = Vec::new();
     while let Some(row) = tuples.next().await? {
         let Some((_, Datom { e, a: name, v, added })) = Datom::of(row) else { continue };
-        members
-            .extend(translator.encoder.schema.backfill(&Fact { e, a: composite, name, v, added }, |_| true));
+        members.extend(plan.restatement(&Fact { e, a: composite, name, v, added }));
         if members.len() >= MAX_TUPLES {
             append(translator, std::mem::take(&mut members), out)?;
         }

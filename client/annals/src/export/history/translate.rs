@@ -48,6 +48,8 @@ pub struct Translator {
     /// The time of the last transaction.
     pub instant: Vec<Fact>,
     pub excisions: usize,
+    /// The t of each transaction that is written in several parts.
+    pub splits: Vec<i64>,
 }
 
 impl Authors {
@@ -60,9 +62,9 @@ impl Authors {
 
 impl Translator {
     pub fn new(schema: Schema, authors: Authors, is_schema_on_read: bool, deferred: Deferred) -> Translator {
-        let (needed, suspects, withheld, instant) = Default::default();
+        let (needed, suspects, withheld, instant, splits) = Default::default();
         let encoder = Encoder::new(schema, is_schema_on_read);
-        Translator { encoder, authors, deferred, needed, suspects, withheld, instant, excisions: 0 }
+        Translator { encoder, authors, deferred, needed, suspects, withheld, instant, excisions: 0, splits }
     }
 
     /// Writes transaction `t`, usually as one line.
@@ -82,6 +84,7 @@ impl Translator {
         facts.retain(|fact| !self.withhold(fact));
         let parts = split::parts(&self.encoder, TX_BASE + t, facts, &moves);
         if parts.len() > 1 {
+            self.splits.push(t);
             self.needed.constraints = true;
             self.needed.composites.extend(moves.composites(&self.encoder.schema));
         }
