@@ -76,6 +76,23 @@ pub async fn next_in(log: &mut Log, entity: i64) -> Result<Option<Transaction>, 
     Ok(None)
 }
 
+/// Names the attributes that have ever had `:db/noHistory`. Only the whole log shows whether an entity has had one of them.
+async fn note_missing_versions(reader: &Reader<'_>, names: &Names) -> Result<(), Error> {
+    let mut reader = reader.present().history();
+    reader.read.filters.clear();
+    let rows = reader.rows("[:find ?a :where [?a :db/noHistory true]]", &[]).await?;
+    let attributes = rows.iter().filter_map(|row| names.attributes.get(&row[0].as_long()?));
+    let mut attributes = Vec::from_iter(attributes.map(ToString::to_string));
+    attributes.sort_unstable();
+    if !attributes.is_empty() {
+        note(format_args!(
+            "changes of {} may be missing because of :db/noHistory; the log without --entity has them",
+            attributes.join(", ")
+        ));
+    }
+    Ok(())
+}
+
 impl<'a> Versions<'a> {
     /// Reads the versions of `entity` from `from` up to, but not including, `to`.
     ///
@@ -95,9 +112,7 @@ impl<'a> Versions<'a> {
             Datom::of(row).into_iter().for_each(|(t, datom)| pending.entry(t).or_default().push(datom));
         }
         let names = Names::read(reader).await?;
-        if let Some(datom) = pending.values().flatten().find(|it| names.without_history.contains(&it.a)) {
-            note(format_args!("{} has :db/noHistory, so its earlier values are not listed", datom.a));
-        }
+        note_missing_versions(reader, &names).await?;
         let mut range = [1, i64::MAX];
         for (bound, point) in range.iter_mut().zip([from, to]) {
             if let Some(point) = point {

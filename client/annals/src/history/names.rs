@@ -28,10 +28,8 @@ pub struct Stamp {
 
 /// The attributes of a database.
 pub struct Names {
-    /// The current ident of each attribute.
+    /// The name of each attribute, as in the log.
     pub attributes: HashMap<i64, Keyword>,
-    /// The attributes whose superseded values are not retained.
-    pub without_history: HashSet<Keyword>,
     references: HashSet<Keyword>,
     /// The unique attributes that can name an entity.
     keys: Vec<Edn>,
@@ -53,25 +51,25 @@ impl Names {
         let authors = [PRINCIPAL, ORIGINAL_AUTHOR].map(Keyword::new);
         let renamed = resolve(&reader, &authors).await?;
         let current = |name| renamed.iter().find(|it| it.name == name).map_or(name, |it| it.current.clone());
-        let (attributes, without_history, references, keys) = Default::default();
-        let mut names =
-            Names { attributes, without_history, references, keys, authors: authors.map(current) };
-        let query = "[:find (pull ?a [:db/id :db/ident :db/unique :db/noHistory {:db/valueType [:db/ident]}]) \
+        let (attributes, references, keys) = Default::default();
+        let mut names = Names { attributes, references, keys, authors: authors.map(current) };
+        let query = "[:find (pull ?a [:db/id :db/ident :db/unique {:db/valueType [:db/ident]}]) \
                      :where [_ :db.install/attribute ?a]]";
         for row in reader.rows(query, &[]).await? {
-            names.add(&row[0]);
+            let Some(id) = row[0].get("db/id").and_then(Edn::as_long) else { continue };
+            let name = match row[0].get("db/ident").and_then(Edn::as_keyword) {
+                Some(ident) => ident.clone(),
+                None => last_name(&reader, id).await?,
+            };
+            names.add(id, &name, &row[0]);
         }
         Ok(names)
     }
 
-    fn add(&mut self, attribute: &Edn) -> Option<()> {
-        let (id, ident) = (attribute.get("db/id")?.as_long()?, attribute.get("db/ident")?.as_keyword()?);
+    fn add(&mut self, id: i64, ident: &Keyword, attribute: &Edn) -> Option<()> {
         self.attributes.insert(id, ident.clone());
-        if attribute.get("db/noHistory").and_then(Edn::as_bool) == Some(true) {
-            self.without_history.insert(ident.clone());
-        }
-        let is_key =
-            attribute.get("db/unique").is_some() && (!is_built_in(id) || ident.as_str() == "db/ident");
+        let is_key = attribute.get("db/unique").and(attribute.get("db/ident")).is_some()
+            && (!is_built_in(id) || ident.as_str() == "db/ident");
         match attribute.get("db/valueType")?.get("db/ident")?.as_keyword()?.as_str() {
             "db.type/ref" => drop(self.references.insert(ident.clone())),
             _ => self.keys.extend(is_key.then(|| Edn::long(id))),
@@ -124,6 +122,14 @@ impl Names {
         // The last one counts: the latest value of the oldest attribute, which is `:db/ident` if the entity has one.
         Ok(Labels(found.into_iter().map(|((e, ..), label)| (e, label)).collect()))
     }
+}
+
+/// The last name of an attribute whose ident was retracted, or its id if another entity has taken that.
+async fn last_name(reader: &Reader<'_>, a: i64) -> Result<Keyword, Error> {
+    let query = "[:find ?name ?holder :in $ ?a :where [(ident $ ?a) ?name] [(entid $ ?name) ?holder]]";
+    let rows = reader.rows(query, &[a.to_string()]).await?;
+    let name = rows.first().filter(|row| row[1].as_long() == Some(a)).and_then(|row| row[0].as_keyword());
+    Ok(name.cloned().unwrap_or_else(|| Keyword::new(a.to_string())))
 }
 
 impl Labels {
