@@ -72,6 +72,41 @@ fn a_rejected_transaction_stops_the_import_and_a_corrected_file_resumes_it() {
 }
 
 #[test]
+fn an_edit_of_an_imported_transaction_does_not_duplicate_data() {
+    let folder = Folder::empty();
+    let (cli, schema) = (folder.store("store"), dated(1, &attribute("amount", "long", "")));
+    let cases = [
+        ("first", schema.clone() + &dated(1, "{:amount 10}"), ":db/ident"),
+        ("undated", schema + "[{:amount 10}]", " 10}"),
+    ];
+    for (database, text, edited) in cases {
+        let import = format!("import {database} amounts.edn");
+        cli.ok(&["db", "create", database]);
+        cli.write("amounts.edn", &text);
+        cli.ok(&import);
+        cli.write("amounts.edn", text.replace(edited, &format!(" {edited}")));
+        cli.fails(&import, "if you have changed a transaction that was already imported");
+        cli.write("amounts.edn", text + "[{:amount 20}]");
+        cli.ok(&import);
+        assert_eq!(ask(&cli, database, "[:find ?n :with ?e :where [?e :amount ?n]]", ""), "[[10] [20]]");
+    }
+}
+
+#[test]
+fn a_table_that_quotes_a_dated_transaction_is_a_table() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    cli.ok("db create notes");
+    // The second header could begin an EDN file.
+    for (file, header) in [("x.txt", "name"), ("y.tsv", ":y/name")] {
+        let row = "Ann\tuse {:db/id \"annals.tx\" :db/txInstant #inst \"2020\"} here";
+        cli.write(file, format!("{header}\tnote\n{row}\n"));
+        cli.ok(&["import", "notes", file, "--yes"]);
+    }
+    assert_eq!(ask(&cli, "notes", "[:find (count ?e) . :where [?e _ \"Ann\"]]", ""), "2");
+}
+
+#[test]
 fn a_file_that_cannot_be_imported_writes_nothing() {
     let folder = Folder::empty();
     let cli = folder.store("store");
@@ -188,7 +223,8 @@ fn an_entity_whose_first_fact_is_the_key_of_another_does_not_upsert() {
     let first = r#"{:db/id 1 :p/key "x"} [:db/retract "without facts" :db/doc ""]"#;
     let second = r#"[:db/retract 1 :p/key "x"] [:db/add 13194139534312 :p/key "x"]"#;
     cli.create("keys", &format!("[{key}] [{first}] [{second}]"));
-    copy(&cli, &cli, "keys", "copy");
+    let warnings = copy(&cli, &cli, "keys", "copy");
+    assert!(warnings.contains("split into several with the same time (1, the first at t 3)"), "{warnings}");
     assert_eq!(ask(&cli, "copy", "[:find ?e . :where [?e :p/key]]", ""), "13194139534312");
 }
 
@@ -213,4 +249,29 @@ fn excised_data_breaks_neither_composites_nor_checked_references() {
     }
     assert!(!cli.read("copy.edn").contains("private"));
     assert_eq!(ask(&cli, "copy", "[:find ?key :with ?e :where [?e :line/key ?key]]", ""), "[[[3 1]]]");
+}
+
+#[test]
+fn a_backfill_does_not_compute_the_excised_tuples_of_another_composite() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    let members = ["ten", "email", "team"].map(|name| attribute(name, "string", "")).concat();
+    let composites =
+        attribute("ten+email", "tuple", ":db/tupleAttrs [:ten :email] :db/unique :db.unique/value")
+            + &attribute("ten+team", "tuple", ":db/tupleAttrs [:ten :team] :db/unique :db.unique/value");
+    let excise = |e: u8, name: &str| format!("{{:db/excise {e} :db.excise/attrs [:{name}]}}");
+    let rows = r#"{:db/id 1 :ten "acme" :email "a"} {:db/id 2 :ten "acme" :email "b" :team "x"}"#;
+    let excisions = excise(1, "email") + &excise(2, "email");
+    cli.create("people", &format!("[{members}] [{composites}] [{rows}] [{excisions}]"));
+    let tuples = "[:find ?e ?name ?v :where [?a :db/tupleAttrs] [?a :db/ident ?name] [?e ?a ?v]]";
+    let unique = "[:find (count ?a) . :where [?a :db/tupleAttrs] [?a :db/unique]]";
+    copy(&cli, &cli, "people", "exact");
+    assert_eq!(ask(&cli, "exact", tuples, ""), ask(&cli, "people", tuples, ""));
+    assert_eq!(ask(&cli, "exact", unique, ""), "2");
+
+    // Now each backfill computes the other composite for some entity.
+    cli.transact("people", &format!(r#"[{{:db/id 3 :ten "acme" :team "y"}}] [{}]"#, excise(3, "team")));
+    let warnings = copy(&cli, &cli, "people", "inexact");
+    assert!(warnings.contains("so its :db/unique is not exported"), "{warnings}");
+    assert_eq!(ask(&cli, "inexact", unique, ""), "1");
 }

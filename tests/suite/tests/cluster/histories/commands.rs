@@ -1,6 +1,6 @@
 //! `annals log --entity`, `annals diff` and `annals revert`.
 
-use annals_suite::harness::{Cli, Folder, assert_exit};
+use annals_suite::harness::{Cli, Folder, assert_exit, errors};
 
 use super::{PRINCIPAL, ask, attribute, dated};
 
@@ -105,4 +105,43 @@ fn a_revert_shows_its_effect_and_needs_confirmation() {
     assert_eq!(names(), r#"["Bob"]"#);
     assert_eq!(cli.ok("revert people 8796093022214 --yes"), format!("{preview}committed at t 7\n"));
     assert_eq!(names(), r#"["Ann" "Bob"]"#);
+}
+
+#[test]
+fn the_log_of_an_entity_notes_attributes_whose_values_have_left_no_trace() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    let schema = attribute("n", "long", ":db/noHistory true");
+    let changes = r#"[{:db/id 1 :db/doc "a"}] [{:db/id 1 :n 1}] [[:db/retract 1 :n 1]] [{:db/id :n :db/noHistory false}]"#;
+    cli.create("counts", &format!("[{schema}] {changes}"));
+    let notes = errors(&cli.output("log counts --entity 1"));
+    assert!(notes.contains("changes of :n may be missing"), "{notes}");
+}
+
+#[test]
+fn the_log_of_an_entity_has_annotations_whose_attribute_has_lost_its_ident() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    let change = r#"[{:db/id 1 :db/doc "a"} [:db/add "annals.tx" :why "because"]]"#;
+    cli.create("notes", &format!("[{}] {change}", attribute("why", "string", "")));
+    for change in ["[[:db/retract :why :db/ident :why]]", "[{:db/ident :why}]"] {
+        cli.transact("notes", change);
+        let log = cli.ok("log notes --from 2 --to 3 --format text");
+        assert!(log.contains("because"), "{log}");
+        assert_eq!(cli.ok("log notes --entity 1 --format text"), log);
+    }
+}
+
+#[test]
+fn a_restore_to_before_an_excision_does_not_make_a_transaction_revertible() {
+    let folder = Folder::empty();
+    let cli = folder.store("store");
+    // The first excision alone would explain the mark of a later transaction.
+    let changes = r#"[{:db/excise 9}] [{:db/id 1 :db/doc "a" :e "old"}] [{:db/id 1 :e "new"}] [{:db/id 2 :e "b"}]
+                     [{:db/excise 1 :db.excise/attrs [:e] :db.excise/beforeT 4}]"#;
+    cli.create("source", &format!("[{}] {changes}", attribute("e", "string", "")));
+    cli.ok("backup source saved");
+    cli.ok("restore saved source --as earlier --t 5");
+    cli.fails("revert earlier 4 --yes", "a part of it has been excised");
+    cli.ok("revert earlier 5 --yes");
 }
