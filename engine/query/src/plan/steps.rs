@@ -214,8 +214,8 @@ pub(crate) struct LookupStep {
     pub many: bool,
     /// the estimated number of input rows
     pub keys: f64,
-    /// if the transaction is bound too: the number of entities whose versions cost as much to read as one transaction
-    pub entities_per_transaction: Option<f64>,
+    /// if the transaction is bound too: the cost of one entity's versions, in datoms of the log
+    pub entity_cost: Option<f64>,
 }
 
 /// Patterns on reference attributes that connect one variable to bound variables. None of them has a transaction or an
@@ -345,7 +345,7 @@ pub(crate) struct UnionStep {
 pub(crate) struct FixpointStep {
     /// the tables and their rules
     pub program: Arc<FixpointPlan>,
-    /// set if `program` counts forward to a high limit: the plan that takes over if it only goes round cycles
+    /// set if `program` counts forward to a high limit: the plan that takes over if it keeps visiting the same entities
     pub fallback: Option<FixpointPlan>,
     /// arguments, in order
     pub args: Vec<VarId>,

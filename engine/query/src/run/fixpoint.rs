@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use annals_db::Column;
-use annals_edn::Error;
+use annals_edn::{Code, Error};
 use rustc_hash::FxHashMap;
 
 use crate::batches::frame::{DataFrame, FrameColumn, SOUND};
@@ -23,7 +23,7 @@ use crate::run::pipeline::{BatchOperator, collect};
 use crate::values::datum::{DatumColumn, Sharing};
 use crate::values::variable::{VarId, VarSet};
 
-/// A plan with a fallback is checked for cycles in this round, and whenever the number of rounds has doubled.
+/// A plan with a fallback is checked in this round, and whenever the number of rounds has doubled.
 const FIRST_CHECKED_ROUND: u64 = 8;
 /// It gives up if it has visited its entities more often than this, without answers to show for it.
 const MAX_VISITS: usize = 4;
@@ -127,17 +127,18 @@ impl RuleTables {
         Ok(())
     }
 
-    /// True if a table has many times more rows than there are answers and combinations of its entities.
-    fn are_cycling(&self, budget: &Budget<'_>) -> Result<bool, Error> {
-        let Some(largest) = self.tables.iter().max_by_key(|table| table.len()) else { return Ok(false) };
+    /// True if a table of a tail form has many times more rows than there are answers and entities that it has reached.
+    fn are_repetitive(&self, budget: &Budget<'_>) -> Result<bool, Error> {
+        let [answers, calls, reached @ ..] = &self.tables[..] else { return Ok(false) };
+        let Some(largest) = reached.iter().max_by_key(|table| table.len()) else { return Ok(false) };
         let is_count = |col: &&DatumColumn| matches!(col, DatumColumn::Stored(Column::Long(_)));
-        let cols = largest.cols.iter().filter(|col| !is_count(col));
+        let cols = largest.cols.iter().skip(calls.cols.len()).filter(|col| !is_count(col));
         let cols = Vec::from_iter(cols.map(|col| FrameColumn::Data(col.clone())));
         let mut distinct = KeyTable::new(cols.len());
         if !cols.is_empty() {
             pace::insert(&budget.pace(), &mut distinct, &Vec::from_iter(&cols), largest.len(), |_, _, _| {})?;
         }
-        Ok(largest.len() > MAX_VISITS * (distinct.len() + self.tables[0].len()))
+        Ok(largest.len() > MAX_VISITS * (distinct.len() + answers.len()))
     }
 
     /// The approximate size of the tables and their indexes, in bytes.
@@ -202,7 +203,17 @@ impl BatchOperator for FixpointJoin {
             let cols = frame.all_bound(&bound)?;
             tables.tables[demand].insert(run.budget, &cols, frame.rows)?;
         }
-        if !saturate(run, plan, tables, first, fix.fallback.is_some() && !self.has_fallen_back)? {
+        let is_tentative = fix.fallback.is_some() && !self.has_fallen_back;
+        let produced = run.budget.counters.borrow().produced;
+        let is_over_limit =
+            |error: &Error| matches!(error.code(), Code::RowsBudgetExceeded | Code::MemoryBudgetExceeded);
+        let is_saturated = match saturate(run, plan, tables, first, is_tentative) {
+            Err(error) if is_tentative && is_over_limit(&error) => false,
+            outcome => outcome?,
+        };
+        if !is_saturated {
+            // An abandoned attempt does not count toward the row limit.
+            run.budget.counters.borrow_mut().produced = produced;
             (self.tables, self.has_fallen_back) = (None, true);
             return self.apply(run, frame, keep);
         }
@@ -248,7 +259,7 @@ fn answer(
     Ok(joined)
 }
 
-/// Runs the rules until they reach a fixpoint. With `may_give_up`, returns false once they only go round cycles.
+/// Runs the rules until they reach a fixpoint. With `may_give_up`, returns false once they mostly repeat visits.
 fn saturate(
     run: Execution<'_, '_>,
     plan: &FixpointPlan,
@@ -268,7 +279,7 @@ fn saturate(
         if may_give_up
             && round >= FIRST_CHECKED_ROUND
             && round.is_power_of_two()
-            && tables.are_cycling(run.budget)?
+            && tables.are_repetitive(run.budget)?
         {
             return Ok(false);
         }

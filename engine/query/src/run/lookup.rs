@@ -12,6 +12,8 @@ mod table;
 
 use std::sync::Arc;
 
+use annals_db::EntityId;
+use annals_db::internal::log_size;
 use annals_edn::{Code, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};
@@ -24,6 +26,7 @@ use crate::run::lookup::request::LookupRequest;
 use crate::run::lookup::strategy::{KeyBatch, MANY_KEYS, SharedLookup, Strategy};
 use crate::run::pipeline::BatchOperator;
 use crate::sources::FoundRows;
+use crate::sources::database::keys::entities;
 use crate::values::datum::DatumColumn;
 use crate::values::variable::{VarId, VarSet};
 
@@ -75,15 +78,21 @@ impl LookupJoin {
         run: Execution<'_, '_>,
         frame: &DataFrame,
     ) -> Result<Option<VarId>, Error> {
-        let LookupStep { pattern, key, entities_per_transaction, .. } = &*self.lookup;
-        let Some((tx, ratio)) = pattern.tx.zip(*entities_per_transaction).filter(|_| frame.marks.is_empty())
-        else {
-            return Ok(None);
-        };
-        let count = |var| {
-            Ok::<_, Error>(DistinctKeys::of(run.budget, frame.bound(var)?, frame.rows)?.distinct.len() as f64)
-        };
-        Ok(Optimization::KeyChoice.applies(count(tx)? * ratio < count(*key)?).then_some(tx))
+        let LookupStep { pattern, key, entity_cost, .. } = &*self.lookup;
+        let db = run.context.sources.database(pattern.source).filter(|_| frame.marks.is_empty());
+        let (Some(db), Some(tx), Some(entity_cost)) = (db, pattern.tx, entity_cost) else { return Ok(None) };
+        let ts = transactions(run, frame, tx)?;
+        let (Some(&first), Some(&last)) = (ts.first(), ts.last()) else { return Ok(None) };
+        let size = log_size(db, first..=last)? * ts.len() as f64 / (last - first + 1) as f64;
+        let keys = DistinctKeys::of(run.budget, frame.bound(*key)?, frame.rows)?.distinct.len();
+        let is_cheaper = size < keys as f64 * entity_cost && !self.rereads(run, &ts)?;
+        Ok(Optimization::KeyChoice.applies(is_cheaper).then_some(tx))
+    }
+
+    /// Records a read of the transactions `ts`. True if one is so large that its rows span several batches.
+    fn rereads(&self, run: Execution<'_, '_>, ts: &[u64]) -> Result<bool, Error> {
+        let shared = run.context.tables().lookups.get(self.id, || Ok(Some(SharedLookup::default())))?;
+        Ok(shared.is_some_and(|shared| shared.rereads(ts)))
     }
 
     /// Joins `frame` with the matches of its distinct keys in the source.
@@ -140,11 +149,23 @@ impl LookupJoin {
     }
 }
 
+/// The distinct transactions that `var` names in `frame`, ascending.
+fn transactions(run: Execution<'_, '_>, frame: &DataFrame, var: VarId) -> Result<Vec<u64>, Error> {
+    let keys = DistinctKeys::of(run.budget, frame.bound(var)?, frame.rows)?.distinct;
+    Ok(entities(&keys).0.iter().filter_map(|id| EntityId(*id).as_t()).map(|t| t.0).collect())
+}
+
 impl BatchOperator for LookupJoin {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
         let lookup = &*self.lookup;
         if let Some(few) = Optimization::FewKeys.attempt(|| FewKeysLookup::find(run, &frame, lookup, keep)) {
             return Ok(few.join(run, frame, keep));
+        }
+        if lookup.by == LookupBy::Transaction
+            && frame.rows >= MANY_KEYS
+            && self.rereads(run, &transactions(run, &frame, lookup.key)?)?
+        {
+            run.context.rescans.update(|rescans| rescans + 1);
         }
         if let Some(tx) = self.cheaper_transactions(run, &frame)? {
             let by = (&lookup.pattern, LookupBy::Transaction);

@@ -13,7 +13,7 @@ use annals_query::policy::Policies;
 use annals_query::{Datalog, Datum, QueryCtx};
 
 use crate::random::Random;
-use crate::support::{all, answer, arguments, context, index, prepared, rest};
+use crate::support::{all, answer, arguments, context, counted, index, prepared, rest};
 
 const SCHEMA: &str = "[
  {:db/ident :row/id :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}
@@ -257,8 +257,27 @@ fn a_pattern_without_constants_needs_a_selection_of_transactions() {
     assert!(
         prepared(everything, &since).fits(&since) && !prepared(everything, &since).fits(&arguments(&db, ""))
     );
+    let rule = "[[(any ?e ?v) [?e ?a ?v]]]";
+    assert_eq!(answer(&db.since(T(2)), "[:find ?e ?v :in $ % :where (any ?e ?v)]", rule).unwrap().len(), 2);
     for query in [everything, "[:find ?tx :where [?e ?a ?v ?tx] :order-by ?tx]"] {
         assert_eq!(answer(&db, query, "").unwrap_err().code(), Code::InsufficientBinding, "{query}");
+    }
+}
+
+#[test]
+fn a_bulk_transaction_is_not_read_again_for_each_batch_of_its_rows() {
+    const ROWS: u64 = 20_000;
+    let rows = String::from_iter((1..=ROWS).map(|id| format!("{{:db/id {id} :row/org 0 :row/value 0}}")));
+    let db = (1..700).fold(commit(&empty(true), &format!("[{rows}]")), |db, id| {
+        commit(&db, &format!("[[:db/add {id} :row/value 1]]"))
+    });
+    for db in [db.history(), restricted(&db).history()] {
+        for clause in ["[?e :row/value ?v ?tx]", "[?e _ 0 ?tx]", "(not [?e :row/value _ ?tx])"] {
+            let (query, args) =
+                (format!("[:find (count ?e) :where [?e :row/org _ ?tx] {clause}]"), arguments(&db, ""));
+            let read = counted(&prepared(&query, &args), &args).datoms;
+            assert!(read <= 7 * ROWS, "{read} datoms for {query}, restricted: {}", db.is_restricted());
+        }
     }
 }
 

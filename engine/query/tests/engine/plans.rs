@@ -193,7 +193,8 @@ fn a_past_that_breaks_the_schema_of_today_is_answered_all_the_same() {
 
 #[test]
 fn many_keys_of_a_history_are_not_looked_up_one_by_one() {
-    let args = [Argument::Db(people(1000).history())];
+    let changes = (0..1000).map(|i| format!("{{:p/email \"{i}@x\" :p/boss [:p/email \"999@x\"]}}"));
+    let args = [Argument::Db(apply(&people(1000), &format!("[{}]", String::from_iter(changes))).history())];
     let query = "[:find (count ?e) . :where [?e :p/boss ?b] [?e :p/age ?a ?tx true]]";
     let explained = prepared(query, &args).explain(&args, None).expect("it is planned");
     let kinds: Vec<&str> = explained.operators.iter().map(|operator| operator.kind).collect();

@@ -222,6 +222,15 @@ fn a_cycle_without_answers_is_not_followed_up_to_a_high_limit() {
 }
 
 #[test]
+fn many_calls_with_a_high_limit_share_their_paths() {
+    let query = "[:find ?a ?depth :in $ % :where [?a :customer/country _] (up ?a ?root ?depth)]";
+    let rules = "[[(up [?x] ?r ?d) [?x :customer/id 1] [(identity ?x) ?r] [(ground 0) ?d]]
+                  [(up [?x] ?r ?d) [?x :customer/referrer ?p] [(!= ?x ?p)] (up ?p ?r ?c) [(inc ?c) ?d] [(< ?d 10000)]]]";
+    let read = datoms_read(&Shop::new(ORDERS).0, query, rules);
+    assert!(read < 8_000, "{read} datoms for a chain of 300");
+}
+
+#[test]
 fn one_more_named_tenant_does_not_multiply_the_reads_under_a_policy() {
     let db = Shop::new(ORDERS).0;
     let policy = read_all("(order/of? ?e ?claim/tenant)").unwrap();

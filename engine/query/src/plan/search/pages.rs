@@ -27,7 +27,8 @@ const MARGIN: (f64, f64) = (1.1, 4.0);
 const FILTERED_MARGIN: f64 = 1.6;
 /// A page plan may use at least this multiple of its first batch.
 const PATIENCE: usize = 4;
-/// The assumed fraction of an entity's versions that a page contains, if the estimates say that it has most of them.
+/// If the estimates say that a page has more than the first fraction of all versions, the second is assumed.
+const FEW_VERSIONS_SHARE: f64 = 0.25;
 const SKEWED_SHARE: f64 = 0.05;
 
 /// How a page plan orders its rows.
@@ -121,21 +122,20 @@ impl Search<'_, '_> {
         searches: &[PageSearch],
         complete: f64,
     ) -> Result<Option<JoinOrder>, Error> {
-        let mut plans = Vec::new();
-        for search in searches {
+        let is_version = |search: &&PageSearch| {
+            let is_history = |pattern: &DataPattern| self.statistics.is_history(pattern.source);
+            patterns(input.nodes).any(|pattern| pattern.tx == Some(search.order.lead) && is_history(pattern))
+        };
+        let (versions, mut plans) = (searches.iter().find(is_version), Vec::new());
+        for search in versions.map_or(searches, std::slice::from_ref) {
             plans.extend(self.page_plan(
                 input,
                 PageSearch { method: PageMethod::Order, ..*search },
                 complete,
             )?);
         }
-        let is_version = |search: &&PageSearch| {
-            let is_history = |pattern: &DataPattern| self.statistics.is_history(pattern.source);
-            patterns(input.nodes).any(|pattern| pattern.tx == Some(search.order.lead) && is_history(pattern))
-        };
-        let Some(versions) = searches.iter().find(is_version).filter(|_| plans.is_empty()) else {
-            return Ok(fastest(plans));
-        };
+        let may_be_more = |versions: &&PageSearch| plans.is_empty() || versions.share > FEW_VERSIONS_SHARE;
+        let Some(versions) = versions.filter(may_be_more) else { return Ok(fastest(plans)) };
         // A few entities have far more versions than the average, and an order step costs little for the others.
         let skewed =
             PageSearch { method: PageMethod::Order, share: versions.share.min(SKEWED_SHARE), ..*versions };
@@ -147,7 +147,7 @@ impl Search<'_, '_> {
             page.most = page.most.max(page.first.saturating_mul(PATIENCE));
             *total = complete;
         }
-        Ok(found)
+        Ok(found.or_else(|| fastest(plans)))
     }
 
     /// The best plan for `search`, if it is faster than a fallback that takes `fallback` nanoseconds.

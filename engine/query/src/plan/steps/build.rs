@@ -319,11 +319,11 @@ impl Search<'_, '_> {
     ) -> Result<LookupStep, Error> {
         let (many, key) = (self.may_be_many(pattern, by), by.key(pattern).ok_or_else(no_key)?);
         let has_both = by == LookupBy::Entity && pattern.tx.is_some_and(|tx| at.bound.has(tx));
-        let entities_per_transaction = match has_both && self.statistics.is_history(pattern.source) {
-            true => LogCosts::of(self.statistics, &self.fixed, bounds, pattern)?.entities_per_transaction(),
+        let entity_cost = match has_both && self.statistics.is_history(pattern.source) {
+            true => LogCosts::of(self.statistics, &self.fixed, bounds, pattern)?.entity_cost(),
             false => None,
         };
-        Ok(LookupStep { pattern: pattern.clone(), by, key, many, keys: at.rows, entities_per_transaction })
+        Ok(LookupStep { pattern: pattern.clone(), by, key, many, keys: at.rows, entity_cost })
     }
 
     /// Whether one lookup key can match so many rows that they should be read in batches.

@@ -80,14 +80,7 @@ pub(super) fn side(pattern: &DataPattern, var: VarId) -> Option<LookupStep> {
         (e, v) if e == var => (LookupBy::Value, v),
         _ => return None,
     };
-    Some(LookupStep {
-        pattern: pattern.clone(),
-        by,
-        key,
-        many: true,
-        keys: 0.0,
-        entities_per_transaction: None,
-    })
+    Some(LookupStep { pattern: pattern.clone(), by, key, many: true, keys: 0.0, entity_cost: None })
 }
 
 fn is_many(pattern: &DataPattern) -> bool {

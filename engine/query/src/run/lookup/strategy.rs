@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use annals_db::{Attribute, Column, Db, Range, ValueType};
 use annals_edn::Error;
+use rustc_hash::FxHashMap;
 
 use super::request::LookupRequest;
 use super::table::{self, LookupTable};
@@ -34,6 +35,8 @@ const HUGE_ROWS: usize = 1 << 21;
 const SAMPLED_KEYS: usize = 32;
 /// A sample that descends more often is unordered. Consecutive ascending sequences descend once each.
 const MAX_DESCENTS: usize = 2;
+/// The most transactions whose reads are counted.
+const MAX_TRANSACTIONS: usize = 1 << 16;
 
 /// How to look up one batch.
 pub(super) enum Strategy {
@@ -70,9 +73,23 @@ struct LookupProgress {
     rows: Option<usize>,
     /// `Some(None)` if the table turned out to be too large
     table: Option<Option<Arc<LookupTable>>>,
+    /// how often each of the last transactions was read from the log
+    transactions: FxHashMap<u64, u8>,
 }
 
 impl SharedLookup {
+    /// Records a read of the transactions `ts`. True if one of them has been read twice, as one at the border of two
+    /// batches is.
+    pub(super) fn rereads(&self, ts: &[u64]) -> bool {
+        let known = &mut self.0.lock().unwrap_or_else(PoisonError::into_inner).transactions;
+        if known.len() > MAX_TRANSACTIONS {
+            known.clear();
+        }
+        let is_repeated = ts.iter().any(|t| known.get(t) == Some(&2));
+        ts.iter().filter(|_| !is_repeated).for_each(|t| *known.entry(*t).or_default() += 1);
+        is_repeated
+    }
+
     /// Records `batch` and chooses its strategy. While one thread builds the table, the others wait.
     pub(super) fn choose(&self, run: Execution<'_, '_>, batch: &KeyBatch<'_>) -> Result<Strategy, Error> {
         let request = batch.request;

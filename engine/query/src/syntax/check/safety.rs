@@ -226,8 +226,11 @@ impl<'a> Safety<'a> {
     }
 
     fn selects_transactions(&self, pattern: &Pattern) -> bool {
-        let source = self.query.sources.get(usize::from(pattern.source.0));
-        source.is_some_and(|source| self.recent.contains(&source.input))
+        // A rule can be called on any source.
+        let is_read = |at: &usize| pattern.source == SourceId::CALLER || *at == usize::from(pattern.source.0);
+        let mut sources =
+            (0..self.query.sources.len()).filter(is_read).map(|at| self.query.sources[at].input);
+        (!self.recent.is_empty() && sources.all(|input| self.recent.contains(&input)))
             || matches!(pattern.term(3), Term::Var(tx) if self.limited.contains(&tx))
     }
 

@@ -24,6 +24,8 @@ const MATCH_ROW: f64 = 20.0;
 const CHECK_ROW: f64 = 700.0;
 /// Finding a transaction.
 const TRANSACTION_KEY: f64 = 150.0;
+/// Up to this many datoms, the average size of a transaction is also the typical one.
+const SMALL_TRANSACTION: f64 = 100.0;
 /// The assumed number of values of an annotation, if a policy hides it.
 const ANNOTATION_VALUES: f64 = 64.0;
 
@@ -32,8 +34,9 @@ pub(crate) struct LogCosts {
     /// the rows that match the pattern in all transactions
     matching: f64,
     transactions: f64,
-    /// nanoseconds for reading the pattern from all of them
+    /// nanoseconds for reading the pattern from all of them, and from one that is not known yet
     whole: f64,
+    transaction: f64,
     /// the part of an index scan that a fixed operation keeps
     kept: f64,
     /// the part of the log that the view, a fixed transaction and the bounds select
@@ -70,9 +73,13 @@ impl LogCosts {
         let selected =
             statistics.log_size(source, Some((constant(pattern.tx), transaction_bounds(bounds, pattern))))?;
         let per_row = if statistics.is_history(source) { MATCH_ROW } else { CHECK_ROW };
+        let transactions = statistics.transactions(source)?;
+        // A large average comes from a few bulk loads.
+        let typical = (read / transactions).min((read / transactions * SMALL_TRANSACTION).sqrt());
         Ok(LogCosts {
             matching,
-            transactions: statistics.transactions(source)?,
+            transactions,
+            transaction: TRANSACTION_KEY + size / transactions * LOG_ROW + typical * per_row,
             whole: size * LOG_ROW + read * per_row,
             kept,
             share: (selected / size).min(1.0),
@@ -90,13 +97,9 @@ impl LogCosts {
         self.matching.max(1.0) / self.transactions
     }
 
-    /// The number of entities whose versions cost as much to read as one transaction.
-    pub(crate) fn entities_per_transaction(&self) -> Option<f64> {
-        self.entity.map(|entity| self.transaction() / entity)
-    }
-
-    fn transaction(&self) -> f64 {
-        TRANSACTION_KEY + self.whole / self.transactions
+    /// The cost of the versions of one entity, in datoms of the log.
+    pub(crate) fn entity_cost(&self) -> Option<f64> {
+        self.entity.map(|entity| entity / (LOG_ROW + MATCH_ROW / 2.0))
     }
 
     /// A scan of the selected transactions, or a hash join with one that has `ratio` matches per row.
@@ -163,7 +166,7 @@ impl Pricing<'_, '_> {
                 (way.ratio, scan) = (ratio, scan.or(Some(Some(ratio))));
             } else if shape.tx && shape.e {
                 // Each batch uses the cheaper key.
-                (way.ratio, way.each) = (ratio, way.each.min(log.transaction().max(HISTORY_KEY)));
+                (way.ratio, way.each) = (ratio, way.each.min(log.transaction.max(HISTORY_KEY)));
             }
         }
         let scan = scan.filter(|_| Optimization::LogScan.is_enabled());
@@ -171,7 +174,7 @@ impl Pricing<'_, '_> {
         if shape.tx && !shape.e && Optimization::LogLookups.is_enabled() {
             let ratio = if shape.v || shape.a { rows.min(1.0) } else { rows };
             let by = AccessMethod::Lookup(LookupBy::Transaction);
-            ways.push(AccessPath::each(by, ratio, SEEK, log.transaction()).priced(most));
+            ways.push(AccessPath::each(by, ratio, SEEK, log.transaction).priced(most));
         }
         Ok(())
     }
