@@ -64,8 +64,8 @@ const QUESTIONS: [&str; 17] = [
 fn commit(db: &Db, text: &str) -> Db {
     let functions = Datalog::default();
     let context = Context { now: db.basis().0 as i64 / 2, ..context(db, &functions) };
-    transact(db, &read_one(text).unwrap(), &context)
-        .map_or_else(|_| db.clone(), |body| db.apply(&body).unwrap())
+    transact(db, &read_one(text).expect("it is valid"), &context)
+        .map_or_else(|_| db.clone(), |body| db.apply(&body).expect("it is valid"))
 }
 
 fn empty(keep_history: bool) -> Db {
@@ -111,7 +111,9 @@ fn history(random: &mut Random) -> Db {
 
 fn restricted(db: &Db) -> Db {
     let actor = Actor { principal: "key:auditor".into(), claims: [].into() };
-    Policies::default().restrict(db, db, &read_all("(row/visible? ?e)").unwrap(), &actor).unwrap()
+    Policies::default()
+        .restrict(db, db, &read_all("(row/visible? ?e)").expect("it is valid"), &actor)
+        .expect("it is valid")
 }
 
 /// A random view and policy, and a question.
