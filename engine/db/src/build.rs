@@ -13,8 +13,9 @@
 //! target level, [`change_stream`] orders the changes for one tree, and [`merge`] applies them. [`writer`] writes
 //! leaves, [`directory`] inner nodes and [`log`] transactions and [`words`] word indexes. [`pace`] lets the caller throttle the job.
 //! [`rebuild`] runs jobs over the whole log, and [`contents`] compares the indexes of two databases. [`replay`] reads
-//! the transactions from which an earlier state is built.
+//! the transactions from which an earlier state is built. [`bulk`] writes a root without novelty.
 
+pub(crate) mod bulk;
 mod change_stream;
 mod changes;
 pub mod contents;
@@ -429,17 +430,24 @@ impl<'j> Job<'j> {
 
     /// The tree of client ids.
     fn ids(&mut self) -> Result<Option<TreeRef>> {
-        let mut changes = Vec::new();
-        for t in self.writer.pace.each(self.db.base_t().0 + 1..=self.db.basis().0) {
-            let Some(id) = self.db.transaction(T(t))?.and_then(|row| row.client_id) else { continue };
-            let (e, a) = (crate::EntityId::of_tx(T(t)).0, crate::segment::base::CLIENT_ID);
-            let v = Value::Uuid(id.into());
-            changes.push(FactChange { e, a, v, live: Some(t), ended: 0, known: false });
+        let mut ids = Vec::new();
+        for t in self.writer.pace.each(self.db.base_t().0 + 1..=self.db.basis().0).map(T) {
+            ids.extend(self.db.transaction(t)?.and_then(|row| row.client_id).map(|id| (t, id)));
         }
-        let old = self.base.map(|base| (base.ids(), base.root.ids.as_ref()));
-        let stream = ChangeStream::of(Index::Avet, false, &changes, &self.writer.pace)?;
-        merge::merge(&mut self.writer, old, stream, &DroppedRows::default())
+        client_ids(&mut self.writer, self.base, ids)
     }
+}
+
+/// The tree of client ids of `base`, with those of later transactions.
+fn client_ids(writer: &mut Writer<'_>, base: Option<&Base>, ids: Vec<(T, u128)>) -> Result<Option<TreeRef>> {
+    let change = |(t, id): (T, u128)| {
+        let (e, a) = (crate::EntityId::of_tx(t).0, crate::segment::base::CLIENT_ID);
+        FactChange { e, a, v: Value::Uuid(id.into()), live: Some(t.0), ended: 0, known: false }
+    };
+    let changes: Vec<FactChange> = writer.pace.each(ids).map(change).collect();
+    let old = base.map(|base| (base.ids(), base.root.ids.as_ref()));
+    let stream = ChangeStream::of(Index::Avet, false, &changes, &writer.pace)?;
+    merge::merge(writer, old, stream, &DroppedRows::default())
 }
 
 /// Opens the database that a job wrote.

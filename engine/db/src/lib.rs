@@ -68,6 +68,7 @@ pub use value::{Value, ValueRef, ValueType};
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::build::bulk::{Loader, Scratch};
     pub use crate::database::filtered_scan::{never_retracts, scan_in_any_order, scan_log};
     pub use crate::database::log_scan::{LogSelection, Transactions, log_size};
     pub use crate::database::recording::{shorten_to_page, unrecorded};

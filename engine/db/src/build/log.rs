@@ -8,8 +8,9 @@ use super::writer::Writer;
 use crate::Result;
 use crate::database::Db;
 use crate::datoms::id::T;
+use crate::datoms::lineage::Lineage;
 use crate::segment::log_leaf::LogRow;
-use crate::segment::{Entry, Kind, LogLeaf, LogTree, TreeRef, log_tree};
+use crate::segment::{Base, Entry, Kind, LogLeaf, LogTree, TreeRef, log_tree};
 use crate::transaction::TxBody;
 
 /// Maximum weight of the rows in a log leaf, in bytes.
@@ -17,6 +18,53 @@ const LEAF_WEIGHT: usize = 256 << 10;
 /// A last leaf is rewritten together with the new transactions if its stored size is below this, or below a quarter of
 /// the limit for the leaves of an index.
 const SMALL_LEAF_BYTES: usize = 16 << 10;
+
+/// Appends transactions to a log one at a time, and holds only those of its last leaf.
+pub(super) struct LogAppender {
+    entries: Vec<DirectoryChild>,
+    /// the t of the first of `rows`
+    first: T,
+    rows: Vec<LogRow<'static>>,
+    weight: usize,
+}
+
+impl LogAppender {
+    /// Continues `log`, which ends at `t`.
+    pub(super) fn after(log: &LogTree, t: T) -> LogAppender {
+        LogAppender { entries: kept(Some(log)), first: T(t.0 + 1), rows: Vec::new(), weight: 0 }
+    }
+
+    /// Appends the transaction that follows `lineage`, and returns the lineage after it.
+    pub(super) fn push(
+        &mut self,
+        writer: &mut Writer<'_>,
+        body: &TxBody,
+        lineage: Lineage,
+    ) -> Result<Lineage> {
+        let row = new_row(body);
+        if self.weight + row.weight() > LEAF_WEIGHT {
+            self.flush(writer)?;
+        }
+        let lineage = lineage.after_digest(&row.digest);
+        self.weight += row.weight();
+        self.rows.push(row);
+        Ok(lineage)
+    }
+
+    pub(super) fn finish(mut self, writer: &mut Writer<'_>, base: &Base) -> Result<Option<TreeRef>> {
+        self.flush(writer)?;
+        directories(writer, self.entries, &OldTree::read(&**base.port(), base.root.log.as_ref())?)
+    }
+
+    fn flush(&mut self, writer: &mut Writer<'_>) -> Result<()> {
+        let rows = std::mem::take(&mut self.rows);
+        if !rows.is_empty() {
+            self.entries.push(DirectoryChild { entry: leaf(writer, self.first, &rows)?, origin: None });
+        }
+        (self.first, self.weight) = (T(self.first.0 + rows.len() as u64), 0);
+        Ok(())
+    }
+}
 
 /// Appends the unindexed transactions of `db` to the old log (its tree and the root's reference to it), and drops the
 /// data in `removal`. The sorted transactions `partial` are marked as partly excised.
@@ -32,9 +80,7 @@ pub(super) fn append(
         None => OldTree::default(),
     };
     let old = old.map(|(log, _)| log);
-    let kept = old.map_or(&[][..], LogTree::entries).iter().cloned().enumerate();
-    let mut entries: Vec<DirectoryChild> =
-        kept.map(|(at, entry)| DirectoryChild { entry, origin: Some(at) }).collect();
+    let mut entries = kept(old);
     let small_bytes = SMALL_LEAF_BYTES.max(writer.limits.weight / 4) as u64;
     let small =
         db.basis() > db.base_t() && entries.last().is_some_and(|last| last.entry.stored < small_bytes);
@@ -77,6 +123,12 @@ pub(super) fn append(
         rows = rest;
     }
     directories(writer, entries, &inner)
+}
+
+/// The leaves of the old log.
+fn kept(old: Option<&LogTree>) -> Vec<DirectoryChild> {
+    let entries = old.map_or(&[][..], LogTree::entries).iter().cloned().enumerate();
+    entries.map(|(at, entry)| DirectoryChild { entry, origin: Some(at) }).collect()
 }
 
 /// The rows of a leaf, without their excised data.

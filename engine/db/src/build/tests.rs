@@ -1,5 +1,6 @@
 //! Tests of which segments an index job reuses and which it writes.
 
+mod bulk;
 mod excisions;
 mod levels;
 mod misses;

@@ -27,12 +27,8 @@ const DOCUMENTS_PER_RETRACTION: u64 = 6;
 
 /// Writes the word tree of `db`; `None` if no attribute needs one.
 pub(super) fn tree(writer: &mut Writer<'_>, db: &Db) -> Result<Option<TreeRef>> {
-    let searched = db.schema().attributes().filter(|attribute| attribute.has_word_index());
-    let mut attributes: Vec<AttrId> = searched.map(|attribute| attribute.id).collect();
-    attributes.compact().sort_unstable();
-    let old = db.base().and_then(|base| base.words());
-    let stored = |a: &AttrId| old.map_or(Ok(None), |tree| tree.runs(*a));
-    let before: Vec<Option<Vec<Run>>> = attributes.iter().map(stored).collect::<Result<_>>()?;
+    let (attributes, old) = (searched(db), db.base().and_then(|base| base.words()));
+    let before = stored_runs(db, &attributes)?;
     let mut novelty: FxHashMap<AttrId, Vec<(Document, &str)>> = attributes
         .iter()
         .zip(&before)
@@ -59,6 +55,35 @@ pub(super) fn tree(writer: &mut Writer<'_>, db: &Db) -> Result<Option<TreeRef>> 
         catalog.push((a, job.runs));
     }
     output.finish(db.base(), &catalog)
+}
+
+/// Writes the word tree of `db`, whose root has the word tree of `t`, and has only gained facts since.
+pub(super) fn extended(writer: &mut Writer<'_>, db: &Db, t: T) -> Result<Option<TreeRef>> {
+    let (attributes, added) = (searched(db), db.since(t));
+    let before = stored_runs(db, &attributes)?;
+    let mut output = RunWriter::new(writer, before.iter().flatten().flatten());
+    let mut catalog = Vec::new();
+    for (a, runs) in attributes.into_iter().zip(before) {
+        let (db, runs) = runs.map_or((db, Vec::new()), |runs| (&added, runs));
+        let mut job = AttributeJob { db, a, output: &mut output, runs, drops_excised: false };
+        job.add_history([Range::attr(a)].into_iter())?;
+        catalog.push((a, job.runs));
+    }
+    output.finish(db.base(), &catalog)
+}
+
+/// The attributes that need a word index, in order.
+fn searched(db: &Db) -> Vec<AttrId> {
+    let searched = db.schema().attributes().filter(|attribute| attribute.has_word_index());
+    let mut attributes: Vec<AttrId> = searched.map(|attribute| attribute.id).collect();
+    attributes.compact().sort_unstable();
+    attributes
+}
+
+/// For each of `attributes`, its runs in the root of `db`, if that has indexed it.
+fn stored_runs(db: &Db, attributes: &[AttrId]) -> Result<Vec<Option<Vec<Run>>>> {
+    let old = db.base().and_then(|base| base.words());
+    attributes.iter().map(|a| old.map_or(Ok(None), |tree| tree.runs(*a))).collect()
 }
 
 /// Computes the new runs of one attribute.

@@ -43,13 +43,21 @@ pub(crate) struct Writer<'a> {
     pub(crate) limits: NodeLimits,
     pub(super) pace: Pace,
     sink: &'a mut dyn SegmentSink,
+    /// for segments that no job is expected to replace soon
+    compression: Compression,
     /// the number of excised rows omitted from the tree being written, per attribute
     excised: FxHashMap<AttrId, u64>,
 }
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(build: Build, limits: NodeLimits, sink: &'a mut dyn SegmentSink) -> Writer<'a> {
-        Writer { build, limits, pace: sink.pace(), sink, excised: FxHashMap::default() }
+        let (pace, excised) = (sink.pace(), FxHashMap::default());
+        Writer { build, limits, pace, sink, compression: Compression::Size, excised }
+    }
+
+    /// Compresses all segments quickly, for a caller that waits for them.
+    pub(super) fn favoring_speed(self) -> Writer<'a> {
+        Writer { compression: Compression::Speed, ..self }
     }
 
     /// Counts an omitted row.
@@ -68,7 +76,7 @@ impl<'a> Writer<'a> {
 
     /// Seals and writes a payload. The entry has its hash and size; the caller fills in the rest.
     pub(crate) fn seal(&mut self, kind: Kind, payload: &[u8]) -> Result<Entry> {
-        self.seal_with(Compression::Size, kind, payload)
+        self.seal_with(self.compression, kind, payload)
     }
 
     fn seal_with(&mut self, compression: Compression, kind: Kind, payload: &[u8]) -> Result<Entry> {
@@ -142,6 +150,11 @@ impl LeafGatherer {
         }
     }
 
+    /// The last row that was pushed since the last flush.
+    pub(super) fn last(&self) -> Option<&OwnedRow> {
+        self.rows.last()
+    }
+
     /// Records that the next rows replace an old leaf with this many `rows`.
     pub(crate) fn replace(&mut self, rows: usize) {
         self.replaced += rows;
@@ -156,7 +169,7 @@ impl LeafGatherer {
         // A single oversized row waits for the next row, from which the next separator is derived.
         if full && self.rows.len() > 1 {
             let first = self.rows.len().min(limits.rows);
-            let first = fitting(&self.rows[..first], limits.weight);
+            let first = fitting(weights(&self.rows[..first]), limits.weight);
             self.emit(writer, first)?;
         }
         Ok(())
@@ -168,7 +181,7 @@ impl LeafGatherer {
             let NodeLimits { rows, weight, .. } = writer.limits;
             let leaves = self.rows.len().div_ceil(rows).max(self.weight.div_ceil(weight));
             let share = self.rows.len().div_ceil(leaves);
-            let share = fitting(&self.rows[..share], weight);
+            let share = fitting(weights(&self.rows[..share]), weight);
             self.emit(writer, share)?;
         }
         Ok(())
@@ -186,28 +199,62 @@ impl LeafGatherer {
         Ok(self.children)
     }
 
-    /// Writes the first `count` buffered rows as one leaf, or as several if its payload would be too large.
+    /// Appends a leaf that is written already, after the buffered rows.
+    pub(super) fn push_leaf(&mut self, writer: &mut Writer<'_>, entry: Entry) -> Result<()> {
+        self.flush(writer)?;
+        self.children.push(DirectoryChild { entry, origin: None });
+        Ok(())
+    }
+
+    /// Writes `rows`, which are at most as many as a leaf has, without buffering them. No separator precedes them.
+    pub(super) fn write_all(&mut self, writer: &mut Writer<'_>, mut rows: &[LeafRow<'_>]) -> Result<()> {
+        let (total, most) = (rows.iter().map(|row| weight(&row.v)).sum::<usize>(), writer.limits.weight);
+        let share = rows.len().div_ceil(total.div_ceil(most).max(1));
+        while !rows.is_empty() {
+            let weights = rows.iter().take(share).map(|row| weight(&row.v));
+            let (some, rest) = rows.split_at(if total <= most { share } else { fitting(weights, most) });
+            self.write(writer, some, None)?;
+            rows = rest;
+        }
+        Ok(())
+    }
+
+    /// Writes the first `count` buffered rows.
     fn emit(&mut self, writer: &mut Writer<'_>, count: usize) -> Result<()> {
-        let rows: Vec<LeafRow<'_>> = writer.pace.each(&self.rows[..count]).map(OwnedRow::row).collect();
+        let mut buffered = std::mem::take(&mut self.rows);
+        let rows: Vec<LeafRow<'_>> = writer.pace.each(&buffered[..count]).map(OwnedRow::row).collect();
+        self.write(writer, &rows, buffered.get(count).map(OwnedRow::row))?;
+        self.weight -= writer.pace.each(&rows).map(|row| weight(&row.v)).sum::<usize>();
+        writer.pace.each(buffered.drain(..count)).for_each(drop);
+        self.rows = buffered;
+        Ok(())
+    }
+
+    /// Writes `rows` as one leaf, or as several if its payload would be too large. The row `next` follows them.
+    fn write(
+        &mut self,
+        writer: &mut Writer<'_>,
+        rows: &[LeafRow<'_>],
+        next: Option<LeafRow<'_>>,
+    ) -> Result<()> {
         let max_bytes = if writer.sink.is_local() && !self.history { LOCAL_LEAF_BYTES } else { usize::MAX };
         // A leaf that is rewritten once tends to be rewritten again, unlike one that is appended.
-        let compression = if 2 * self.replaced >= count { Compression::Speed } else { Compression::Size };
+        let compression =
+            if 2 * self.replaced >= rows.len() { Compression::Speed } else { writer.compression };
         let mut start = 0;
-        while start < count {
+        while start < rows.len() {
             let (len, payload) = self.encode_share(&rows[start..], max_bytes);
             let mut entry = writer.seal_with(compression, Kind::Leaf, &payload)?;
             entry.count = len as u64;
             entry.span = span(&rows[start..start + len], self.history);
             entry.sep = std::mem::take(&mut self.sep);
             (start, self.row_bytes) = (start + len, payload.len().div_ceil(len));
-            if let Some(next) = self.rows.get(start) {
-                self.sep = Sep::between(self.index, &self.rows[start - 1].datom(), &next.datom());
+            if let Some(next) = rows.get(start).or(next.as_ref()) {
+                self.sep = Sep::between(self.index, &rows[start - 1].datom(), &next.datom());
             }
             self.children.push(DirectoryChild { entry, origin: None });
         }
-        self.replaced = self.replaced.saturating_sub(count);
-        self.weight -=
-            writer.pace.each(self.rows.drain(..count)).map(|row| weight(&row.v.as_ref())).sum::<usize>();
+        self.replaced = self.replaced.saturating_sub(rows.len());
         Ok(())
     }
 
@@ -230,12 +277,16 @@ impl LeafGatherer {
     }
 }
 
-/// How many of `rows` fit within the weight limit `most`; at least one.
-fn fitting(rows: &[OwnedRow], most: usize) -> usize {
+fn weights(rows: &[OwnedRow]) -> impl Iterator<Item = usize> {
+    rows.iter().map(|row| weight(&row.v.as_ref()))
+}
+
+/// How many rows of these `weights` fit within the limit `most`; at least one.
+fn fitting(weights: impl Iterator<Item = usize>, most: usize) -> usize {
     let mut sum = 0;
-    let over = rows.iter().position(|row| {
-        sum += weight(&row.v.as_ref());
-        sum > most
-    });
-    over.unwrap_or(rows.len()).max(1)
+    let fits = |weight: &usize| {
+        sum += weight;
+        sum <= most
+    };
+    weights.take_while(fits).count().max(1)
 }

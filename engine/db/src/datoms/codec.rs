@@ -206,7 +206,12 @@ impl<'a> Reader<'a> {
     }
 
     fn big_int(&mut self) -> Result<BigInt> {
-        Ok(BigInt::from_signed_bytes_le(self.blob()?))
+        let bytes = self.blob()?;
+        if !(1..=8).contains(&bytes.len()) {
+            return Ok(BigInt::from_signed_bytes_le(bytes));
+        }
+        let (sign, rest) = (i64::from(bytes[bytes.len() - 1] as i8), &bytes[..bytes.len() - 1]);
+        Ok(rest.iter().rfold(sign, |word, byte| word << 8 | i64::from(*byte)).into())
     }
 
     fn slots(&mut self, depth: u32) -> Result<Arc<[Option<Value>]>> {
@@ -227,6 +232,7 @@ fn padded(bytes: &[u8]) -> [u8; 8] {
     std::array::from_fn(|i| bytes.get(i).copied().unwrap_or(0))
 }
 
+#[inline]
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -235,6 +241,7 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
+#[inline]
 pub(crate) fn put_zigzag(out: &mut Vec<u8>, value: i64) {
     put_varint(out, ((value << 1) ^ (value >> 63)) as u64);
 }
@@ -242,6 +249,13 @@ pub(crate) fn put_zigzag(out: &mut Vec<u8>, value: i64) {
 pub(crate) fn put_blob(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
+}
+
+/// The shortest two's complement, as a blob.
+fn put_big_int(out: &mut Vec<u8>, number: &BigInt) {
+    let Ok(word) = i64::try_from(number) else { return put_blob(out, &number.to_signed_bytes_le()) };
+    let bits = 65 - (word ^ (word >> 63)).leading_zeros();
+    put_blob(out, &word.to_le_bytes()[..bits.div_ceil(8) as usize]);
 }
 
 /// Type tag, then the value: integers as zigzag varints, refs as varints, fixed width little-endian, text and bytes
@@ -252,13 +266,13 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: ValueRef<'_>) {
         ValueRef::Boolean(x) => out.push(u8::from(x)),
         ValueRef::Long(x) | ValueRef::Instant(x) => put_zigzag(out, x),
         ValueRef::Ref(x) => put_varint(out, x.0),
-        ValueRef::BigInt(x) => put_blob(out, &x.to_signed_bytes_le()),
+        ValueRef::BigInt(x) => put_big_int(out, x),
         ValueRef::Float(x) => out.extend_from_slice(&x.to_le_bytes()),
         ValueRef::Double(x) => out.extend_from_slice(&x.to_le_bytes()),
         ValueRef::BigDec(x) => {
-            let (digits, scale) = x.as_bigint_and_exponent();
+            let (digits, scale) = x.as_bigint_and_scale();
             put_zigzag(out, scale);
-            put_blob(out, &digits.to_signed_bytes_le());
+            put_big_int(out, &digits);
         }
         ValueRef::Uuid(x) => out.extend_from_slice(&x.bits().to_le_bytes()),
         ValueRef::Keyword(x) | ValueRef::Symbol(x) | ValueRef::String(x) | ValueRef::Uri(x) => {
@@ -312,6 +326,19 @@ mod tests {
             let mut out = Vec::new();
             put_zigzag(&mut out, value);
             assert_eq!(Reader::new(&out).zigzag().unwrap(), value);
+        }
+    }
+
+    #[test]
+    fn big_integers_that_fit_a_word_have_the_same_bytes_and_digits() {
+        let powers = (0..20).map(|power| 10_i128.pow(power)).chain((0..66).map(|shift| 1 << shift));
+        for number in powers.flat_map(|it| [it - 1, it, -it, -it - 1]).map(BigInt::from) {
+            let (mut out, mut expected) = (Vec::new(), Vec::new());
+            put_big_int(&mut out, &number);
+            put_blob(&mut expected, &number.to_signed_bytes_le());
+            assert_eq!((&out, &Reader::new(&out).big_int().unwrap()), (&expected, &number));
+            let decimal = BigDecimal::new(number, 2);
+            assert_eq!(crate::datoms::decimal::digit_count(&decimal), decimal.digits());
         }
     }
 

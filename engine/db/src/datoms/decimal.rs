@@ -32,6 +32,14 @@ pub struct DecimalColumn {
 
 type BoxedRows = OnceLock<Box<[Value]>>;
 
+/// [`BigDecimal::digits`], without allocating for a number that fits in a word.
+pub(crate) fn digit_count(decimal: &BigDecimal) -> u64 {
+    match decimal.as_bigint_and_scale().0.to_i64() {
+        Some(digits) => u64::from(digits.unsigned_abs().checked_ilog10().unwrap_or(0)) + 1,
+        None => decimal.digits(),
+    }
+}
+
 impl Decimal {
     /// The inverse of [`Decimal::word`].
     #[inline]

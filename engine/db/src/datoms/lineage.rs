@@ -10,9 +10,14 @@ impl Lineage {
     /// The lineage after a transaction whose encoded body is `body`: the first half of BLAKE3(this, BLAKE3(body)).
     #[must_use]
     pub fn next(self, body: &[u8]) -> Lineage {
+        self.after_digest(blake3::hash(body).as_bytes())
+    }
+
+    /// The same, given the hash of the body.
+    pub(crate) fn after_digest(self, digest: &[u8; 32]) -> Lineage {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&self.0);
-        hasher.update(blake3::hash(body).as_bytes());
+        hasher.update(digest);
         let mut out = [0; 16];
         out.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
         Lineage(out)

@@ -188,6 +188,7 @@ pub enum ValueRef<'a> {
 impl Value {
     /// The borrowed form.
     #[must_use]
+    #[inline]
     pub fn as_ref(&self) -> ValueRef<'_> {
         match self {
             Value::Boolean(x) => ValueRef::Boolean(*x),
@@ -266,6 +267,7 @@ impl<'a> ValueRef<'a> {
 
     /// Its type.
     #[must_use]
+    #[inline]
     pub fn value_type(&self) -> ValueType {
         match self {
             ValueRef::Boolean(_) => ValueType::Boolean,
@@ -307,6 +309,7 @@ impl<'a> ValueRef<'a> {
 
     /// Index order: by type rank, then by value.
     #[must_use]
+    #[inline]
     pub fn cmp_index(&self, other: &ValueRef<'_>) -> Ordering {
         match (self, other) {
             (ValueRef::Long(x), ValueRef::Long(y)) | (ValueRef::Instant(x), ValueRef::Instant(y)) => x.cmp(y),
@@ -347,6 +350,7 @@ impl<'a> ValueRef<'a> {
 
     /// Identity, which joins, sets and uniqueness use: equality in index order, ignoring the scale of decimals.
     #[must_use]
+    #[inline]
     pub fn identical(&self, other: &ValueRef<'_>) -> bool {
         match (self, other) {
             (ValueRef::BigDec(x), ValueRef::BigDec(y)) => x == y,

@@ -4,6 +4,7 @@ use crate::datoms::value::{ValueRef, ValueType};
 
 /// An order-preserving prefix: `x < y` in index order implies `order_prefix(x) <= order_prefix(y)`, and identical
 /// values have the same prefix. Four bits of type rank, then the leading 60 bits of the value.
+#[inline]
 pub(crate) fn order_prefix(v: &ValueRef<'_>) -> u64 {
     let bits = match v {
         ValueRef::Boolean(x) => u64::from(*x) << 63,

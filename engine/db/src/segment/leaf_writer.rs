@@ -5,6 +5,7 @@ use super::leaf::Leaf;
 use super::packed::{PADDING, put_packed};
 use super::stream::put_stream;
 use crate::datoms::datom::DatomRef;
+use crate::datoms::decimal::digit_count;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::order::Index;
 use crate::datoms::value::{Value, ValueRef};
@@ -34,17 +35,26 @@ pub(crate) struct OwnedRow {
     pub(crate) ended: u64,
 }
 
+impl LeafRow<'_> {
+    pub(crate) fn datom(&self) -> DatomRef<'_> {
+        DatomRef { e: EntityId(self.e), a: AttrId(self.a), v: self.v, t: T(self.t), added: true }
+    }
+}
+
 impl OwnedRow {
     /// Row `at` of a leaf.
+    #[inline]
     pub(crate) fn of(leaf: &Leaf, at: usize) -> OwnedRow {
         let ended = leaf.ended(at).map_or(0, |t| t.0);
         OwnedRow { e: leaf.e(at).0, a: leaf.a(at), v: leaf.value(at), t: leaf.t(at).0, ended }
     }
 
+    #[inline]
     pub(crate) fn datom(&self) -> DatomRef<'_> {
         DatomRef { e: EntityId(self.e), a: self.a, v: self.v.as_ref(), t: T(self.t), added: true }
     }
 
+    #[inline]
     pub(crate) fn row(&self) -> LeafRow<'_> {
         LeafRow { e: self.e, a: self.a.0, v: self.v.as_ref(), t: self.t, ended: self.ended }
     }
@@ -108,14 +118,19 @@ pub(crate) fn span(rows: &[LeafRow<'_>], history: bool) -> Span {
 }
 
 /// A row's weight toward the size limit of a leaf, in bytes: 16 plus the length of its value, and at least 32.
+#[inline]
 pub(crate) fn weight(v: &ValueRef<'_>) -> usize {
     let len = match v {
         ValueRef::Keyword(x) | ValueRef::Symbol(x) | ValueRef::String(x) | ValueRef::Uri(x) => x.len(),
         ValueRef::Bytes(x) => x.len(),
         ValueRef::BigInt(x) => x.bits() as usize / 8,
-        ValueRef::BigDec(x) => x.digits() as usize,
-        ValueRef::Tuple(slots) => slots.iter().flatten().map(|slot| weight(&slot.as_ref())).sum(),
+        ValueRef::BigDec(x) => digit_count(x) as usize,
+        ValueRef::Tuple(slots) => tuple_weight(slots),
         _ => 0,
     };
     (16 + len).max(32)
+}
+
+fn tuple_weight(slots: &[Option<Value>]) -> usize {
+    slots.iter().flatten().map(|slot| weight(&slot.as_ref())).sum()
 }

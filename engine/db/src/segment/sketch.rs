@@ -23,6 +23,7 @@ impl DistinctSketch {
         self.ranks.is_empty()
     }
 
+    #[inline]
     pub(crate) fn add(&mut self, hash: u64) {
         if self.ranks.len() < REGISTERS {
             self.ranks = self.registers().to_vec();
@@ -98,6 +99,7 @@ fn hash_bytes(bytes: &[u8]) -> u64 {
     bytes.chunks(8).fold(bytes.len() as u64, |hash, chunk| split_mix(hash ^ word(chunk)))
 }
 
+#[inline]
 pub(crate) fn hash_value(value: &ValueRef<'_>) -> u64 {
     match value {
         ValueRef::Long(x) | ValueRef::Instant(x) => split_mix(*x as u64),

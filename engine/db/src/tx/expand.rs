@@ -15,6 +15,7 @@ use annals_edn::{Code, Edn, Error, Keyword, Node};
 
 use crate::Result;
 use crate::database::Db;
+use crate::datoms::decimal::digit_count;
 use crate::datoms::id::{AttrId, EntityId, Partition, T};
 use crate::datoms::value::Value;
 use crate::identify::{show, unwrapped_lookup_ref};
@@ -332,7 +333,7 @@ pub(super) fn value_bytes(value: &Value) -> usize {
         Value::Symbol(symbol) => symbol.as_str().len(),
         Value::Bytes(bytes) => bytes.len(),
         Value::BigInt(n) => (n.bits() / 8) as usize + 1,
-        Value::BigDec(x) => (x.digits() / 2) as usize + 9,
+        Value::BigDec(x) => (digit_count(x) / 2) as usize + 9,
         Value::Tuple(slots) => slots.iter().flatten().map(value_bytes).sum(),
         _ => 8,
     }

@@ -3,6 +3,7 @@
 use annals_edn::{Code, Error};
 
 use crate::Result;
+use crate::datoms::decimal::digit_count;
 use crate::datoms::value::Value;
 use crate::identify::{MAX_DECIMAL_DIGITS, MAX_INTEGER_BITS};
 
@@ -73,7 +74,7 @@ impl Limits {
             Value::Bytes(bytes) => ("binary value", "bytes", bytes.len() as u64, self.blob_bytes as u64),
             Value::BigInt(n) => ("bigint", "bits", n.bits(), MAX_INTEGER_BITS),
             Value::BigDec(x) => {
-                let digits = x.digits().max(x.fractional_digit_count().unsigned_abs());
+                let digits = digit_count(x).max(x.fractional_digit_count().unsigned_abs());
                 ("bigdec", "digits", digits, MAX_DECIMAL_DIGITS)
             }
             Value::Tuple(slots) => return slots.iter().flatten().try_for_each(|slot| self.check_value(slot)),

@@ -132,22 +132,22 @@ struct Settler<'a> {
 impl Settler<'_> {
     /// Processes all facts of one entity and attribute.
     fn group(&mut self, e: EntityId, a: AttrId, facts: &mut [ResolvedFact]) -> Result<()> {
-        let attribute = self.db.schema().attribute(a).expect("expansion found the attribute").clone();
+        let attribute = self.db.schema().attribute(a).expect("expansion found the attribute");
         if let [fact] = facts {
-            return self.single(&attribute, fact);
+            return self.single(attribute, fact);
         }
         facts.compact().sort_by(|x, y| x.added.cmp(&y.added).then_with(|| x.v.cmp_index(&y.v)));
         let at = facts.partition_point(|fact| !fact.added);
         let (retracted, added) = facts.split_at_mut(at);
         let conflict = contradiction(retracted, added)
-            .or_else(|| second_value(&attribute, added))
-            .or_else(|| second_value(&attribute, retracted));
+            .or_else(|| second_value(attribute, added))
+            .or_else(|| second_value(attribute, retracted));
         if let Some((one, two)) = conflict {
             let error = self.conflict(one, two);
             return self.refusals.note(error);
         }
-        let gone = self.retractions(e, &attribute, retracted)?;
-        self.assertions(&attribute, added, &gone)
+        let gone = self.retractions(e, attribute, retracted)?;
+        self.assertions(attribute, added, &gone)
     }
 
     /// The common case: one fact about an entity and attribute.
