@@ -47,7 +47,7 @@ def read_log(folder: Path, lineage_of: Callable[[bytes], bytes]) -> State | None
 
 def apply(state: State | None, entry: list[str], lineage_of: Callable[[bytes], bytes]) -> State | None:
     kind, incarnation, *rest = entry[0].split()
-    if kind == "restore" and not state:
+    if kind == "restore" and (not state or state.incarnation == incarnation):
         return State(incarnation, lineage_of(bytes.fromhex(rest[0])), bytes.fromhex(rest[0]))
     lines = [b64decode(line) for line in entry[1:]]
     if kind == "create" and not state:

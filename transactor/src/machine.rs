@@ -23,7 +23,7 @@ pub use command::{
 };
 pub use result::{CommandResult, Refusal, SectionResult};
 pub use rules::{ACCESS_VERSION, ChangeAccess, FIRST_VERSION, Finalize, Rules};
-pub(crate) use rules::{REFERENCES_VERSION, TENANTS_VERSION, WORD_INDEX_VERSION};
+pub(crate) use rules::{LOAD_VERSION, REFERENCES_VERSION, TENANTS_VERSION, WORD_INDEX_VERSION};
 pub use state::{Build, Database, Lineage, RootHash, RootRef, State};
 
 /// The position of an entry in the log.

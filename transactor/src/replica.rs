@@ -8,6 +8,7 @@ pub mod committed;
 mod copies;
 mod damage;
 pub(crate) mod ledger;
+mod load;
 mod open;
 pub mod ring;
 pub mod subscribers;
@@ -343,7 +344,7 @@ impl<E: Engine> Replica<E> {
                     inner.unadopted.remove(&incarnation);
                     inner.dropped.extend(inner.adopted.contains_key(&incarnation).then_some(incarnation));
                 }
-                Action::Published(incarnation, root) => self.publish(inner, incarnation, root),
+                Action::Published(incarnation, root) => self.publish(inner, incarnation, root)?,
             }
         }
         let moved: Vec<Incarnation> = tips.keys().copied().collect();
@@ -354,9 +355,12 @@ impl<E: Engine> Replica<E> {
         Ok(())
     }
 
-    fn publish(&self, inner: &mut Inner<E>, incarnation: Incarnation, root: RootRef) {
+    fn publish(&self, inner: &mut Inner<E>, incarnation: Incarnation, root: RootRef) -> Result<(), Error> {
         inner.published.push(root.hash);
-        let Some(slot) = self.committed.get(incarnation) else { return };
+        let Some(slot) = self.committed.get(incarnation) else { return Ok(()) };
+        if root.covers_t > slot.t() {
+            self.jump(inner, &slot, root)?;
+        }
         slot.set_tip(Tip { root: Some(root), ..slot.tip() });
         inner.note_root(&slot);
         self.unmark(inner, &slot);
@@ -368,6 +372,7 @@ impl<E: Engine> Replica<E> {
             self.cover(inner, &slot, root.covers_t);
         }
         self.committed.moved([incarnation]);
+        Ok(())
     }
 
     fn set_rules(&self, rules: &Arc<Rules>) {

@@ -65,3 +65,9 @@ pub use with::With;
 
 /// The result type of every call.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Items for the other crates of this workspace. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::storage::load;
+}

@@ -113,3 +113,20 @@ impl Client {
         call.await.map(drop)
     }
 }
+
+/// Advances `database` to the root of a bulk load, or checks that this is possible if `root_hash` is empty.
+///
+/// # Errors
+/// `TX_CONFLICT` if the database has changed; `ROLE_MISSING`, `CLUSTER_VERSION`, `UNSUPPORTED`, `UNREACHABLE`.
+pub async fn load(
+    client: &Client,
+    database: &str,
+    root_hash: Bytes,
+    timeout: Duration,
+) -> Result<v1::LoadResponse> {
+    let request = v1::LoadRequest { database: database.to_owned(), root_hash, timeout_ms: millis(timeout) };
+    let call = retry(&client.shared.transactors, timeout, &request, |channel, request| async move {
+        SegmentServiceClient::new(channel).load(request).await
+    });
+    call.await
+}

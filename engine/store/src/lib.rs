@@ -89,6 +89,7 @@ pub mod internal {
     };
     pub use crate::probe::check_disk_cache;
     pub use crate::repair::{register_root, repair, serve};
+    pub use crate::standalone::log::load::{base_of_load, load};
 }
 
 // Paths that earlier releases exported.

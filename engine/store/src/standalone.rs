@@ -26,7 +26,7 @@ mod collect;
 mod format;
 mod identity;
 mod index;
-mod log;
+pub(crate) mod log;
 mod log_files;
 mod repair;
 mod reseal;

@@ -112,6 +112,19 @@ pub trait SegmentStore: Send + Sync {
     /// A segment is missing, or `root` is not a root.
     fn restore_root(&self, incarnation: Incarnation, root: &RootHash) -> Result<Restored, Error>;
 
+    /// Checks that the cluster has all segments of the `root` of a bulk load. Returns `None` unless it follows `base`.
+    /// Blocks.
+    #[doc(hidden)]
+    fn loaded_root(
+        &self,
+        incarnation: Incarnation,
+        base: &RootRef,
+        root: &RootHash,
+    ) -> Result<Option<Restored>, Error> {
+        let _ = (incarnation, base, root);
+        Err(no_store())
+    }
+
     /// Unpins roots that are no longer live, so that their segments can be collected.
     fn release_roots(&self, roots: &[RootHash]);
 

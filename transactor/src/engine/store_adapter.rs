@@ -103,6 +103,15 @@ impl<E: Engine> SegmentStore for StoreAdapter<E> {
         self.0.restore(incarnation, root)
     }
 
+    fn loaded_root(
+        &self,
+        incarnation: Incarnation,
+        base: &RootRef,
+        root: &RootHash,
+    ) -> Result<Option<Restored>, Error> {
+        self.0.segment_store().loaded_root(incarnation, base, root)
+    }
+
     fn release_roots(&self, roots: &[RootHash]) {
         self.0.release(roots);
     }

@@ -113,7 +113,7 @@ impl<E: Engine> GroupMember<E> {
     }
 
     /// Registers the root of `slot` in the store, so that another cluster on the same store does not collect it.
-    async fn named(&self, slot: Arc<DatabaseSlot<E>>) -> Arc<DatabaseSlot<E>> {
+    pub(super) async fn named(&self, slot: Arc<DatabaseSlot<E>>) -> Arc<DatabaseSlot<E>> {
         let Some(root) = slot.tip().root else { return slot };
         let (store, restored) = (self.store().clone(), slot.clone());
         let name = move || store.register_root(restored.incarnation, &root, &restored.name);

@@ -63,6 +63,8 @@ pub(super) struct Speculation<V> {
     pub(super) epoch: Epoch,
     /// The slot's line when speculation began. An outdated one is abandoned once nothing is in flight.
     pub(super) line: u64,
+    /// The committed t at which it began.
+    pub(super) start_t: u64,
     pub(super) value: V,
     pub(super) t: u64,
     pub(super) lineage: Lineage,

@@ -100,7 +100,14 @@ fn prepare<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut Evaluato
         return None;
     }
     release_gated(shared, actor, state);
-    (!state.is_idle() && make_sound(actor, state, epoch)).then_some(epoch)
+    let is_sound = !state.is_idle() && make_sound(actor, state, epoch);
+    // The root of a bulk load may be unreadable.
+    if let Some(error) = actor.slot.is_stranded().then(|| actor.slot.readable().err()).flatten() {
+        state.forget();
+        reject_all(shared, actor, state, &error);
+        return None;
+    }
+    is_sound.then_some(epoch)
 }
 
 /// Ensures that there is a valid speculative value. Returns false while sections with an uncertain outcome are in
@@ -109,7 +116,9 @@ fn make_sound<E: Engine>(actor: &Actor<E>, state: &mut EvaluatorState<E>, epoch:
     if state.speculation.as_ref().is_some_and(|speculation| speculation.epoch != epoch) {
         state.forget();
     }
-    if state.speculation.as_ref().is_some_and(|speculation| speculation.line != actor.slot.line()) {
+    let is_outdated =
+        |it: &Speculation<_>| it.line != actor.slot.line() || actor.slot.has_jumped_since(it.start_t);
+    if state.speculation.as_ref().is_some_and(is_outdated) {
         state.poisoned = true;
     }
     if state.poisoned {
@@ -129,8 +138,14 @@ fn make_sound<E: Engine>(actor: &Actor<E>, state: &mut EvaluatorState<E>, epoch:
         // The line is read first: a value that is newer than its line only causes an extra rebase.
         let line = actor.slot.line();
         let tip = actor.slot.tip();
-        state.speculation =
-            Some(Speculation { epoch, line, value: tip.value, t: tip.t, lineage: tip.lineage });
+        state.speculation = Some(Speculation {
+            epoch,
+            line,
+            start_t: tip.t,
+            value: tip.value,
+            t: tip.t,
+            lineage: tip.lineage,
+        });
     }
     true
 }
@@ -187,7 +202,7 @@ fn one<E: Engine>(
     match known {
         Ok(None) => {}
         // The author's policy changed while the transaction was in flight under its other id.
-        Ok(Some(known)) if known.t > actor.slot.t() => {
+        Ok(Some(known)) if known.t > actor.slot.t() || actor.slot.has_jumped_since(speculation.start_t) => {
             refuse(shared, actor, state, work, unknown_outcome());
             return None;
         }
@@ -277,8 +292,10 @@ fn release_gated<E: Engine>(shared: &Shared<E>, actor: &Actor<E>, state: &mut Ev
     // A section that was not applied leaves the basis uncommitted, so requests evaluated on it are evaluated again. The
     // same holds for another epoch: its t may be another leader's transaction, which this member can apply before it
     // learns that it was deposed. The t is read first, because a t of another epoch is visible only after that epoch.
+    let start_t = state.speculation.as_ref().map_or(u64::MAX, |speculation| speculation.start_t);
     let is_due = |deferred: &mut DeferredRefusal| {
         deferred.basis <= actor.slot.t()
+            && !actor.slot.has_jumped_since(start_t)
             && deferred.epoch.epoch == shared.committed.epoch()
             && shared.leadership.is_confirmed(deferred.ticket)
     };

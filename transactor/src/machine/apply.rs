@@ -49,7 +49,7 @@ pub enum Action {
     Created(Incarnation),
     /// A database was deleted.
     Dropped(Incarnation),
-    /// A root was published.
+    /// A root was published. That of a bulk load covers transactions that were not committed before.
     Published(Incarnation, RootRef),
     /// The access rules or the cluster version changed.
     RulesChanged,
@@ -101,6 +101,10 @@ impl Machine {
                     self.journal.record_copies(position, &self.state, sections);
                 }
             }
+            // A snapshot would wait for a root that covers it.
+            Command::RestoreDb(load) if load.is_load() && result != CommandResult::Done => {
+                self.journal.skip(position)
+            }
             _ => self.journal.record(position, bytes, command),
         }
         Ok(result)
@@ -126,6 +130,7 @@ pub(super) fn apply(
         }
         Command::PublishRoot(publish) => publish_root(state, publish, actions),
         Command::RetireRoots(retire) => retire_roots(state, retire),
+        Command::RestoreDb(load) if load.is_load() => load_db(state, load, actions),
         Command::RestoreDb(restore) => restore_db(state, restore, actions),
         Command::Finalize(finalize) => {
             change_rules(state, actions, |rules| Ok(vec![rules.finalize(index, finalize)]))
@@ -214,6 +219,24 @@ fn restore_db(state: &mut State, restore: &RestoreDb, actions: &mut Vec<Action>)
         roots: vec![restore.root],
     };
     insert(state, restore.incarnation, database, actions)
+}
+
+/// Roots are numbered consecutively, so the number of the loaded root identifies its base.
+fn load_db(state: &mut State, load: &RestoreDb, actions: &mut Vec<Action>) -> CommandResult {
+    let Some(database) = state.databases.get_mut(&load.incarnation) else {
+        return CommandResult::Refused(Refusal::NotFound);
+    };
+    if database.root().is_none_or(|base| base.number + 1 != load.root.number || base.covers_t != database.t) {
+        return CommandResult::Refused(Refusal::BaseMoved);
+    }
+    if load.root.covers_t <= database.t {
+        return CommandResult::Refused(Refusal::Covers);
+    }
+    (database.t, database.lineage) = (load.root.covers_t, load.root.lineage);
+    (database.next_counter, database.last_instant) = (load.next_counter, load.last_instant);
+    database.roots.push(load.root);
+    actions.push(Action::Published(load.incarnation, load.root));
+    CommandResult::Done
 }
 
 fn insert(

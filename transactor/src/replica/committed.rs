@@ -56,6 +56,8 @@ pub struct DatabaseSlot<E: Engine> {
     line: AtomicU64,
     /// The root that this member read from is gone or damaged. The value is invalid until a root is adopted.
     stranded: AtomicBool,
+    /// The t of the latest bulk load. It is set before the tip has that t.
+    jumped_to: AtomicU64,
     damage: Mutex<Option<Damage>>,
     reached: watch::Sender<u64>,
 }
@@ -71,7 +73,8 @@ impl<E: Engine> DatabaseSlot<E> {
         let reached = watch::channel(tip.t).0;
         let (ring, expected, line) = (Mutex::default(), Mutex::default(), AtomicU64::new(0));
         let (tip, stranded, damage) = (RwLock::new(tip), AtomicBool::new(false), Mutex::default());
-        Self { incarnation, name, options, tip, ring, expected, line, stranded, damage, reached }
+        let jumped_to = AtomicU64::new(0);
+        Self { incarnation, name, options, tip, ring, expected, line, stranded, jumped_to, damage, reached }
     }
 
     /// Checks that the value of [`DatabaseSlot::tip`] is usable.
@@ -114,6 +117,16 @@ impl<E: Engine> DatabaseSlot<E> {
 
     pub(crate) fn strand(&self, stranded: bool) {
         self.stranded.store(stranded, Ordering::Release);
+    }
+
+    /// Announces that a bulk load takes the numbers up to `t`.
+    pub(crate) fn begin_jump(&self, t: u64) {
+        self.jumped_to.store(t, Ordering::SeqCst);
+    }
+
+    /// Whether a bulk load has taken the numbers after the committed `t`, which speculative transactions may also have.
+    pub(crate) fn has_jumped_since(&self, t: u64) -> bool {
+        self.jumped_to.load(Ordering::SeqCst) > t
     }
 
     /// The newest committed state. O(1).

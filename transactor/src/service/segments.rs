@@ -7,6 +7,9 @@ use std::time::Duration;
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_store::internal::is_loss;
+use annals_transport::context::note_database;
+use annals_wire::db::limits_to_wire;
+use annals_wire::v1::segment_service_client::SegmentServiceClient;
 use annals_wire::v1::segment_service_server::SegmentService;
 use annals_wire::{to_status, v1};
 use bytes::Bytes;
@@ -26,6 +29,7 @@ use crate::machine::{Lineage, RootHash, RootRef};
 use crate::replica::ring::Read;
 
 use super::incarnation_of;
+use super::leader_forward::Origin;
 
 /// The maximum number of hashes in one request, as the API specifies.
 const MAX_HASHES: usize = 1_024;
@@ -47,6 +51,15 @@ pub(super) struct Service<E: Engine> {
 impl<E: Engine> Service<E> {
     pub(super) fn new(group: GroupMember<E>, draining: CancellationToken) -> Self {
         Self { group, draining }
+    }
+
+    async fn load_here(&self, request: &v1::LoadRequest) -> Result<v1::LoadResponse, Error> {
+        let now_ms = self.group.begin_load().await?;
+        if !request.root_hash.is_empty() {
+            self.group.load(&request.database, names(std::slice::from_ref(&request.root_hash))?[0]).await?;
+        }
+        let limits = Some(limits_to_wire(&self.group.parts().engine.limits()));
+        Ok(v1::LoadResponse { limits, now_ms, in_bucket: self.group.store().concurrency() > 1 })
     }
 
     fn tail(&self, request: &v1::ReadTailRequest) -> Result<v1::ReadTailResponse, Error> {
@@ -134,6 +147,14 @@ impl<E: Engine> SegmentService for Service<E> {
                 return Ok(Response::new(v1::KeepResponse {}));
             }
         }
+    }
+
+    async fn load(&self, request: Request<v1::LoadRequest>) -> Result<Response<v1::LoadResponse>, Status> {
+        let origin = Origin::of(&request)?;
+        let call = request.into_inner();
+        note_database(&call.database);
+        let remote = |channel, call| async { SegmentServiceClient::new(channel).load(call).await };
+        origin.serve(&self.group, &call, call.timeout_ms, || self.load_here(&call), remote).await
     }
 
     async fn hold(&self, request: Request<v1::HoldRequest>) -> Result<Response<v1::HoldResponse>, Status> {

@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
-use annals_db::segment::Hash;
+use annals_db::segment::{Hash, Segment, SegmentPort};
 use annals_edn::Error;
 
 use super::Standalone;
@@ -105,20 +105,42 @@ impl Standalone {
         for name in names {
             remove_expired(&LogFiles::new(self.0.clone(), name)?, grace, &survey.in_use)?;
         }
+        self.settle_restores(survey, then)
+    }
+
+    /// Ends the restores that have written nothing since `then`. Those of one database are settled together, because they
+    /// protect the same segments.
+    fn settle_restores(&self, survey: &mut Survey, then: SystemTime) -> Result<()> {
+        let (mut ended, mut running) = (Vec::new(), HashSet::new());
         for (record, segments) in std::mem::take(&mut survey.restores) {
             let catalog::Event::Restoring(position) = record.event else { continue };
             let written =
                 survey.segments.iter().filter(|it| segments.contains(&it.hash)).map(|it| it.written);
             let is_abandoned = written.chain([record.written]).all(|written| written < then);
-            let is_garbage = match self.log(&record.name) {
-                Ok(mut log) => {
-                    log.settle_restore(record.incarnation, position, is_abandoned)?
-                        && log.incarnation() != Some(record.incarnation)
-                        && !survey.is_live(record.incarnation)
-                }
-                Err(_) => false,
+            if let Ok(mut log) = self.log(&record.name)
+                && log.end_restore(position, is_abandoned)?
+            {
+                ended.push((record, segments, position, log));
+            } else {
+                running.insert(record.incarnation);
+                survey.restores.push((record, segments));
+            }
+        }
+        for (record, segments, position, mut log) in ended {
+            if running.contains(&record.incarnation) {
+                continue;
+            }
+            // Without the record, the root of a load that has not committed would show that the log has lost entries.
+            log.refresh()?;
+            let last = log.head().map(|head| head.db.basis());
+            let is_ahead = |hash: &Hash| {
+                let root = self.0.port.get(&[*hash]).ok().and_then(|mut found| found.pop());
+                matches!(root.as_deref(), Some(Segment::Root(_, root)) if Some(root.t) > last)
             };
-            if !is_garbage {
+            let ahead = survey.loaded_roots.intersection(&segments).copied().filter(is_ahead);
+            remove_segments(&*self.0.backend, &Vec::from_iter(ahead))?;
+            log.settle_restore(record.incarnation, position)?;
+            if !survey.is_live(record.incarnation) && log.incarnation() == Some(record.incarnation) {
                 survey.restores.push((record, segments));
             }
         }

@@ -30,7 +30,7 @@ use crate::backup::tail;
 pub(super) enum Entry {
     /// with the name under which it was written, which earlier releases omit
     Create(Incarnation, Options, Option<String>),
-    /// creates a database that starts from this index; with the name as well
+    /// creates a database that starts from this index, or advances one to it in a bulk load; with the name as well
     Restore(Index, Option<String>),
     Delete(Incarnation),
     Transact(Batch),

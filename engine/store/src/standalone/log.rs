@@ -7,9 +7,10 @@
 //!
 //! [`refresh`] applies that rule to reads, and this file to writes. [`state`] applies entries to a database value,
 //! [`priority`] keeps writers from starving, and [`gaps`] keeps them from taking the position of a lost entry.
-//! [`restore`] creates a database from a backup.
+//! [`restore`] creates a database from a backup, and [`load`] advances one to the root of a bulk load.
 
 mod gaps;
+pub(crate) mod load;
 mod priority;
 mod refresh;
 mod restore;
@@ -221,6 +222,15 @@ impl Log {
     /// The confirmed deletions after the root.
     pub(super) fn deletions(&self) -> impl Iterator<Item = &Deletion> {
         self.confirmed.deletions.iter()
+    }
+
+    /// The position of the root file that has the index of the head, or else of an entry from which on the log has it.
+    pub(super) fn index_position(&self) -> u64 {
+        let index = self.head().and_then(|head| head.db.base()).map(|base| base.hash);
+        match self.root.index.as_ref().is_some_and(|own| Some(own.root) != index) {
+            true => self.unindexed.first().map_or(self.position(), |(position, _)| position - 1),
+            false => self.root.position,
+        }
     }
 
     /// The last `count` encoded transactions, which must all follow the root.

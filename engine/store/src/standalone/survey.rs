@@ -49,6 +49,8 @@ pub(super) struct Survey {
     pub(super) in_use: HashSet<Hash>,
     /// the unfinished restores, each with its segments
     pub(super) restores: Vec<(Record, HashSet<Hash>)>,
+    /// the roots among those segments that a bulk load has written
+    pub(super) loaded_roots: HashSet<Hash>,
     /// by database, if the header is readable
     pub(super) unowned: BTreeMap<Option<Incarnation>, Vec<Hash>>,
     /// the last t of each database that a log holds, and the names of those logs
@@ -76,7 +78,7 @@ impl Standalone {
         let mut warnings = self.harmless_conflict_copies()?;
         warnings.extend(survey.restores.iter().map(|(record, _)| {
             format!(
-                "a restore of '{}' is running or was interrupted; 'annals gc' cleans up after it",
+                "a restore or bulk load of '{}' is running or was interrupted; 'annals gc' cleans up after it",
                 record.name
             )
         }));
@@ -258,14 +260,21 @@ impl Survey {
         let Some((incarnation, is_root)) = reseal::owner(stored) else {
             return self.unowned.entry(None).or_default().push(hash);
         };
-        let restore = self.restores.iter_mut().find(|(record, _)| record.incarnation == incarnation);
-        let is_owned = match (self.live.get(&incarnation), restore) {
-            (Some((last, _)), _) => {
+        // Nothing shows which of several loads of a database has written it.
+        let mut is_restoring = false;
+        for (_, segments) in self.restores.iter_mut().filter(|(record, _)| record.incarnation == incarnation)
+        {
+            segments.insert(hash);
+            is_restoring = true;
+        }
+        let is_owned = match self.live.get(&incarnation) {
+            Some((last, _)) => {
                 let root = is_root.then(|| Segment::decode(&hash, stored));
-                !matches!(root, Some(Ok(Segment::Root(_, root))) if root.t > *last)
+                let is_ahead = matches!(root, Some(Ok(Segment::Root(_, root))) if root.t > *last);
+                self.loaded_roots.extend((is_ahead && is_restoring).then_some(hash));
+                is_restoring || !is_ahead
             }
-            (None, Some((_, segments))) => segments.insert(hash),
-            (None, None) => self.deleted.contains(&incarnation),
+            None => is_restoring || self.deleted.contains(&incarnation),
         };
         if !is_owned {
             self.unowned.entry(Some(incarnation)).or_default().push(hash);

@@ -1,8 +1,9 @@
 //! Tests of standalone stores in a directory and in memory. `races` has chosen interleavings, and `simulation` seeded
-//! ones. `losses` has missing and copied files, and `restores` the creation of a database from a backup.
+//! ones. `losses` has missing and copied files, `restores` the creation of a database from a backup, and `loads` bulk loads.
 
 mod frozen;
 mod hooked;
+mod loads;
 mod losses;
 mod races;
 mod restores;

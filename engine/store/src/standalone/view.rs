@@ -100,7 +100,7 @@ impl Snapshot {
                 tail::encode(Position { t: base.t(), lineage: Lineage(base.root.lineage) }, &bodies);
             self.files.put_text(&piece.file(incarnation), &text)?;
         }
-        backend::put_roots(&self.files, &[(incarnation, log.root().position, base.hash)])
+        backend::put_roots(&self.files, &[(incarnation, log.index_position(), base.hash)])
     }
 
     /// Adds a database whose only root is unreadable, so that the other databases remain usable.

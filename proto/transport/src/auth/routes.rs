@@ -158,6 +158,7 @@ pub const ROUTES: &[Route] = &[
     grpc("/annals.v1.SegmentService/Fetch", Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.SegmentService/ReadTail", Needs(Admin), Cluster, Bounded),
     grpc("/annals.v1.SegmentService/Keep", Needs(Admin), Cluster, Bounded),
+    grpc("/annals.v1.SegmentService/Load", Needs(Admin), Cluster, Bounded),
     // Between nodes.
     grpc("/annals.v1.SegmentService/Hold", Needs(Node), Cluster, Unbounded),
     grpc("/annals.v1.SegmentService/BuildIndex", Needs(Node), Cluster, Unbounded),

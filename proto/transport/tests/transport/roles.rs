@@ -37,7 +37,7 @@ const LEAST: [(&str, &str); 5] = [
          AdminService/Checkpoint AdminService/RestoreDatabase AdminService/CollectGarbage SegmentService/Fetch \
          SegmentService/Keep SegmentService/ReadTail AdminService/LogLevel ActivityService/ResetQueryStats \
          AdminService/FinalizeUpgrade AccessService/UpdateAccess AccessService/ListAccess AccessService/CheckAccess \
-         ActivityService/ListUsage",
+         ActivityService/ListUsage SegmentService/Load",
     ),
     (
         "node",

@@ -9760,6 +9760,31 @@ pub struct RenewLeasesRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewLeasesResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadRequest {
+    /// The name of the database.
+    #[prost(string, tag = "1")]
+    pub database: ::prost::alloc::string::String,
+    /// The hash of the root segment. If empty, the call only checks that the cluster accepts bulk loads.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub root_hash: ::prost::bytes::Bytes,
+    /// The timeout of the request, in milliseconds.
+    #[prost(uint32, tag = "3")]
+    pub timeout_ms: u32,
+}
+/// What a client needs to build a root.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadResponse {
+    /// The limits of a transaction.
+    #[prost(message, optional, tag = "1")]
+    pub limits: ::core::option::Option<TransactionLimits>,
+    /// The time of the leader, in milliseconds since 1970.
+    #[prost(int64, tag = "2")]
+    pub now_ms: i64,
+    /// Whether the segments are stored in a bucket, where fewer and larger ones are better.
+    #[prost(bool, tag = "3")]
+    pub in_bucket: bool,
+}
 /// Generated client implementations.
 #[cfg(feature = "grpc")]
 pub mod segment_service_client {
@@ -9888,6 +9913,29 @@ pub mod segment_service_client {
             req.extensions_mut()
                 .insert(GrpcMethod::new("annals.v1.SegmentService", "Keep"));
             self.inner.client_streaming(req, path, codec).await
+        }
+        /// Advances a database to the root of a bulk load, whose segments were written with Keep. Fails with TX_CONFLICT
+        /// unless the previous root of that root is the latest one of the database, and covers all of its transactions.
+        pub async fn load(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LoadRequest>,
+        ) -> std::result::Result<tonic::Response<super::LoadResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/annals.v1.SegmentService/Load",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("annals.v1.SegmentService", "Load"));
+            self.inner.unary(req, path, codec).await
         }
         /// Makes this node fetch all segments that are reachable from the given roots. Returns when they are durable on this
         /// node.
@@ -10021,6 +10069,14 @@ pub mod segment_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::KeepRequest>>,
         ) -> std::result::Result<tonic::Response<super::KeepResponse>, tonic::Status>;
+        /// Advances a database to the root of a bulk load, whose segments were written with Keep. Fails with TX_CONFLICT
+        /// unless the previous root of that root is the latest one of the database, and covers all of its transactions.
+        async fn load(
+            &self,
+            request: tonic::Request<super::LoadRequest>,
+        ) -> std::result::Result<tonic::Response<super::LoadResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Makes this node fetch all segments that are reachable from the given roots. Returns when they are durable on this
         /// node.
         async fn hold(
@@ -10221,6 +10277,50 @@ pub mod segment_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/annals.v1.SegmentService/Load" => {
+                    #[allow(non_camel_case_types)]
+                    struct LoadSvc<T: SegmentService>(pub Arc<T>);
+                    impl<
+                        T: SegmentService,
+                    > tonic::server::UnaryService<super::LoadRequest> for LoadSvc<T> {
+                        type Response = super::LoadResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LoadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SegmentService>::load(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LoadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use annals_db::segment::{Build, Hash};
+use annals_db::segment::{Base, Build, Hash, Root};
 use annals_db::{Db, Incarnation, Lineage};
 use annals_edn::{Code, Error};
 use annals_store::{Collected, Probe, Store, internal};
@@ -125,13 +125,20 @@ impl SegmentStore for DbEngine {
             return Err(Error::new(Code::ClusterVersion, message).hint("run 'annals cluster finalize' first"));
         }
         self.check_supported(Db::open(store.open_root(incarnation, hash)?.0).schema())?;
-        let lineage = Lineage(said.lineage);
-        Ok(Restored {
-            root: RootRef { number: 1, hash: hash.0, covers_t: said.t.0, lineage },
-            options: said.options,
-            next_counter: said.next_counter,
-            last_instant: said.last_instant,
-        })
+        Ok(restored(1, hash, &said))
+    }
+
+    fn loaded_root(
+        &self,
+        incarnation: Incarnation,
+        base: &RootRef,
+        root: &RootHash,
+    ) -> Result<Option<Restored>, Error> {
+        let (store, root) = (self.store()?, Hash(*root));
+        store.fill(root, true)?;
+        let loaded = Base::open(root, store.port())?;
+        let follows = loaded.incarnation() == incarnation && loaded.root.previous == Some(Hash(base.hash));
+        Ok(follows.then(|| restored(base.number + 1, root, &loaded.root)))
     }
 
     fn release_roots(&self, roots: &[RootHash]) {
@@ -160,5 +167,14 @@ impl SegmentStore for DbEngine {
         let roots: Vec<Hash> = roots.iter().copied().map(Hash).collect();
         let owners = owners.iter().map(|(root, owner)| (Hash(root.hash), *owner)).collect();
         internal::collect_around_damage(self.store()?, &roots, owners, min_age, dry_run)
+    }
+}
+
+fn restored(number: u64, hash: Hash, root: &Root) -> Restored {
+    Restored {
+        root: RootRef { number, hash: hash.0, covers_t: root.t.0, lineage: Lineage(root.lineage) },
+        options: root.options,
+        next_counter: root.next_counter,
+        last_instant: root.last_instant,
     }
 }

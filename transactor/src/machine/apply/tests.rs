@@ -277,3 +277,37 @@ fn a_checkpoint_waits_for_a_root_of_a_restored_database() {
     assert_eq!(rig.machine.checkpoint(&BTreeMap::new()).unwrap().0.index, 3);
     assert_eq!(rig.machine.checkpoint(&BTreeMap::from([(Incarnation(9), root)])).unwrap().0.index, 4);
 }
+
+#[test]
+fn a_load_applies_only_to_an_unchanged_base() {
+    let load = |number, covers_t| RestoreDb {
+        incarnation: DB,
+        name: "music".to_owned(),
+        options: Options::default(),
+        root: RootRef { number, hash: [9; 32], covers_t, lineage: Lineage([7; 16]) },
+        next_counter: 2000,
+        last_instant: 6,
+    };
+    let (mut rig, moved) = (Rig::new(), CommandResult::Refused(Refusal::BaseMoved));
+    rig.commit(&["a"]);
+    rig.publish(1, 1);
+    rig.commit(&["b"]);
+    assert_eq!(rig.apply(Command::RestoreDb(load(2, 5))), moved);
+    rig.publish(2, 2);
+    assert_eq!(rig.apply(Command::RestoreDb(load(3, 5))), moved);
+    let base = BTreeMap::from([(DB, *rig.machine.state().databases[&DB].root().unwrap())]);
+    assert_eq!(rig.machine.checkpoint(&base).unwrap().0.index, rig.index);
+
+    // It was evaluated before the load, and is proposed after it.
+    let (epoch, sections) = (rig.machine.state().epoch, vec![rig.section(DB, &["c"])]);
+    assert_eq!(rig.apply(Command::RestoreDb(load(2, 5))), CommandResult::Done);
+    let loaded_at = rig.index;
+    rig.apply(Command::Batch { epoch, sections });
+    assert_eq!((rig.apply(Command::RestoreDb(load(2, 5))), rig.t()), (moved, 5));
+    // No snapshot may have the load before this member has its root.
+    assert!(rig.machine.checkpoint(&base).is_none_or(|(position, _)| position.index < loaded_at));
+    let (position, _) = rig.machine.checkpoint(&BTreeMap::from([(DB, load(2, 5).root)])).unwrap();
+    assert!(position.index >= loaded_at);
+    rig.commit(&["c"]);
+    assert_eq!(rig.t(), 6);
+}

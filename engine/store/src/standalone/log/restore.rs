@@ -47,36 +47,41 @@ impl Log {
             let message = format!("database '{}' may have been restored and replaced", self.files.name());
             return Err(Error::new(Code::UnknownOutcome, message).hint("list the databases to find out"));
         }
-        // Earlier releases can read the database only from a root. Garbage collection repeats both steps.
-        let indexed = self.index_job().map(IndexJob::run).transpose();
-        if let Err(error) = indexed.and_then(|_| self.settle_restore(incarnation, position, false)) {
-            tracing::warn!(database = self.files.name(), %error, "cannot write the root of a restored database");
-        }
+        self.cover_restore(incarnation, position);
         Ok(true)
     }
 
-    /// Records the outcome of the restore that may commit at `position`, and returns false if it has none yet. If it
-    /// `is_abandoned`, takes that position from it.
+    /// Writes a root for the restore that has committed at `position`, and records its outcome.
+    pub(super) fn cover_restore(&mut self, incarnation: Incarnation, position: u64) {
+        // Earlier releases can read the database only from a root. Garbage collection repeats both steps.
+        let indexed = self.index_job().map(IndexJob::run).transpose();
+        if let Err(error) = indexed.and_then(|_| self.settle_restore(incarnation, position)) {
+            tracing::warn!(database = self.files.name(), %error, "cannot write the root of a restored database");
+        }
+    }
+
+    /// Whether the restore that may commit at `position` has an outcome. If it `is_abandoned`, takes that position from it.
+    pub(in crate::standalone) fn end_restore(&mut self, position: u64, is_abandoned: bool) -> Result<bool> {
+        if is_abandoned && self.position() + 1 == position {
+            self.skip_position()?;
+        }
+        Ok(self.position() >= position)
+    }
+
+    /// Records the outcome of the restore that could commit only at `position`, which is taken.
     pub(in crate::standalone) fn settle_restore(
         &mut self,
         incarnation: Incarnation,
         position: u64,
-        is_abandoned: bool,
-    ) -> Result<bool> {
-        if is_abandoned && self.position() + 1 == position {
-            self.skip_position()?;
-        }
-        if self.position() < position {
-            return Ok(false);
-        }
+    ) -> Result<()> {
         self.sync()?;
         let is_committed = self.incarnation() == Some(incarnation);
         self.files.record(incarnation, if is_committed { Event::Created } else { Event::Deleted })?;
-        self.files.remove_record(incarnation, Event::Restoring(position)).map(|()| true)
+        self.files.remove_record(incarnation, Event::Restoring(position))
     }
 
     /// Ensures that the position after the tip is taken, if necessary by an entry without an effect.
-    fn skip_position(&mut self) -> Result<()> {
+    pub(super) fn skip_position(&mut self) -> Result<()> {
         self.write(&Entry::void())?;
         self.refresh()
     }
@@ -92,11 +97,15 @@ impl Log {
             (self.files.backend(), Build { incarnation, raft_index: Uuid::new_v4().as_u64_pair().1 });
         let root = reseal::copy(source, root, build, &mut *backend.sink(), count)?;
         let index = describe(&*self.files.store.port, incarnation, root)?;
-        // The garbage collection of earlier releases ignores the catalog.
-        if backend.have(&self.files.open(&index)?.reachable()?)?.contains(&false) {
-            let message = "another process has deleted segments of the restored database";
-            return Err(Error::new(Code::SegmentUnavailable, message).hint("restore it again"));
+        self.expect_segments(&index).map(|()| index)
+    }
+
+    /// Checks that the store has all of `index`, because the garbage collection of earlier releases may have deleted a part.
+    pub(super) fn expect_segments(&self, index: &Index) -> Result<()> {
+        if self.files.backend().have(&self.files.open(index)?.reachable()?)?.contains(&false) {
+            let message = "another process has deleted segments of the new index";
+            return Err(Error::new(Code::SegmentUnavailable, message).hint("run the command again"));
         }
-        Ok(index)
+        Ok(())
     }
 }

@@ -46,10 +46,12 @@ impl State {
         State { position: root.position, head, origin, deletions: Vec::new() }
     }
 
-    /// Moves to a root that covers no more than this state, unless it belongs to an earlier database of this name.
+    /// Moves to a root that covers no more than this state, unless it belongs to an earlier database of this name or
+    /// precedes a bulk load.
     pub(super) fn adopt(&mut self, root: &RootFile, base: Option<Base>) -> Result<()> {
         if let (Some(head), Some(base)) = (&mut self.head, base)
             && head.db.incarnation() == base.incarnation()
+            && head.db.base().is_none_or(|own| own.t() <= base.t())
         {
             head.db = head.db.adopt(base)?;
             self.origin.clone_from(&root.origin);
@@ -70,6 +72,9 @@ impl State {
                 let base = open(index)?;
                 self.origin.clone_from(origin);
                 Some(Head::of(base))
+            }
+            (Entry::Restore(index, _), Some(head)) if head.db.incarnation() == index.incarnation => {
+                Some(Head::of(open(index)?))
             }
             (&Entry::Delete(incarnation), Some(head)) if head.db.incarnation() == incarnation => {
                 let (position, origin) = (self.position + 1, self.origin.take());

@@ -40,12 +40,15 @@ impl Backup {
     }
 }
 
-fn process(files: &Arc<Memory>) -> Standalone {
+pub(super) fn process(files: &Arc<Memory>) -> Standalone {
     Hooked::new(files, |_| Ok(())).open(true).unwrap()
 }
 
 /// The log of a process that calls `hook` with the number of each of its requests.
-fn numbered(files: &Arc<Memory>, hook: impl Fn(usize) -> Result<()> + Send + Sync + 'static) -> Result<Log> {
+pub(super) fn numbered(
+    files: &Arc<Memory>,
+    hook: impl Fn(usize) -> Result<()> + Send + Sync + 'static,
+) -> Result<Log> {
     let calls = AtomicUsize::new(0);
     Hooked::new(files, move |_| hook(calls.fetch_add(1, Ordering::Relaxed))).open(true)?.log("shop")
 }
@@ -140,7 +143,9 @@ fn a_frozen_restore_cannot_commit_once_its_position_is_taken() {
                 if is_created {
                     shop(&other, &["other"]);
                 } else {
-                    assert!(other.log("shop").unwrap().settle_restore(record.incarnation, 2, true).unwrap());
+                    let mut log = other.log("shop").unwrap();
+                    assert!(log.end_restore(2, true).unwrap());
+                    log.settle_restore(record.incarnation, 2).unwrap();
                 }
                 assert!(other.collect(None, false).unwrap().removed > 0);
             }

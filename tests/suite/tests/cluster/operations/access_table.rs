@@ -159,6 +159,7 @@ async fn on_cluster(channel: &Channel, bearer: Option<&Bearer>) -> Vec<Outcome> 
         "SegmentService/Fetch" Everywhere(Admin), FetchRequest {};
         "SegmentService/ReadTail" Everywhere(Admin), ReadTailRequest {};
         "SegmentService/Keep" Everywhere(Admin), KeepRequest {};
+        "SegmentService/Load" Everywhere(Admin), LoadRequest {};
         "SegmentService/Hold" Everywhere(Node), HoldRequest {};
         "SegmentService/BuildIndex" Everywhere(Node), BuildIndexRequest {};
         "SegmentService/RenewLeases" Everywhere(Node), RenewLeasesRequest {};
