@@ -1,20 +1,26 @@
 //! Collects what the columns of a file contain. Every value is examined, so an inferred type fits all rows.
 
-use std::collections::HashMap;
+mod merge;
+
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use rustc_hash::FxHashMap;
+
 use crate::record::{Datum, Record, plain_text};
 use crate::spelling::{
-    DayOrder, Decimal, array, boolean, instant, is_below_millis, is_kept_by_double, is_kept_by_float, number,
-    uuid,
+    DayOrder, Decimal, array, boolean, instant, is_below_millis, is_kept_by_double, is_kept_by_float,
+    normalized, trimmed, uuid,
 };
 
 /// The number of slots that a tuple may have.
 const TUPLE_SLOTS: RangeInclusive<usize> = 2..=8;
 /// The length of the longest string that is inferred to be a tuple slot.
 const MAX_SLOT_BYTES: usize = 256;
+
+/// Every numeric type keeps all digits of the integers below this.
+const SHORT_INTEGERS: u64 = 10_000_000;
 
 /// A value and the record that contains it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,7 +122,7 @@ pub struct Size {
 
 impl Size {
     fn count(&mut self, number: &str) {
-        if number.contains(['.', 'e']) {
+        if number.bytes().any(|byte| matches!(byte, b'.' | b'e')) {
             self.fractions = true;
         } else {
             self.beyond_long |= number.len() > 18 && number.parse::<i64>().is_err();
@@ -246,7 +252,7 @@ impl Column {
             self.first_plain = plain_text(datum).map(|text| Seen { at, text });
         }
         match datum {
-            Datum::Cell(text) => self.cell(at, text.trim()),
+            Datum::Cell(text) => self.cell(at, trimmed(text)),
             Datum::Text(text) => {
                 self.texts += 1;
                 self.first_text.get_or_insert_with(|| Seen { at, text: text.clone() });
@@ -254,7 +260,9 @@ impl Column {
             }
             Datum::Long(long) => {
                 self.longs += 1;
-                self.typed_number(&long.to_string());
+                if long.unsigned_abs() >= SHORT_INTEGERS {
+                    self.typed_number(&long.to_string());
+                }
             }
             Datum::Double(double) => {
                 self.doubles += 1;
@@ -282,11 +290,15 @@ impl Column {
     fn text(&mut self, at: usize, text: &str) {
         self.truth.count(boolean(text).is_some(), at, text);
         self.uuids.count(uuid(text).is_some(), at, text);
-        let numbers = [Decimal::Point, Decimal::Comma].map(|decimal| number(text, decimal));
+        let numbers = [Decimal::Point, Decimal::Comma].map(|decimal| normalized(text, decimal));
         for (size, number) in self.sizes.iter_mut().zip(&numbers) {
             number.iter().for_each(|number| size.count(number));
         }
         self.numbers.count(&numbers, at, text);
+        if text.bytes().all(|byte| byte.is_ascii_digit()) {
+            self.plain_longs += usize::from(numbers[0].is_some() && text.parse::<i64>().is_ok());
+            return self.dates.count::<i64>(&[None, None], at, text);
+        }
         if numbers.iter().any(Option::is_some) {
             self.has_comma |= text.contains(',');
             // Scientific notation has one digit before the exponent, or a decimal mark.
@@ -297,7 +309,10 @@ impl Column {
             self.codes += usize::from(text.split_once('E').is_some_and(is_code));
             self.plain_longs += usize::from(text != "-0" && text.parse::<i64>().is_ok());
         }
-        let dates = [DayOrder::DayFirst, DayOrder::MonthFirst].map(|order| instant(text, order));
+        // A date that begins with its year has one order.
+        let has_year_first = text.as_bytes().get(..4).is_some_and(|year| year.iter().all(u8::is_ascii_digit));
+        let day_first = instant(text, DayOrder::DayFirst);
+        let dates = [day_first, if has_year_first { day_first } else { instant(text, DayOrder::MonthFirst) }];
         self.dates.count(&dates, at, text);
         if self.below_millis.is_none() && dates.iter().any(Option::is_some) && is_below_millis(text) {
             self.below_millis = Some(Seen { at, text: text.to_owned() });
@@ -309,7 +324,7 @@ impl Column {
 #[derive(Clone, Debug, Default)]
 pub struct Columns {
     list: Vec<(Arc<str>, Column)>,
-    places: HashMap<Arc<str>, usize>,
+    places: FxHashMap<Arc<str>, usize>,
     records: usize,
 }
 
@@ -317,15 +332,12 @@ impl Columns {
     /// Examines record `at` of the file.
     pub fn take(&mut self, at: usize, record: &Record) {
         self.records += 1;
+        let mut next = 0;
         for (name, datum) in record {
-            let place = match self.places.get(name) {
-                Some(place) => *place,
-                None => {
-                    self.places.insert(Arc::clone(name), self.list.len());
-                    self.list.push((Arc::clone(name), Column::default()));
-                    self.list.len() - 1
-                }
-            };
+            // Most records have the columns in the same order.
+            let is_next = self.list.get(next).is_some_and(|(expected, _)| expected == name);
+            let place = if is_next { next } else { self.place(name) };
+            next = place + 1;
             let column = &mut self.list[place].1;
             column.many |= column.last == self.records;
             column.last = self.records;
@@ -335,10 +347,20 @@ impl Columns {
 
     /// Adds a column without values, unless one has that name.
     pub(crate) fn add(&mut self, name: &str) {
-        if !self.has(name) {
-            self.places.insert(name.into(), self.list.len());
-            self.list.push((name.into(), Column::default()));
-        }
+        self.place(&name.into());
+    }
+
+    /// The position of a column, which is added if it is new.
+    fn place(&mut self, name: &Arc<str>) -> usize {
+        *self.places.entry(Arc::clone(name)).or_insert_with(|| {
+            self.list.push((Arc::clone(name), Column::default()));
+            self.list.len() - 1
+        })
+    }
+
+    /// The number of records.
+    pub(crate) fn records(&self) -> usize {
+        self.records
     }
 
     /// The columns with their names.

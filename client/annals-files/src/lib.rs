@@ -42,6 +42,8 @@ pub use source::Source;
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::plan::converter::Converter;
+
     /// The declarations in the file of `plan` whose attributes the database has.
     #[must_use]
     pub fn redeclared(plan: &crate::Plan) -> &[annals_edn::Edn] {

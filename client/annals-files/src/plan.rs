@@ -7,6 +7,7 @@
 mod attributes;
 mod columns;
 mod composite;
+pub(crate) mod converter;
 mod entities;
 mod fields;
 mod keys;
@@ -15,6 +16,9 @@ mod plain;
 mod types;
 
 use std::collections::{HashMap, HashSet};
+use std::num::NonZero;
+use std::ops::Range;
+use std::panic::resume_unwind;
 use std::sync::Arc;
 
 use annals_edn::{Code, Edn, Error, Keyword};
@@ -30,6 +34,9 @@ use composite::Composite;
 use fields::Fields;
 pub use fields::{Choices, Described};
 pub use links::{LINK_HINT, Link};
+
+/// Fewer records are examined faster than a thread starts.
+const MIN_RECORDS_PER_THREAD: usize = 2_000;
 
 /// The mapping of a file's columns to attributes.
 pub struct Plan {
@@ -91,7 +98,7 @@ impl Plan {
             dates: None,
             mixed_numbers: false,
             mixed_dates: false,
-            fields: Fields::new(),
+            fields: Fields::default(),
             schema: schema.clone(),
             composite: None,
             own_keys: HashSet::new(),
@@ -174,20 +181,29 @@ impl Plan {
 
     /// Collects the columns of all records. Records that describe attributes are declared instead.
     fn survey(&mut self, source: &Source, in_file: &mut HashSet<Keyword>) -> Result<Columns, Error> {
+        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+        let step = source.len().div_ceil(cores).max(MIN_RECORDS_PER_THREAD);
+        let examine = |start: usize| examine(source, start..source.len().min(start + step));
+        let parts: Vec<_> = std::thread::scope(|scope| {
+            let later = (step..source.len()).step_by(step).map(|start| scope.spawn(move || examine(start)));
+            let later = Vec::from_iter(later)
+                .into_iter()
+                .map(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            std::iter::once(examine(0)).chain(later).collect()
+        });
         let mut columns = Columns::default();
-        for (at, record) in source.parsed() {
-            if is_declaration(&record) {
+        for (part, declarations) in parts {
+            columns.append(part);
+            for record in declarations {
                 in_file.insert(self.declare(&record)?);
-            } else if !is_alias(&record) {
-                self.records += 1;
-                columns.take(at, &record);
             }
         }
+        self.records = columns.records();
         Ok(columns)
     }
 
     fn declare(&mut self, record: &Record) -> Result<Keyword, Error> {
-        let form = self.map(&Fields::new(), record)?;
+        let form = self.map(&Fields::default(), record)?;
         let attribute = Attribute::of(&form).ok_or_else(|| {
             Error::new(Code::InvalidInstallAttribute, format!("{form} is not a valid attribute declaration"))
                 .hint("specify db/ident, db/valueType and db/cardinality")
@@ -239,6 +255,19 @@ impl Plan {
         text.extend(self.composite_key().map(Keyword::as_str));
         text
     }
+}
+
+/// The columns of the records in `range`, and those records that describe attributes.
+fn examine(source: &Source, range: Range<usize>) -> (Columns, Vec<Record>) {
+    let (mut records, mut columns, mut declarations) = (source.records(), Columns::default(), Vec::new());
+    for at in range {
+        match records.read(at) {
+            Ok(Some(record)) if is_declaration(&record) => declarations.push(record),
+            Ok(Some(record)) if !is_alias(&record) => columns.take(at, &record),
+            _ => {}
+        }
+    }
+    (columns, declarations)
 }
 
 /// The namespace that is named after a file. `name` is the file name without its directory and extension.

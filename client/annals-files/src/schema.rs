@@ -10,7 +10,7 @@ use bigdecimal::{BigDecimal, ToPrimitive};
 
 use crate::json;
 use crate::record::{Datum, ID, NAME_TAG, plain_text};
-use crate::spelling::{DayOrder, Decimal, expected_instant, number, uuid, yes_or_no};
+use crate::spelling::{DayOrder, Decimal, expected_instant, normalized, trimmed, uuid, yes_or_no};
 
 /// Maximum digits of a number in a file. Parsing takes quadratic time, and a bigint has at most 2,467 digits.
 const MAX_DIGITS: usize = 3_000;
@@ -88,7 +88,7 @@ impl Type {
     #[must_use]
     pub fn read(&self, datum: &Datum, spelling: Spelling) -> Option<Edn> {
         let text = match datum {
-            Datum::Cell(text) if !matches!(self, Type::Any | Type::String) => text.trim(),
+            Datum::Cell(text) if !matches!(self, Type::Any | Type::String) => trimmed(text),
             Datum::Cell(text) | Datum::Text(text) => text.as_str(),
             _ => return self.read_typed(datum, spelling),
         };
@@ -109,7 +109,8 @@ impl Type {
                 .and_then(|value| self.read(&value, spelling)),
             Type::Ref => None,
             Type::Long | Type::Bigint | Type::Double | Type::Float | Type::Bigdec => {
-                let digits = number(text, spelling.decimal).filter(|digits| digits.len() <= MAX_DIGITS)?;
+                let digits =
+                    normalized(text, spelling.decimal).filter(|digits| digits.len() <= MAX_DIGITS)?;
                 self.read_number(&digits)
             }
         }
@@ -133,10 +134,10 @@ impl Type {
         match (self, datum) {
             (Type::Any | Type::Boolean, Datum::Bool(value)) => Some(Edn::bool(*value)),
             (Type::Boolean, Datum::Long(bit @ (0 | 1))) => Some(Edn::bool(*bit == 1)),
-            (Type::Any, Datum::Long(long)) => Some(Edn::long(*long)),
+            (Type::Any | Type::Long, Datum::Long(long)) => Some(Edn::long(*long)),
             (Type::Any, Datum::Double(double)) => Some(Edn::double(*double)),
             (Type::String, _) => plain_text(datum).map(Edn::string),
-            (Type::Long | Type::Bigint | Type::Double | Type::Float | Type::Bigdec, Datum::Long(value)) => {
+            (Type::Bigint | Type::Double | Type::Float | Type::Bigdec, Datum::Long(value)) => {
                 self.read_number(&value.to_string())
             }
             (Type::Double | Type::Float, Datum::Double(value)) => Some(Edn::double(*value)),

@@ -15,6 +15,7 @@ mod unsupported;
 
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 
 use annals_edn::Error;
 use annals_edn::reader::Forms;
@@ -256,7 +257,13 @@ impl Source {
     /// Reads records, one at a time.
     #[must_use]
     pub fn records(&self) -> Records<'_> {
-        Records { source: self, cells: Vec::new() }
+        self.records_without(|_| false)
+    }
+
+    /// The same, without the columns of a table that `is_omitted` selects.
+    pub(crate) fn records_without(&self, is_omitted: impl Fn(&str) -> bool) -> Records<'_> {
+        let names = self.columns().map(|name| (!is_omitted(name)).then(|| name.into())).collect();
+        Records { source: self, names, cells: Vec::new() }
     }
 
     /// The records that can be parsed, with their indexes. The others are rejected when they are converted.
@@ -269,6 +276,8 @@ impl Source {
 /// Reads the records of a table or of JSON.
 pub struct Records<'a> {
     source: &'a Source,
+    /// Its own copies of the column names, whose reference counts no other thread contends for.
+    names: Vec<Option<Arc<str>>>,
     cells: Vec<Cell<'a>>,
 }
 
@@ -280,7 +289,7 @@ impl Records<'_> {
     pub fn read(&mut self, at: usize) -> Result<Option<Record>, Error> {
         let piece = self.source.piece(at);
         match &self.source.table {
-            Some(table) => table.record(piece, &mut self.cells, &self.source.nulls).map(Some),
+            Some(table) => table.record(piece, &self.names, &mut self.cells, &self.source.nulls).map(Some),
             None => json::record(piece),
         }
     }

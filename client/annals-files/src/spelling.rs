@@ -10,7 +10,7 @@ mod number;
 pub use date::{DayOrder, instant};
 pub(crate) use date::{expected_instant, is_below_millis};
 pub use number::{Decimal, number};
-pub(crate) use number::{is_kept_by_double, is_kept_by_float};
+pub(crate) use number::{is_kept_by_double, is_kept_by_float, normalized};
 
 /// True and false as localized spreadsheets save them, in upper case.
 const TRUTH: [(&str, &str); 18] = [
@@ -43,6 +43,13 @@ const NO: [&str; 18] = [
     "nu", "όχι",
 ];
 
+/// [`str::trim`], which is slow for the many cells that need none.
+#[inline]
+pub(crate) fn trimmed(text: &str) -> &str {
+    let ends = [text.as_bytes().first(), text.as_bytes().last()];
+    if ends.iter().all(|end| end.is_some_and(u8::is_ascii_graphic)) { text } else { text.trim() }
+}
+
 /// `true` and `false` in any letter case, or as a spreadsheet of another language saves them.
 #[must_use]
 pub fn boolean(text: &str) -> Option<bool> {
@@ -52,6 +59,7 @@ pub fn boolean(text: &str) -> Option<bool> {
     if text.eq_ignore_ascii_case("false") {
         return Some(false);
     }
+    text.chars().next().filter(|first| first.is_alphabetic() && !first.is_lowercase())?;
     let pair = TRUTH.iter().find(|(yes, no)| *yes == text || *no == text)?;
     Some(pair.0 == text)
 }

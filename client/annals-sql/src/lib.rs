@@ -13,7 +13,7 @@
 //! | [`value`], [`options`] | Cells and their conversion; what the user selects |
 //! | [`catalog`] | The tables of a source, and the interface to it |
 //! | [`sqlite`], [`postgres`] | The sources |
-//! | [`selection`], [`survey`] | The tables to import, with their queries; the first pass |
+//! | [`selection`], [`spool`], [`survey`] | The tables to import, with their queries; a copy of their rows; the first pass |
 //! | [`mapping`] | Attributes, keys and references, and the plan that the user sees |
 //! | [`import`] | The second pass, and checksums |
 
@@ -23,6 +23,7 @@ mod mapping;
 mod options;
 mod postgres;
 mod selection;
+mod spool;
 mod sqlite;
 mod survey;
 mod value;
@@ -33,6 +34,7 @@ pub use options::Options;
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::import::{SpooledRows, add_checksums, survey};
     pub use crate::mapping::differences::exceptions;
     pub use crate::mapping::foreign_keys::reference_rules;
 }

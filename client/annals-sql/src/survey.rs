@@ -4,6 +4,7 @@ use annals_edn::{Code, Edn, Error};
 
 use crate::catalog::{Column, IndexKind, Source, quoted};
 use crate::selection::Selected;
+use crate::spool::Recorder;
 use crate::value::{Cell, Converted, Form, Scalar};
 
 /// The default limit of a server for a string or bytes.
@@ -13,8 +14,6 @@ const MAX_ROW_BYTES: usize = 5 << 19;
 const DATOM_BYTES: usize = 24;
 /// Only a row with more text than this is measured.
 const LONG_ROW_BYTES: usize = 128 << 10;
-/// The amount of input that is hashed at a time, which is much faster than hashing each cell.
-const HASHED_BYTES: usize = 64 << 10;
 /// From 2001 to 2033.
 const RECENT_SECONDS: std::ops::Range<i64> = 1_000_000_000..2_000_000_000;
 /// The maximum length of a value in a message.
@@ -144,19 +143,19 @@ impl Values {
 }
 
 impl Survey {
-    /// Reads all rows of a table, adds them to `digest`, and calls `counted` for each.
+    /// Reads all rows of a table, adds them to `recorder`, and calls `counted` for each.
     ///
     /// # Errors
     /// The source fails, or a value does not have the type that the user has chosen.
     pub fn of(
         source: &mut dyn Source,
         selected: &Selected,
-        digest: &mut blake3::Hasher,
+        recorder: &mut Recorder,
         counted: &mut dyn FnMut(),
     ) -> Result<Survey, Error> {
         let Selected { table, links, query } = selected;
         let columns = table.columns.iter().map(Values::of).collect();
-        let (orphans, mut input) = (vec![0; links.len()], Vec::new());
+        let orphans = vec![0; links.len()];
         let mut survey = Survey {
             rows: 0,
             empty_rows: 0,
@@ -168,16 +167,12 @@ impl Survey {
         };
         let mut is_misfit = false;
         let scanned = source.scan(query, &mut |cells| {
-            cells.iter().for_each(|cell| encode(*cell, &mut input));
-            if input.len() >= HASHED_BYTES {
-                digest.update(&input);
-                input.clear();
-            }
+            recorder.add(cells);
             counted();
             survey.add(selected, cells).inspect_err(|_| is_misfit = true)
         });
         scanned.map_err(|error| if is_misfit { error } else { table.failed(error) })?;
-        digest.update(&input).update(&survey.rows.to_le_bytes());
+        recorder.end_table();
         if !links.is_empty()
             && source.strings(&format!("SELECT count(*) FROM {}", table.from))?[0][0]
                 != survey.rows.to_string()
@@ -260,17 +255,4 @@ impl Survey {
         }
         Ok(())
     }
-}
-
-fn encode(cell: Cell<'_>, out: &mut Vec<u8>) {
-    let (tag, number) = match cell {
-        Cell::Null => return out.push(0),
-        Cell::Integer(n) => (1, n as u64),
-        Cell::Real(x) => (2, x.to_bits()),
-        Cell::Text(text) => (3, text.len() as u64),
-        Cell::Blob(bytes) => (4, bytes.len() as u64),
-    };
-    out.push(tag);
-    out.extend_from_slice(&number.to_le_bytes());
-    out.extend_from_slice(cell.bytes());
 }

@@ -29,7 +29,7 @@ use std::time::Duration;
 use annals_client::{Code, Error};
 
 /// How long to wait for a checkpoint or a restore, either of which may run an index job over all novelty.
-const INDEX_TIMEOUT: Duration = Duration::from_secs(3_600);
+pub const INDEX_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Periodic work for all databases of a location is repeated only after this many times its duration.
 const REST_FACTOR: u32 = 10;
 

@@ -23,7 +23,7 @@ mod entity;
 mod explain;
 mod export;
 mod gc;
-mod import;
+pub mod import;
 mod index;
 mod log;
 mod manual;

@@ -16,17 +16,24 @@
 //! records refer to each other by local names is sent in [`stages`]. Rejected records are counted ([`rejections`]) and
 //! written to a file for correction ([`rejects_file`]). Gzip and Parquet files are converted first ([`unpack`]).
 //!
+//! A large import that only adds entities is not sent, but loaded in [`bulk`]; [`path`] decides that.
+//!
 //! A [`sql`] database, which [`location`] tells from files, and a file of [`dated`] transactions are imported in
 //! different ways.
 
 pub mod aliases;
+#[cfg_attr(not(feature = "dev"), path = "import/without_bulk.rs")]
+pub mod bulk;
 pub mod columns;
 pub mod dated;
 pub mod declarations;
 pub mod describe;
 pub mod file;
+pub mod leftovers;
 pub mod location;
 pub mod namespace;
+pub mod parallel;
+pub mod path;
 pub mod plan;
 pub mod prepare;
 pub mod rejections;

@@ -59,7 +59,11 @@ async fn measure(report: &mut Report, node: &Node, client: &Client, datoms: u64)
     let data = tempfile::tempdir_in(node.folder())?;
     let files: Vec<PathBuf> = generate::write(data.path(), datoms, generate::SEED)?;
     let started = Instant::now();
-    node.annals(&["import", DATABASE], &files)?;
+    // Without a temporary directory, there is no bulk load, which would spare the servers.
+    let mut import = node.command();
+    let ran =
+        import.env("TMPDIR", data.path().join("none")).args(["import", DATABASE]).args(&files).output()?;
+    ensure!(ran.status.success(), "the import failed: {}", String::from_utf8_lossy(&ran.stderr));
     figure(&format!("import of {datoms} datoms"), started.elapsed().as_secs_f64(), "s");
     client.checkpoint(DATABASE, INDEX_TIMEOUT).await?;
     tokio::time::sleep(SETTLE).await;

@@ -88,7 +88,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn fields(&mut self, columns: &Columns, namespace: &str) -> Result<Fields, Error> {
-        let mut fields = Fields::new();
+        let mut fields = Fields::default();
         if columns.is_empty() {
             return Ok(fields);
         }

@@ -18,10 +18,14 @@ impl Plan {
     /// # Errors
     /// `WRONG_TYPE_FOR_ATTRIBUTE` for a value that its attribute does not accept.
     pub fn entity(&self, record: &Record) -> Result<Option<Edn>, Error> {
+        self.entity_with(&self.fields, record)
+    }
+
+    pub(super) fn entity_with(&self, fields: &Fields, record: &Record) -> Result<Option<Edn>, Error> {
         if is_declaration(record) || is_alias(record) {
             return Ok(None);
         }
-        let entity = self.map(&self.fields, record)?;
+        let entity = self.map(fields, record)?;
         Ok(Some(match &self.composite {
             Some(composite) => composite.identify(entity),
             None => entity,

@@ -1,7 +1,8 @@
 //! The parts of a plan: the choices of the user, and the field and the description of each column.
 
-use std::collections::HashMap;
 use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
 
 use crate::schema::{Attribute, Spelling, Type};
 use crate::spelling::{DayOrder, Decimal};
@@ -46,9 +47,9 @@ pub struct Field {
 
 impl Field {
     pub fn of(attribute: Attribute) -> Field {
-        Field { attribute, spelling: Spelling::default(), inner: Fields::new(), target: None }
+        Field { attribute, spelling: Spelling::default(), inner: Fields::default(), target: None }
     }
 }
 
 /// Fields by column name. A column without a field is skipped.
-pub type Fields = HashMap<Arc<str>, Option<Field>>;
+pub type Fields = FxHashMap<Arc<str>, Option<Field>>;

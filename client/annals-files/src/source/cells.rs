@@ -10,6 +10,7 @@ use std::ops::Range;
 use annals_formats::csv::{in_quotes, quoted};
 
 use crate::reading::Quotes;
+use crate::spelling::trimmed;
 
 /// The maximum number of columns. More usually indicate a wrong separator.
 pub const MAX_COLUMNS: usize = 20_000;
@@ -74,6 +75,16 @@ impl Dialect {
         Ok(None)
     }
 
+    /// The row that [`Dialect::next_row`] would find, if it has no quotes and begins with a value, so that it need not be
+    /// split.
+    pub fn plain_row(self, text: &str, start: usize) -> Option<Range<usize>> {
+        let (bytes, is_break) = (text.as_bytes(), |byte: &u8| matches!(byte, b'\n' | b'\r'));
+        let start = start + bytes.get(start..)?.iter().position(|byte| !is_break(byte))?;
+        let end = start + bytes[start..].iter().position(|byte| is_break(byte) || *byte == b'"')?;
+        (bytes[end] != b'"' && bytes[start].is_ascii_graphic() && bytes[start] != self.separator)
+            .then_some(start..end)
+    }
+
     /// Reads the row that begins at `start` into `cells`, and returns where it ends. All cells past [`MAX_COLUMNS`]
     /// count as one.
     pub fn split<'a>(
@@ -84,10 +95,10 @@ impl Dialect {
     ) -> Result<usize, BadQuote> {
         cells.clear();
         loop {
-            let (cell, end) = self.cell(text, start)?;
-            if cells.len() <= MAX_COLUMNS {
-                cells.push(cell);
-            } else if !cell.text.is_empty() {
+            let end = self.push_cell(text, start, cells)?;
+            if cells.len() > MAX_COLUMNS + 1
+                && let Some(cell) = cells.pop().filter(|cell| !cell.text.is_empty())
+            {
                 cells[MAX_COLUMNS] = cell;
             }
             if text.as_bytes().get(end) != Some(&self.separator) {
@@ -108,17 +119,25 @@ impl Dialect {
         cells.map(write).collect::<Vec<_>>().join(&separator.to_string())
     }
 
-    /// The cell that begins at `start`, and where it ends.
-    fn cell(self, text: &str, start: usize) -> Result<(Cell<'_>, usize), BadQuote> {
+    /// Appends the cell that begins at `start`, and returns where it ends.
+    #[inline]
+    fn push_cell<'a>(
+        self,
+        text: &'a str,
+        start: usize,
+        cells: &mut Vec<Cell<'a>>,
+    ) -> Result<usize, BadQuote> {
         let bytes = text.as_bytes();
         let open = self.skip_blanks(bytes, start);
         if self.quotes == Quotes::None || bytes.get(open) != Some(&b'"') {
             let length = bytes[open..].iter().position(|byte| self.ends_cell(*byte));
             let end = length.map_or(bytes.len(), |length| open + length);
-            return Ok((
-                Cell { text: Cow::Borrowed(text[open..end].trim()), is_quoted: false, padded: None },
-                end,
-            ));
+            cells.push(Cell {
+                text: Cow::Borrowed(trimmed(&text[open..end])),
+                is_quoted: false,
+                padded: None,
+            });
+            return Ok(end);
         }
         let close = closing_quote(text, open).ok_or(BadQuote { open, close: None })?;
         let end = self.skip_blanks(bytes, close + 1);
@@ -129,7 +148,8 @@ impl Dialect {
         let content = enclosed.trim();
         let padded = (content.len() < enclosed.len()).then(|| enclosed.replace("\"\"", "\""));
         let text = if content.contains('"') { content.replace("\"\"", "\"").into() } else { content.into() };
-        Ok((Cell { text, is_quoted: true, padded }, end))
+        cells.push(Cell { text, is_quoted: true, padded });
+        Ok(end)
     }
 
     fn skip_blanks(self, bytes: &[u8], start: usize) -> usize {

@@ -166,13 +166,14 @@ impl Table {
         self.dialect.join(cells.iter().enumerate().map(|(column, cell)| change(name(column), cell.content())))
     }
 
-    /// The values of a row by column name. `cells` is a reusable buffer.
+    /// The values of a row by the `names` of the wanted columns. `cells` is a reusable buffer.
     ///
     /// # Errors
     /// For a value beyond the last column, and for a malformed array.
     pub fn record<'a>(
         &self,
         row: &'a str,
+        names: &[Option<Arc<str>>],
         cells: &mut Vec<Cell<'a>>,
         nulls: &[String],
     ) -> Result<Record, Error> {
@@ -182,14 +183,19 @@ impl Table {
             if cell.text.is_empty() || nulls.iter().any(|null| *null == cell.text) {
                 continue;
             }
-            let Some(name) = self.names.get(column) else {
+            let Some(name) = names.get(column) else {
                 let message = format!("the row has a value outside the table's {} columns", self.names.len());
                 return Err(malformed(message).hint(match self.is_sheet {
                     true => "name the column, or remove the value",
                     false => "put quotes around a value that contains the separator",
                 }));
             };
-            record.extend(self.datum(column, cell)?.map(|datum| (Arc::clone(name), datum)));
+            let Some(name) = name else { continue };
+            if self.encodings[column] == CellEncoding::Plain && !self.is_sheet {
+                record.push((Arc::clone(name), Datum::Cell(cell.content().to_owned())));
+            } else if let Some(datum) = self.datum(column, cell)? {
+                record.push((Arc::clone(name), datum));
+            }
         }
         Ok(record)
     }
@@ -212,11 +218,15 @@ impl Table {
     fn rows(&self, lines: Lines<'_>, mut start: usize) -> Result<Vec<Range<usize>>, Error> {
         let (mut rows, mut cells) = (Vec::new(), Vec::new());
         let failed = |bad| bad_quote(lines, bad);
-        while let Some(row) = self.dialect.next_row(lines.text, start, &mut cells).map_err(failed)? {
+        loop {
+            let row = match self.dialect.plain_row(lines.text, start) {
+                None => self.dialect.next_row(lines.text, start, &mut cells).map_err(failed)?,
+                plain => plain,
+            };
+            let Some(row) = row else { return Ok(rows) };
             start = row.end;
             rows.push(row);
         }
-        Ok(rows)
     }
 
     /// Two stray quotes can form a valid cell that contains all rows between them. Fails if any row looks like that.
@@ -229,7 +239,7 @@ impl Table {
         notes: &mut Vec<String>,
     ) -> Result<(), Error> {
         let spanning: Vec<_> =
-            rows.iter().filter(|row| lines.text[(*row).clone()].contains(['\r', '\n'])).collect();
+            rows.iter().filter(|row| has_line_break(&lines.text[(*row).clone()])).collect();
         let span = |row: &Range<usize>| format!("lines {} to {}", lines.at(row.start), lines.at(row.end));
         if let Some(row) = spanning.iter().find(|row| self.looks_joined(lines.text, row, width)) {
             let message = format!("quotes join {} into one row, but they look like separate rows", span(row));
@@ -264,6 +274,10 @@ impl Table {
             widths.filter(|width| *width > 1 && [self.names.len(), usual, cells.len()].contains(width));
         !is_prose && fitting.count() * 2 > lines().count()
     }
+}
+
+fn has_line_break(row: &str) -> bool {
+    row.as_bytes().contains(&b'\n') || row.as_bytes().contains(&b'\r')
 }
 
 /// True for a column name that people do not write by chance, as they may write `In/Out`.

@@ -55,6 +55,9 @@ fn read(text: &str, order: DayOrder, is_expected: bool) -> Option<i64> {
     {
         return Some(millis);
     }
+    if let Some(millis) = timestamp(text) {
+        return Some(millis);
+    }
     let (date, time) = match text.find(':') {
         Some(colon) => {
             let hour = text[..colon].rfind([' ', 'T', '\u{a0}', '\u{202f}'])?;
@@ -64,6 +67,13 @@ fn read(text: &str, order: DayOrder, is_expected: bool) -> Option<i64> {
     };
     let (year, month, day) = date_of(date, order, is_expected)?;
     parse(&format!("{year:04}-{month:02}-{day:02}T{}", time_of(time)?)).ok()
+}
+
+/// A shortcut for `2026-12-18 14:05:00+01`, as SQL databases write times.
+fn timestamp(text: &str) -> Option<i64> {
+    let [_, _, _, _, b'-', _, _, b'-', _, _, b' ', _, _, b':', ..] = text.as_bytes() else { return None };
+    let has_short_offset = matches!(text.as_bytes(), [.., b'+' | b'-', _, _]);
+    parse(&[&text[..10], "T", &text[11..], if has_short_offset { ":00" } else { "" }].concat()).ok()
 }
 
 /// True if the time in `text` has a non-zero digit after the milliseconds, which an instant cannot store.

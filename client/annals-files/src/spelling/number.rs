@@ -1,5 +1,7 @@
 //! Numbers with thousands separators and either decimal mark.
 
+use std::borrow::Cow;
+
 /// The decimal mark.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Decimal {
@@ -17,6 +19,24 @@ const GROUP_MARKS: [char; 5] = ['\'', '\u{2019}', '\u{a0}', '\u{202f}', '\u{2009
 /// telephone number (`+49…`).
 #[must_use]
 pub fn number(text: &str, decimal: Decimal) -> Option<String> {
+    normalized(text, decimal).map(Cow::into_owned)
+}
+
+/// [`number`], without copying a number that is in that form.
+pub fn normalized(text: &str, decimal: Decimal) -> Option<Cow<'_, str>> {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    let (whole, rest) = digits.split_at(digits.bytes().take_while(u8::is_ascii_digit).count());
+    let is_whole = whole.len() == 1 || whole.starts_with(|first| first != '0');
+    match (rest.strip_prefix('.').filter(|fraction| is_digits(fraction)), decimal) {
+        _ if is_whole && rest.is_empty() => Some(text.into()),
+        (Some(_), Decimal::Point) if is_whole => Some(text.into()),
+        // It is not a group of thousands.
+        (Some(fraction), Decimal::Comma) if fraction.len() != 3 => None,
+        _ => rewritten(text, decimal).map(Cow::Owned),
+    }
+}
+
+fn rewritten(text: &str, decimal: Decimal) -> Option<String> {
     let (text, is_negative) = sign(text);
     if !text.ends_with(|c: char| c.is_ascii_digit()) {
         return None;
@@ -58,11 +78,13 @@ pub fn is_kept_by_double(number: &str) -> bool {
 /// As [`is_kept_by_double`], for a 32-bit float.
 pub fn is_kept_by_float(number: &str) -> bool {
     is_short(number, f32::DIGITS)
+        // A float has all integers up to 2^24.
+        || (number.len() == 7 && is_digits(number))
         || number.parse::<f32>().is_ok_and(|x| digits(number) == digits(&format!("{x:e}")) && x.is_finite())
 }
 
 fn is_short(number: &str, digits: u32) -> bool {
-    number.len() <= digits as usize && !number.contains(['e', 'E'])
+    number.len() <= digits as usize && !number.bytes().any(|byte| matches!(byte, b'e' | b'E'))
 }
 
 /// The significant digits of a number.
@@ -115,6 +137,19 @@ fn is_exponent(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_shortcut_for_plain_numbers_changes_no_result() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..50_000 {
+            let text: String = (0..random.usize(..8))
+                .filter_map(|_| random.choice("00011-.,e".chars().collect::<Vec<_>>()))
+                .collect();
+            for decimal in [Decimal::Point, Decimal::Comma] {
+                assert_eq!(number(&text, decimal), rewritten(&text, decimal), "{text}");
+            }
+        }
+    }
 
     #[test]
     fn each_locale_has_its_marks() {

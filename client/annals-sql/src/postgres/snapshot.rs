@@ -15,7 +15,7 @@ use crate::options::Options;
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY;
     SET LOCAL search_path = pg_catalog, public; SET LOCAL row_security = off;
     SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO'; SET LOCAL IntervalStyle = 'iso_8601';
-    SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = 'hex'; SET LOCAL work_mem = '64MB';
+    SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = 'hex'; SET LOCAL work_mem = '64MB'; SET LOCAL jit = off;
     SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0";
 /// PostgreSQL 17 has added this setting.
 const LATER_SETTINGS: &str = "SELECT name FROM pg_settings WHERE name = 'transaction_timeout'";

@@ -71,7 +71,7 @@ pub(super) fn open_fetching(
 }
 
 /// Fetches segments from the transactors of a profile.
-pub(super) fn cluster_segments(profile: Option<&Path>) -> Result<Arc<RemoteSegments>, Error> {
+pub fn cluster_segments(profile: Option<&Path>) -> Result<Arc<RemoteSegments>, Error> {
     let profile = Profile::find(profile)?;
     let (_, nodes) = watch::channel(profile.transactors.clone());
     let source = SegmentSource::with_bearer(profile.tls()?, profile.bearer()?, nodes)

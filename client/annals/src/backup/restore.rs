@@ -6,6 +6,8 @@ use annals_db::internal::build_replayed;
 use annals_db::segment::{Base, Build, Hash};
 use annals_db::{Db, Lineage, T};
 use annals_store::{Kept, Store};
+use bytes::Bytes;
+use futures_util::stream::{FuturesUnordered, TryStreamExt};
 use tempfile::TempDir;
 
 use super::copy::no_transactions;
@@ -14,6 +16,8 @@ use super::{INDEX_TIMEOUT, blocking, location};
 
 /// The size at which a batch of segments is sent to the cluster.
 const UPLOAD_BYTES: usize = 8 << 20;
+/// The number of batches in flight, so that one is sent while another is synced.
+const UPLOADS: usize = 3;
 /// The number of transactions that are read from the log at a time.
 const LOG_BATCH: usize = 1_000;
 /// The size at which replayed transactions are indexed, which bounds memory use.
@@ -50,7 +54,8 @@ pub async fn run(
 ) -> Result<Restored, Error> {
     let Staged { scratch, root, directory: _directory, .. } = stage(store, database, t).await?;
     let transfer = reporter.start_transfer();
-    upload(client, &scratch, root, transfer.counter()).await?;
+    let (all, count) = (Base::open(root, scratch.port())?.reachable()?, transfer.counter());
+    upload(client, &all, |hash| scratch.stored_anywhere(hash).inspect(|it| count(it.len() as u64))).await?;
     let bytes = transfer.finish();
     let info = client.restore_database(name, root.0.to_vec().into(), INDEX_TIMEOUT).await?;
     Ok(Restored { t: info.t, bytes })
@@ -172,22 +177,28 @@ fn root_at(store: &Store, scratch: &Store, database: &Kept, t: T) -> Result<Hash
     index(&db, lineage)
 }
 
-/// Uploads the segments under `root` that the cluster is missing. `count` receives the size of each.
-async fn upload(client: &Client, store: &Store, root: Hash, count: impl Fn(u64)) -> Result<(), Error> {
-    let all = Base::open(root, store.port())?.reachable()?;
+/// Uploads those of `all` segments that the cluster is missing. `stored` returns the bytes of one.
+pub async fn upload(
+    client: &Client,
+    all: &[Hash],
+    stored: impl Fn(&Hash) -> Result<Bytes, Error>,
+) -> Result<(), Error> {
     let names: Vec<_> = all.iter().map(|hash| hash.0.to_vec().into()).collect();
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let (mut batch, mut bytes, mut sent) = (Vec::new(), 0, FuturesUnordered::new());
     for name in client.lacking_segments(&names).await? {
         let hash = <[u8; 32]>::try_from(&name[..]).map(Hash);
         let hash = hash.map_err(|_| Error::new(Code::Internal, "the response contains a malformed hash"))?;
-        let stored = store.stored_anywhere(&hash)?;
-        count(stored.len() as u64);
+        let stored = stored(&hash)?;
         bytes += stored.len();
         batch.push(stored);
         if bytes >= UPLOAD_BYTES {
-            client.give_segments(std::mem::take(&mut batch)).await?;
+            sent.push(client.give_segments(std::mem::take(&mut batch)));
             bytes = 0;
         }
+        if sent.len() == UPLOADS {
+            sent.try_next().await?;
+        }
     }
-    if batch.is_empty() { Ok(()) } else { client.give_segments(batch).await }
+    sent.extend((!batch.is_empty()).then(|| client.give_segments(batch)));
+    sent.try_collect().await
 }

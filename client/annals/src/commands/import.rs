@@ -21,6 +21,8 @@ use crate::import::dated::file::Opened;
 use crate::import::declarations::Declarer;
 use crate::import::describe::{describe, effects, notes, question};
 use crate::import::file::ImportFile;
+use crate::import::leftovers::send_left;
+use crate::import::path::{self, Path};
 use crate::import::prepare::{self, Part};
 use crate::import::rejections::Rejections;
 use crate::import::rejects_file::command;
@@ -60,7 +62,7 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
         });
     }
     if let Some(source) = location::database(arguments)? {
-        let datoms = sql::run(client, arguments, source).await.map_err(resumable)?;
+        let datoms = sql::run(client, target, arguments, source).await.map_err(resumable)?;
         index(client, target, &arguments.database, datoms).await;
         return Ok(ExitCode::SUCCESS);
     }
@@ -77,10 +79,17 @@ pub async fn run(client: &Client, target: &[(&str, String)], arguments: &ImportA
         total.has_records = true;
         notes(&file).for_each(note);
         unmatched.check(&file, later)?;
-        total.tally.datoms += examine(client, arguments, &mut file, later, &mut undeclared).await?;
+        let survey = examine(client, arguments, &mut file, later, &undeclared).await?;
+        let path = path::of_file(client, target, arguments, &file, &survey).await?;
+        if file.plan().is_some() || arguments.dry_run || path::check_size(file.len() as u64).is_ok() {
+            note(path::describe(&path));
+        }
+        total.tally.datoms += prepare(client, arguments, &mut file, survey, &mut undeclared).await?;
         total.bad += match arguments.dry_run {
             true => dry_run(&file)?,
-            false => import(client, target, arguments, file, &mut total.tally).await.map_err(resumable)?,
+            false => {
+                import(client, target, arguments, (file, path), &mut total.tally).await.map_err(resumable)?
+            }
         };
     }
     index(client, target, &arguments.database, total.tally.datoms + total.dated_datoms).await;
@@ -100,16 +109,15 @@ async fn index(client: &Client, target: &[(&str, String)], database: &str, datom
     }
 }
 
-/// Plans the import of a file, checks it against the database, and shows it. Except in a dry run, it then asks for
-/// confirmation and prepares the schema. The `later` files follow it. A dry run collects in `undeclared` the attributes
-/// that it would have declared. Returns the number of datoms that it has committed for the records of an EDN file.
+/// Plans the import of a file, checks it against the database, and shows it. The `later` files follow it. In a dry run,
+/// the earlier ones would have declared the `undeclared` attributes.
 async fn examine(
     client: &Client,
     arguments: &ImportArguments,
     file: &mut ImportFile,
     later: &[PathBuf],
-    undeclared: &mut Vec<Edn>,
-) -> Result<u64, Error> {
+    undeclared: &[Edn],
+) -> Result<Survey, Error> {
     let (database, reading) = (&arguments.database, arguments.reading());
     client.sync(database, None, DEFAULT_TIMEOUT).await?;
     let known = schema::known(client, database).await?;
@@ -126,7 +134,7 @@ async fn examine(
         }
         file.follow(plan, &reading);
     }
-    let (mut survey, aliases) = (Survey::of(client, database, file, &known).await?, aliases::read(file)?);
+    let mut survey = Survey::of(client, database, file, &known).await?;
     if arguments.namespace.is_none()
         && let Err(error) = namespace::check(client, arguments, file, &known, &survey).await
         && !runs::is_unfinished(client, database, file).await?
@@ -140,7 +148,21 @@ async fn examine(
         checked => checked?,
     }
     effects(file, &survey).for_each(note);
+    Ok(survey)
+}
+
+/// Asks for confirmation and prepares the schema. A dry run instead collects in `undeclared` the attributes that it would
+/// have declared. Returns the number of datoms that it has committed for the records of an EDN file.
+async fn prepare(
+    client: &Client,
+    arguments: &ImportArguments,
+    file: &mut ImportFile,
+    survey: Survey,
+    undeclared: &mut Vec<Edn>,
+) -> Result<u64, Error> {
+    let (database, aliases) = (&arguments.database, aliases::read(file)?);
     (file.effects, file.firsts, file.schema) = (survey.effects, survey.firsts, survey.schema);
+    (file.is_entity, file.linked_keys) = (survey.is_entity, survey.linked_keys);
     if arguments.dry_run {
         undeclared.extend(file.plan().map_or(survey.undeclared, |plan| plan.declared.clone()));
         return Ok(0);
@@ -152,7 +174,7 @@ async fn examine(
     // An EDN file declares its attributes itself, but too late for their aliases.
     let early = if aliases.is_empty() { Vec::new() } else { survey.undeclared };
     let declared = file.plan().map_or(early, |plan| plan.declared.clone());
-    let mut declarer = Declarer::new(client, database);
+    let (known, mut declarer) = (schema::known(client, database).await?, Declarer::new(client, database));
     declarer.prepare(file, &declared).await?;
     // A policy may need the members to admit an entity.
     if file.has_names() && !has_policy(client, database).await {
@@ -215,16 +237,28 @@ async fn import(
     client: &Client,
     target: &[(&str, String)],
     arguments: &ImportArguments,
-    mut file: ImportFile,
+    (mut file, path): (ImportFile, Path<'_>),
     tally: &mut Tally,
 ) -> Result<usize, Error> {
     // A failed export leaves an empty file, whose run would move the database past the times of the real one.
     if file.source.is_empty() {
         return Ok(0);
     }
-    runs::begin(client, arguments, &mut file).await?;
+    runs::select(client, arguments, &mut file).await?;
+    let mut loaded = None;
+    if let Ok(target) = path {
+        loaded = target.load_file(&file, arguments.batch).await?;
+    }
+    if loaded.is_none() {
+        loaded = runs::begin(client, arguments, &file).await?;
+    }
     let file = Arc::new(file);
-    let (rejections, names) = send_all(client, arguments, &file, tally).await?;
+    let (rejections, names) = match loaded {
+        Some(loaded) => {
+            (send_left(client, &arguments.database, &file, &loaded, tally).await?, Names::default())
+        }
+        None => send_all(client, arguments, &file, tally).await?,
+    };
     rejections.finish(&file, &names, |rejects_file| command(target, arguments, &file, rejects_file));
     runs::end(client, &arguments.database, &file).await?;
     Ok(rejections.count())

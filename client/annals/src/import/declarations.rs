@@ -110,7 +110,7 @@ impl<'a> Declarer<'a> {
             else {
                 continue;
             };
-            match self.has_values(ident).await? {
+            match has_values(&self.reader, ident).await? {
                 true => note(format_args!(
                     "warning: {ident} has values, and keeps its declaration, which differs from the file's in {}",
                     different.join(", ")
@@ -140,7 +140,7 @@ impl<'a> Declarer<'a> {
                 };
                 let Some(holder) = row[0].as_keyword().filter(is_stated) else { continue };
                 let guarded = row[1].as_keyword().filter(|_| attribute == ALWAYS).unwrap_or(holder);
-                if !self.has_values(guarded).await? {
+                if !has_values(&self.reader, guarded).await? {
                     retractions += &format!("[:db/retract {holder} :{attribute} {}]", row[1]);
                 }
             }
@@ -160,13 +160,17 @@ impl<'a> Declarer<'a> {
         }
         Ok(())
     }
+}
 
-    async fn has_values(&self, attribute: &Keyword) -> Result<bool, Error> {
-        match self.reader.rows(&format!("[:find ?e :where [?e {attribute}] :limit 1]"), &[]).await {
-            // A spec can name an attribute that does not exist.
-            Err(error) if error.kind() == Kind::Incorrect => Ok(false),
-            rows => Ok(!rows?.is_empty()),
-        }
+/// Whether any entity has `attribute`.
+///
+/// # Errors
+/// The query fails.
+pub async fn has_values(reader: &Reader<'_>, attribute: &Keyword) -> Result<bool, Error> {
+    match reader.rows(&format!("[:find ?e :where [?e {attribute}] :limit 1]"), &[]).await {
+        // A spec can name an attribute that does not exist.
+        Err(error) if error.kind() == Kind::Incorrect => Ok(false),
+        rows => Ok(!rows?.is_empty()),
     }
 }
 

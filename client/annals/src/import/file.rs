@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 
 use annals_client::{Edn, TxId};
 use annals_edn::{Code, Error, Keyword};
+use annals_files::internal::Converter;
 use annals_files::plan::{ALIAS, ID, NAME_TAG};
 use annals_files::source::Records;
 use annals_files::{Plan, Quotes, Reading, Source};
 
+use super::parallel::in_order;
 use super::plan::{self, Line};
 use super::rejects_file::original;
 use super::schema_records::SchemaRecords;
@@ -20,9 +22,13 @@ use super::survey::Effect;
 use super::unpack::unpack;
 use crate::args::ImportArguments;
 use crate::failure::prefixed;
+use crate::output::progress::Progress;
 
 /// The maximum file size. A file is held in memory while it is imported.
 pub const MAX_FILE_BYTES: u64 = 4 << 30;
+
+/// The number of records that a thread parses at a time.
+const PART_RECORDS: usize = 1_000;
 
 /// One file to import, held in memory.
 pub struct ImportFile {
@@ -42,10 +48,14 @@ pub struct ImportFile {
     removes_guards: bool,
     /// What each record does to the database, once that is known.
     pub effects: Vec<Effect>,
+    /// Whether each record is an entity map, once that is known. Others are blank, invalid or declarations.
+    pub is_entity: Vec<bool>,
     /// For each record that repeats a key, the first record with that key.
     pub firsts: HashMap<usize, usize>,
     /// The records that change the schema, once they are known.
     pub schema: SchemaRecords,
+    /// The keys by which records may refer to other records, once they are known.
+    pub linked_keys: HashSet<Keyword>,
     /// The members of the unique composites, if the file has local names.
     pub key_members: KeyMembers,
     /// The digest of its bytes, and of the columns that its directories add.
@@ -80,8 +90,10 @@ impl ImportFile {
             arrays: Vec::new(),
             removes_guards: false,
             effects: Vec::new(),
+            is_entity: Vec::new(),
             firsts: HashMap::new(),
             schema: SchemaRecords::default(),
+            linked_keys: HashSet::new(),
             key_members: KeyMembers::default(),
             content,
             digest: content,
@@ -105,15 +117,31 @@ impl ImportFile {
         &self.arrays
     }
 
-    /// The entity map of record `at`, if it has one. `records` is a reader of this file's source.
-    ///
-    /// # Errors
-    /// The record cannot be parsed, or is not an entity map.
-    pub fn entity(&self, records: &mut Records<'_>, at: usize) -> Result<Option<Edn>, Error> {
-        match &self.plan {
-            None => Ok(plan::map_in(self.source.piece(at))?.filter(|form| form.get(ALIAS).is_none())),
-            Some(plan) => records.read(at)?.map_or(Ok(None), |record| plan.entity(&record)),
-        }
+    /// Returns a reader of entity maps. With `keys_only`, it may omit the values that identify no entity.
+    pub fn entities(&self, keys_only: bool) -> Entities<'_> {
+        let of_keys = self.plan.as_ref().filter(|_| keys_only).and_then(Converter::of_keys);
+        let converter = of_keys.or_else(|| self.plan.as_ref().map(Converter::new));
+        let records = converter.as_ref().map_or_else(|| self.source.records(), |it| it.records(&self.source));
+        Entities { source: &self.source, records, converter }
+    }
+
+    /// Calls `visit` in order with each record that is a valid entity map. See [`ImportFile::entities`] for `keys_only`.
+    pub fn each_entity(&self, keys_only: bool, mut visit: impl FnMut(usize, Edn)) -> Result<(), Error> {
+        let message = format!("examining {}", self.path.display());
+        let bar =
+            Progress::start(Some(self.len() as u64), "{msg} {wide_bar} {pos}/{len} lines{pace}", message);
+        let worker = || {
+            let mut entities = self.entities(keys_only);
+            move |part: usize| {
+                let range = part * PART_RECORDS..self.len().min((part + 1) * PART_RECORDS);
+                Vec::from_iter(range.filter_map(|at| Some((at, entities.read(at).ok()??))))
+            }
+        };
+        in_order(self.len().div_ceil(PART_RECORDS), worker, |part| {
+            part.into_iter().for_each(|(at, form)| visit(at, form));
+            bar.inc(PART_RECORDS as u64);
+            Ok(())
+        })
     }
 
     /// The file stem. For a rejects file, it is that of the original file.
@@ -171,7 +199,7 @@ impl ImportFile {
     pub fn lines<'a>(&'a self, unique: &'a HashSet<Keyword>, stage: &'a Stage) -> Lines<'a> {
         Lines {
             file: self,
-            records: self.source.records(),
+            entities: self.entities(false),
             unique,
             stage,
             names: HashSet::new(),
@@ -224,10 +252,31 @@ impl ImportFile {
     }
 }
 
+/// Reads the records of a file as entity maps.
+pub struct Entities<'a> {
+    source: &'a Source,
+    records: Records<'a>,
+    /// EDN needs none.
+    converter: Option<Converter<'a>>,
+}
+
+impl Entities<'_> {
+    /// The entity map of record `at`, if it has one.
+    ///
+    /// # Errors
+    /// The record cannot be parsed, or is not an entity map.
+    pub fn read(&mut self, at: usize) -> Result<Option<Edn>, Error> {
+        match &self.converter {
+            None => Ok(plan::map_in(self.source.piece(at))?.filter(|form| form.get(ALIAS).is_none())),
+            Some(converter) => self.records.read(at)?.map_or(Ok(None), |record| converter.entity(&record)),
+        }
+    }
+}
+
 /// Reads the records of a file as transaction data.
 pub struct Lines<'a> {
     file: &'a ImportFile,
-    records: Records<'a>,
+    entities: Entities<'a>,
     unique: &'a HashSet<Keyword>,
     stage: &'a Stage,
     /// The local names of the records read so far.
@@ -248,7 +297,7 @@ impl Lines<'_> {
     /// The record cannot be parsed, or is not an entity map.
     pub fn read(&mut self, at: usize) -> Result<Option<Line>, Error> {
         let piece = self.file.source.piece(at);
-        let Some(form) = self.file.entity(&mut self.records, at)? else { return Ok(None) };
+        let Some(form) = self.entities.read(at)? else { return Ok(None) };
         if self.file.plan.is_some() && form.as_map().is_some_and(<[_]>::is_empty) {
             self.empty.push(at);
             return Ok(None);

@@ -84,7 +84,7 @@ fn write(
     let pieces = rejected.iter().map(|(at, links_only)| {
         let is_deferred = |form: Edn| file.key_members.are_deferred(&form);
         let links_only =
-            *links_only && !file.entity(&mut source.records(), *at).ok().flatten().is_some_and(is_deferred);
+            *links_only && !file.entities(false).read(*at).ok().flatten().is_some_and(is_deferred);
         let piece = source.remainder(*at, names, links_only);
         match file.plan() {
             Some(plan) => plan.plain(source, piece),

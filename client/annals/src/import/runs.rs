@@ -3,6 +3,8 @@
 //! A run begins and ends with an empty transaction under an id of its own. The first one records the batch size,
 //! because the ids of the batches depend on it.
 //!
+//! In a bulk load, the first transaction is part of the load, and says so. Another one lists the records that it has left.
+//!
 //! The ids also depend on the column mapping, which depends on the schema at the time. One more transaction, the
 //! origin, records the mapping that a command chose first, so that the same command chooses it again.
 
@@ -11,6 +13,7 @@ use annals_edn::{Code, Error};
 use annals_files::{Choices, Unique};
 
 use super::file::ImportFile;
+use super::path::Loaded;
 use crate::args::ImportArguments;
 use crate::export::schema;
 use crate::output::shell::word;
@@ -19,6 +22,8 @@ use crate::output::shell::word;
 const BEGUN: &str = "begun";
 /// The mark of the last one.
 const ENDED: &str = "ended";
+/// The mark of the transaction that lists the records which a bulk load has left, and the text before their indexes.
+const LEFT: [&str; 2] = ["left", "the bulk load has left these records for transactions:"];
 /// The text of the origin before and after the namespace. The id of the first run's first transaction follows.
 const ORIGIN: [&str; 2] = ["import into the namespace ", ", begun by "];
 
@@ -56,31 +61,64 @@ pub async fn has_begun(client: &Client, database: &str, file: &ImportFile) -> Re
     Ok(client.transaction_status(database, file.mark_id(database, 0, BEGUN)).await?.is_some())
 }
 
-/// Begins or resumes a run. After a finished run, a new one begins only with `--again` or if it cannot create
+/// Selects the run to begin or resume. After a finished run, a new one begins only with `--again` or if it cannot create
 /// duplicates. Otherwise the finished run is replayed, which retries its rejected records.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT` if the batch size or the column mapping differs from that of the first attempt, and any error of
-/// a request.
-pub async fn begin(client: &Client, arguments: &ImportArguments, file: &mut ImportFile) -> Result<(), Error> {
-    let (database, batch) = (&arguments.database, arguments.batch);
+/// `INVALID_ARGUMENT` if the column mapping differs from that of the first attempt, and any error of a request.
+pub async fn select(
+    client: &Client,
+    arguments: &ImportArguments,
+    file: &mut ImportFile,
+) -> Result<(), Error> {
+    let database = &arguments.database;
     let ended = ended(client, database, file).await?;
     if ended > 0 {
         let is_new = arguments.again || is_repeatable(client, database, file).await?;
         file.run = if is_new { ended } else { ended - 1 };
     }
-    keep_origin(client, arguments, file).await?;
-    let (id, note) = (file.mark_id(database, file.run, BEGUN), format!("[] ; --batch {batch}"));
-    let begun = client.transact_as(database, &note, id, DEFAULT_TIMEOUT).await;
-    begun.map(drop).map_err(|error| match error.code() {
-        Code::TransactionIdReused => {
-            let path = file.path.display();
-            let message = format!("{path}: its import was started with a --batch other than {batch}");
-            Error::new(Code::InvalidArgument, message)
-                .hint("specify the original --batch; with another size, records would be imported twice")
+    keep_origin(client, arguments, file).await
+}
+
+/// Begins or resumes the selected run. If it was a bulk load, returns the records that are left.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` if the batch size differs from that of the first attempt, and any error of a request.
+pub async fn begin(
+    client: &Client,
+    arguments: &ImportArguments,
+    file: &ImportFile,
+) -> Result<Option<Loaded>, Error> {
+    let (database, batch) = (&arguments.database, arguments.batch);
+    let (id, of_load) = start_of_load(database, file, batch);
+    for note in [&format!("[] ; --batch {batch}"), &of_load] {
+        match client.transact_as(database, note, id, DEFAULT_TIMEOUT).await {
+            Err(error) if error.code() == Code::TransactionIdReused => {}
+            Ok(_) if *note == of_load => {
+                let list = documentation(client, database, file.mark_id(database, file.run, LEFT[0])).await?;
+                let left = list.iter().flat_map(|list| list.split(' ')).filter_map(|at| at.parse().ok());
+                return Ok(Some(Loaded { left: left.filter(|at| *at < file.len()).collect(), datoms: None }));
+            }
+            begun => return begun.map(|_| None),
         }
-        _ => error,
-    })
+    }
+    let message =
+        format!("{}: its import was started with a --batch other than {batch}", file.path.display());
+    Err(Error::new(Code::InvalidArgument, message)
+        .hint("specify the original --batch; with another size, records would be imported twice"))
+}
+
+/// The id and the data of the first transaction of a bulk load.
+pub fn start_of_load(database: &str, file: &ImportFile, batch: u32) -> (TxId, String) {
+    (file.mark_id(database, file.run, BEGUN), format!("[] ; --batch {batch} in bulk"))
+}
+
+/// The same for the transaction that lists the records which it has `left`, if there are any.
+#[cfg(feature = "dev")]
+pub fn end_of_load(database: &str, file: &ImportFile, left: &[usize]) -> Option<(TxId, String)> {
+    let list: String = left.iter().map(|at| format!(" {at}")).collect();
+    let text = format!("[[:db/add \"annals.tx\" :db/doc \"{}{list}\"]]", LEFT[1]);
+    (!left.is_empty()).then(|| (file.mark_id(database, file.run, LEFT[0]), text))
 }
 
 /// Records the column mapping, or compares it with the recorded one. A different mapping is accepted only with
@@ -134,10 +172,15 @@ async fn first_namespace(
     arguments: &ImportArguments,
     file: &ImportFile,
 ) -> Result<Option<String>, Error> {
-    let transaction = format!("[:annals.tx/id #uuid \"{}\"]", origin_id(arguments, file));
-    let found = client.pull(&arguments.database, "[:db/doc]", &[transaction], &Read::default()).await?;
-    let origin = found.first().and_then(|found| found.get("db/doc")).and_then(Edn::as_str);
-    Ok(origin.and_then(namespace_in).map(str::to_owned))
+    let origin = documentation(client, &arguments.database, origin_id(arguments, file)).await?;
+    Ok(origin.as_deref().and_then(namespace_in).map(str::to_owned))
+}
+
+/// The `:db/doc` of the transaction with that id.
+async fn documentation(client: &Client, database: &str, id: TxId) -> Result<Option<String>, Error> {
+    let transaction = format!("[:annals.tx/id #uuid \"{id}\"]");
+    let found = client.pull(database, "[:db/doc]", &[transaction], &Read::default()).await?;
+    Ok(found.first().and_then(|found| found.get("db/doc")).and_then(Edn::as_str).map(str::to_owned))
 }
 
 /// True if importing the file repeatedly creates no duplicates.

@@ -57,6 +57,12 @@ impl SchemaRecords {
         }
     }
 
+    /// Notes a record that has no built-in attribute.
+    pub fn add_data(&mut self) {
+        self.has_others = true;
+        self.trailing.clear();
+    }
+
     /// Counts the functions and specs that `is_redefined` selects as changes.
     pub fn add_redefinitions(&mut self, is_redefined: impl Fn(usize) -> bool) {
         self.changes.extend(self.code.drain(..).filter(|at| is_redefined(*at)));

@@ -56,7 +56,8 @@ impl Tally {
         self.datoms += other.datoms;
     }
 
-    fn count(&mut self, effect: Effect) {
+    /// Counts one line.
+    pub fn count(&mut self, effect: Effect) {
         match effect {
             Effect::Creates => self.created += 1,
             Effect::Updates => self.updated += 1,

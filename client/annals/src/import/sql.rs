@@ -15,8 +15,10 @@ use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use tokio::sync::mpsc;
 
+use super::bulk::Target;
 use super::file::id_of_parts;
 use super::location::Database;
+use super::path::{self, Path};
 use crate::args::ImportArguments;
 use crate::export::idents::resolve;
 use crate::failure::prefixed;
@@ -45,10 +47,16 @@ struct Run<'a> {
 }
 
 /// Returns the number of datoms that were committed.
-pub async fn run(client: &Client, arguments: &ImportArguments, source: Database) -> Result<u64, Error> {
+pub async fn run(
+    client: &Client,
+    options: &[(&str, String)],
+    arguments: &ImportArguments,
+    source: Database,
+) -> Result<u64, Error> {
     let (started, database) = (Instant::now(), arguments.database.as_str());
     let exists = exists(client, database).await?;
-    let import = survey(arguments, source).await?;
+    let target = Target::find(client, options, database).await;
+    let import = survey(arguments, source, target.is_ok() && !arguments.dry_run).await?;
     let report = |text: String| {
         line(text).map_err(|error| Error::new(Code::Storage, format!("standard output: {error}")))
     };
@@ -68,6 +76,12 @@ pub async fn run(client: &Client, arguments: &ImportArguments, source: Database)
     if exists && !is_resumed {
         run.check_unused(import.plan()).await?;
     }
+    let committed = if is_resumed { run.committed_batches().await? } else { 0 };
+    let path = match committed {
+        0 => path::check_size(import.rows()).and(target),
+        _ => Err("the import is resumed".to_owned()),
+    };
+    note(path::describe(&path));
     if arguments.dry_run {
         return report("nothing is written".to_owned()).map(|()| 0);
     }
@@ -82,10 +96,7 @@ pub async fn run(client: &Client, arguments: &ImportArguments, source: Database)
     let exceptions = annals_sql::internal::exceptions(import.plan());
     run.claim().await?;
     run.declare(import.plan()).await?;
-    let committed = if is_resumed { run.committed_batches().await? } else { 0 };
-    let (import, checksums, datoms) = run.load(import, committed).await?;
-    run.verify(&import, &checksums).await?;
-    client.transact_as(database, "[]", run.id("verified"), DEFAULT_TIMEOUT).await?;
+    let (import, datoms) = run.copy(import, path, committed).await?;
     let datoms = datoms + run.check_references(import.plan()).await?;
     let seconds = started.elapsed().as_secs_f64();
     report(format!(
@@ -114,7 +125,8 @@ async fn exists(client: &Client, database: &str) -> Result<bool, Error> {
     Ok(true)
 }
 
-async fn survey(arguments: &ImportArguments, source: Database) -> Result<Import, Error> {
+/// With `spools`, the rows are kept for a bulk load.
+async fn survey(arguments: &ImportArguments, source: Database, spools: bool) -> Result<Import, Error> {
     let location = match source {
         Database::Sqlite(path) => Location::Sqlite(path),
         Database::Postgres(url) => Location::Postgres(url, tokio::runtime::Handle::current()),
@@ -133,7 +145,9 @@ async fn survey(arguments: &ImportArguments, source: Database) -> Result<Import,
             bar.set_position(rows);
         }
     };
-    joined(tokio::task::spawn_blocking(move || Import::survey(&location, &options, &mut count)).await)
+    let part_rows = spools.then_some(arguments.batch.into());
+    let survey = move || annals_sql::internal::survey(&location, &options, part_rows, &mut count);
+    joined(tokio::task::spawn_blocking(survey).await)
 }
 
 fn joined<T>(outcome: Result<Result<T, Error>, tokio::task::JoinError>) -> Result<T, Error> {
@@ -298,6 +312,25 @@ impl Run<'_> {
             step /= 2;
         }
         Ok(count)
+    }
+
+    /// Imports and verifies the rows after the first `committed` batches. Returns the number of datoms.
+    async fn copy(&self, import: Import, path: Path<'_>, committed: u64) -> Result<(Import, u64), Error> {
+        // The id of the first batch keeps another run from sending the rows too.
+        let markers = [self.batch_id(0), self.id("verified")];
+        if let Ok(target) = path
+            && let Some(datoms) = target.load_sql(&import, self.ids().start, markers).await?
+        {
+            return Ok((import, datoms));
+        }
+        // Another run may have loaded them.
+        if self.is_committed(markers[1]).await? {
+            return Ok((import, 0));
+        }
+        let (import, checksums, datoms) = self.load(import, committed).await?;
+        self.verify(&import, &checksums).await?;
+        self.client.transact_as(self.database, "[]", markers[1], DEFAULT_TIMEOUT).await?;
+        Ok((import, datoms))
     }
 
     /// Sends all but the first `committed` batches. Returns the checksums of the source and the number of datoms.

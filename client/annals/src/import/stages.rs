@@ -128,7 +128,8 @@ pub fn name_of(form: &Edn) -> Option<&str> {
     form.get(ID).and_then(name_in)
 }
 
-fn name_in(form: &Edn) -> Option<&str> {
+/// The local name that `form` is.
+pub fn name_in(form: &Edn) -> Option<&str> {
     form.as_tagged().filter(|(tag, _)| *tag == NAME_TAG).and_then(|(_, name)| name.as_str())
 }
 

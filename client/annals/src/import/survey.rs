@@ -1,9 +1,10 @@
 //! Compares the records of a file with the database before anything is written: which records update existing
 //! entities, which repeat a key, and which entity ids refer to nothing.
 //!
-//! It parses the file once, and holds its keys in memory. Records that cannot be parsed are rejected later.
+//! It parses the file once, or only its key columns, and holds its keys in memory. Records that cannot be parsed are rejected later.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::BuildHasher;
 use std::path::PathBuf;
 
 use annals_client::{Client, Edn, Kind};
@@ -11,8 +12,10 @@ use annals_edn::{Code, Error, Keyword, Node};
 use annals_files::plan::{ID, LINK_HINT};
 use annals_files::schema::Spelling;
 use annals_files::{Attribute, Format, Reading, Schema, Type, Unique};
+use rustc_hash::{FxBuildHasher, FxHashMap};
 
-use super::file::{ImportFile, is_stream};
+use super::declarations::has_values;
+use super::file::{Entities, ImportFile, is_stream};
 use super::schema_records::{SchemaRecords, is_constraint};
 use super::stages::has_name;
 use crate::export::reader::Reader;
@@ -40,10 +43,16 @@ pub enum Effect {
 pub struct Survey {
     /// The effect of each record.
     pub effects: Vec<Effect>,
+    /// Whether each record is an entity map.
+    pub is_entity: Vec<bool>,
     /// For each record that repeats a key, the first record with that key.
     pub firsts: HashMap<usize, usize>,
     /// The keys that identify existing entities, as the file names them.
     pub updated_by: HashSet<Keyword>,
+    /// The keys of records that references also name.
+    pub linked_keys: HashSet<Keyword>,
+    /// An attribute of the first entity has values already.
+    pub appends: bool,
     /// The declarations in an EDN file of attributes that the database does not have.
     pub undeclared: Vec<Edn>,
     /// The records that change the schema.
@@ -56,10 +65,15 @@ pub struct Survey {
 struct Scan<'a> {
     survey: Survey,
     known: &'a Schema,
+    /// Tells whether the rest of a record is valid.
+    entities: Entities<'a>,
+    /// The attributes of the first entity that is not part of the schema.
+    first: Option<Vec<Keyword>>,
     /// The attributes that the file or its plan declares.
     new: Schema,
-    /// The keys so far, each with its first record.
-    seen: BTreeMap<Keyword, HashMap<Edn, usize>>,
+    /// For each attribute, the first record of each key so far, by the hash of the key. A collision takes the next number.
+    /// A file of 4 GiB has fewer than 2³² records.
+    seen: BTreeMap<Keyword, FxHashMap<u32, u32>>,
     /// The keys that the database may have, with their records.
     keys: BTreeMap<Keyword, Vec<(usize, Edn)>>,
     /// The ids to which the file gives facts.
@@ -77,10 +91,22 @@ impl Survey {
         file: &ImportFile,
         known: &Schema,
     ) -> Result<Survey, Error> {
-        let Scan { mut survey, keys, described, .. } = Scan::of(file, known);
+        let Scan { mut survey, mut entities, first, keys, described, .. } = Scan::of(file, known)?;
+        let reader = Reader::latest(client, database);
+        for attribute in first.iter().flatten().filter(|it| it.as_str() != ID && known.resolve(it).is_some())
+        {
+            survey.appends = survey.appends || has_values(&reader, attribute).await?;
+        }
         for (attribute, mut keys) in keys {
+            if attribute.as_str() != ID && !has_values(&reader, &attribute).await? {
+                continue;
+            }
+            if known.resolve(&attribute).is_some_and(|it| it.value_type == Type::Long) {
+                drop_larger(&reader, &attribute, &mut keys).await?;
+            }
             resolve_slots(client, database, &mut keys).await?;
-            for (at, _) in look_up(client, database, &attribute, &keys).await? {
+            let found = look_up(client, database, &attribute, &keys).await?;
+            for (at, _) in found.into_iter().filter(|(at, _)| entities.read(*at).is_ok()) {
                 survey.effects[at] = Effect::Updates;
                 survey.updated_by.insert(attribute.clone());
             }
@@ -137,34 +163,49 @@ impl Survey {
 }
 
 impl<'a> Scan<'a> {
-    fn of(file: &ImportFile, known: &'a Schema) -> Scan<'a> {
+    fn of(file: &'a ImportFile, known: &'a Schema) -> Result<Scan<'a>, Error> {
         let mut scan = Scan {
-            survey: Survey { effects: vec![Effect::Creates; file.len()], ..Survey::default() },
+            survey: Survey {
+                effects: vec![Effect::Creates; file.len()],
+                is_entity: vec![false; file.len()],
+                ..Survey::default()
+            },
             known,
+            entities: file.entities(false),
+            first: None,
             new: file.plan().map(|plan| Schema::of(&plan.declared)).unwrap_or_default(),
             seen: BTreeMap::new(),
             keys: BTreeMap::new(),
             described: HashSet::new(),
         };
-        let mut records = file.source.records();
-        for at in 0..file.len() {
-            let Ok(Some(form)) = file.entity(&mut records, at) else { continue };
-            let keys = scan.entity(at, &form);
-            scan.survey.schema.add(at, &form);
-            if form.get("db/valueType").is_none() {
-                match is_constraint(&form) {
-                    true => scan.survey.effects[at] = Effect::Declares,
-                    false => scan.identify(at, keys),
-                }
-                continue;
-            }
-            scan.survey.effects[at] = Effect::Declares;
-            if let Some(attribute) = Attribute::of(&form).filter(|new| scan.attribute(&new.ident).is_none()) {
-                scan.new.insert(attribute);
-                scan.survey.undeclared.push(form);
-            }
+        file.each_entity(true, |at, form| scan.record(at, form))?;
+        scan.survey.linked_keys.retain(|key| scan.seen.contains_key(key));
+        Ok(scan)
+    }
+
+    fn record(&mut self, at: usize, form: Edn) {
+        let keys = self.entity(at, &form);
+        self.survey.is_entity[at] = true;
+        if self.first.is_some() && entries(&form).all(|(key, _)| !key.as_str().starts_with("db")) {
+            self.survey.schema.add_data();
+            return self.identify(at, keys);
         }
-        scan
+        self.survey.schema.add(at, &form);
+        if form.get("db/valueType").is_none() {
+            if self.first.is_none() && form.get("db/ident").is_none() {
+                let whole = self.entities.read(at).ok().flatten();
+                self.first = whole.map(|form| entries(&form).map(|(ident, _)| ident.clone()).collect());
+            }
+            return match is_constraint(&form) {
+                true => self.survey.effects[at] = Effect::Declares,
+                false => self.identify(at, keys),
+            };
+        }
+        self.survey.effects[at] = Effect::Declares;
+        if let Some(attribute) = Attribute::of(&form).filter(|new| self.attribute(&new.ident).is_none()) {
+            self.new.insert(attribute);
+            self.survey.undeclared.push(form);
+        }
     }
 
     fn attribute(&self, ident: &Keyword) -> Option<&Attribute> {
@@ -174,10 +215,13 @@ impl<'a> Scan<'a> {
     /// Registers the keys of a record.
     fn identify(&mut self, at: usize, keys: Vec<(&Keyword, &Edn)>) {
         for &(ident, value) in &keys {
-            let first = *self.seen.entry(ident.clone()).or_default().entry(value.clone()).or_insert(at);
-            if first != at {
-                self.survey.effects[at] = Effect::Merges;
-                self.survey.firsts.insert(at, first);
+            match self.first_with(at, ident, value) {
+                None => return,
+                Some(first) if first == at => {}
+                Some(first) => {
+                    self.survey.effects[at] = Effect::Merges;
+                    self.survey.firsts.insert(at, first);
+                }
             }
         }
         if self.survey.effects[at] == Effect::Merges {
@@ -192,6 +236,31 @@ impl<'a> Scan<'a> {
             };
             self.keys.entry(ident.clone()).or_default().push((at, value));
         }
+    }
+
+    /// The first valid record that has this key of record `at`. Returns `None` if `at` turns out to be invalid.
+    fn first_with(&mut self, at: usize, ident: &Keyword, value: &Edn) -> Option<usize> {
+        // Usually, every record has the first key.
+        let expected = if self.seen.is_empty() { self.survey.effects.len() - at } else { 0 };
+        let with_room = || FxHashMap::with_capacity_and_hasher(expected, FxBuildHasher);
+        let seen = self.seen.entry(ident.clone()).or_insert_with(with_room);
+        let hash = FxBuildHasher.hash_one(value);
+        for slot in (0..).map(|probes| ((hash ^ (hash >> 32)) as u32).wrapping_add(probes)) {
+            let first = *seen.entry(slot).or_insert(at as u32) as usize;
+            if first == at {
+                break;
+            }
+            self.entities.read(at).ok()?;
+            match self.entities.read(first) {
+                Ok(Some(form)) if entries(&form).any(|entry| entry == (ident, value)) => return Some(first),
+                Ok(_) => {}
+                Err(_) => {
+                    seen.insert(slot, at as u32);
+                    break;
+                }
+            }
+        }
+        Some(at)
     }
 
     /// Collects the ids that an entity map describes and refers to, and returns its keys.
@@ -220,6 +289,12 @@ impl<'a> Scan<'a> {
     }
 
     fn reference(&mut self, at: usize, ident: &Keyword, value: &Edn) {
+        let key = match &value.node {
+            Node::Map(entries) if entries.len() == 1 => entries[0].0.as_keyword().cloned(),
+            Node::Keyword(_) => Some(Keyword::new("db/ident")),
+            _ => lookup_ref(value).map(|(key, _)| key.clone()),
+        };
+        self.survey.linked_keys.extend(key);
         match &value.node {
             Node::Long(id) if *id >= 0 => {
                 self.survey.missing.entry(*id).or_insert_with(|| (at, ident.clone()));
@@ -262,16 +337,30 @@ fn described_id(form: &Edn) -> Option<i64> {
 
 /// The ids of the records of a file that has no plan yet.
 fn described_ids(file: &ImportFile) -> HashSet<i64> {
-    let mut records = file.source.records();
+    let (mut records, mut entities) = (file.source.records(), file.entities(false));
     let id = |at| {
         if file.source.format == Format::Edn {
-            return described_id(&file.entity(&mut records, at).ok()??);
+            return described_id(&entities.read(at).ok()??);
         }
         let (_, id) =
             records.read(at).ok()??.into_iter().find(|(name, _)| name.trim_start_matches(':') == ID)?;
         Type::Long.read(&id, Spelling::default())?.as_long()
     };
     (0..file.len()).filter_map(id).collect()
+}
+
+/// Removes the `keys` that are above all values of `attribute`, as those of appended rows usually are.
+async fn drop_larger(
+    reader: &Reader<'_>,
+    attribute: &Keyword,
+    keys: &mut Vec<(usize, Edn)>,
+) -> Result<(), Error> {
+    if keys.len() > CHUNK {
+        let query = format!("[:find ?v :where [_ {attribute} ?v] :order-by ?v :desc :limit 1]");
+        let largest = reader.rows(&query, &[]).await?.pop().and_then(|row| row[0].as_long());
+        keys.retain(|(_, key)| key.as_long().zip(largest).is_none_or(|(key, largest)| key <= largest));
+    }
+    Ok(())
 }
 
 /// Replaces the lookup refs in the slots of tuples with entity ids, because a query does not resolve them.

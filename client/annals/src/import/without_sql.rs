@@ -6,7 +6,12 @@ use annals_edn::Error;
 use super::location::Database;
 use crate::args::ImportArguments;
 
-pub async fn run(_: &Client, _: &ImportArguments, source: Database) -> Result<u64, Error> {
+pub async fn run(
+    _: &Client,
+    _: &[(&str, String)],
+    _: &ImportArguments,
+    source: Database,
+) -> Result<u64, Error> {
     Err(Error::missing_feature(
         "sql",
         match source {

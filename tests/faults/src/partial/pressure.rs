@@ -22,7 +22,8 @@ pub(super) async fn apply(cluster: &Cluster, duration: Duration) -> Result<()> {
     for key in 0..IMPORT_ROWS {
         writeln!(rows, "{key},n{},{}", random_text(24), fastrand::u16(..))?;
     }
-    std::fs::write(&file, rows)?;
+    // With a repeated key, the import uses transactions, which load the servers more than a bulk load does.
+    std::fs::write(&file, rows + "0,again,0\n")?;
 
     // The threads spin until this is dropped.
     let running = Arc::new(());

@@ -25,8 +25,15 @@ fn dev_at(folder: &Folder, listen: &str) -> Process {
     folder.shell().start(&["dev", "--listen", listen, "--data", &folder.file("")])
 }
 
+/// The last two lines have the same key, so the file is sent as transactions.
 fn items() -> String {
-    (0..LINES).map(|n| format!("{{:item/n {n}}}\n")).collect()
+    let items = (0..LINES - 1).map(|n| format!("{{:item/n {n}}}\n"));
+    items
+        .chain([format!(
+            "{{:db/ident :last :item/n {}}}\n{{:db/ident :last :db/doc \"again\"}}\n",
+            LINES - 1
+        )])
+        .collect()
 }
 
 fn arguments(file: &str, batch: usize) -> [OsString; 5] {
@@ -45,6 +52,8 @@ async fn begun(folder: &Folder, client: &Client, file: &str) -> Child {
 /// Waits for the import to end well; everything must be there once.
 async fn assert_whole(import: Child, client: &Client) {
     ok(&import.wait_with_output().expect("it is ours"));
+    // The peer server may still be replacing the member that it was subscribed to.
+    client.sync(DATABASE, None, Duration::from_secs(20)).await.expect("the latest t");
     let counts = load::counts(client).await;
     assert_eq!(counts.len(), LINES);
     load::assert_exactly_once(&[], &counts);
@@ -149,7 +158,10 @@ async fn an_import_is_taken_up_where_it_was_killed() {
     assert_whole(second, &client).await;
     let third = folder.run(&arguments(&file, BATCH), "");
     let said = printed(&third);
-    assert!(said.starts_with("0 lines, 0 datoms") && said.contains(&format!("{LINES} lines were")), "{said}");
+    assert!(
+        said.starts_with("0 lines, 0 datoms") && said.contains(&format!("{} lines were", LINES + 1)),
+        "{said}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -163,6 +175,7 @@ async fn an_import_outlives_its_server() {
     dev.kill();
     // One outage, one line, whatever waits.
     let mut told = BufReader::new(import.stderr.take().expect("it is a pipe")).lines().map_while(Result::ok);
+    assert!(told.find(|line| line.starts_with("path: transactions")).is_some());
     assert!(told.next().is_some_and(|line| line.starts_with("waiting: ")));
     let dev = dev_at(&folder, &listen);
     assert_eq!(told.collect::<Vec<_>>(), Vec::<String>::new());

@@ -1,8 +1,9 @@
 //! Converts a Parquet file to NDJSON whose keys state the type of each column, as in `"price:bigdec"`.
 
-use std::cell::Cell;
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use annals_edn::{Code, Edn, Error};
 use base64::Engine;
@@ -14,9 +15,11 @@ use parquet::errors::ParquetError;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::record::{Field, Row};
 use parquet::schema::types::Type;
+use serde::Serializer;
 use serde_json::Value;
 
 use super::{Unpacked, check_size};
+use crate::import::parallel::in_order;
 
 const DAY_MS: i64 = 86_400_000;
 const SECOND_NS: i64 = 1_000_000_000;
@@ -29,8 +32,8 @@ struct Column {
     shape: Shape,
     /// It is a map or a list of lists, which becomes JSON in a string.
     is_json: bool,
-    has_values: Cell<bool>,
-    has_null_elements: Cell<bool>,
+    has_values: AtomicBool,
+    has_null_elements: AtomicBool,
 }
 
 /// What the row reader does not tell about a value. That of a list is that of its elements.
@@ -46,13 +49,17 @@ enum Shape {
 /// Replaces the content of a Parquet file.
 pub fn convert(file: &mut Unpacked) -> Result<(), Error> {
     let bytes = bytes::Bytes::from(std::mem::take(&mut file.bytes));
-    // The library panics on some corrupt files, and on types that it does not implement.
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
-    let outcome = catch_unwind(AssertUnwindSafe(|| rows(bytes, file)));
+    let outcome = without_panic(|| rows(bytes, file));
     std::panic::set_hook(hook);
     file.path.set_extension("ndjson");
-    outcome.unwrap_or_else(|panic| {
+    outcome
+}
+
+/// The library panics on some corrupt files, and on types that it does not implement.
+fn without_panic<T>(read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|panic| {
         let why = panic.downcast_ref::<String>().map_or("it is corrupt", String::as_str);
         Err(unreadable(why.lines().next().unwrap_or_default()))
     })
@@ -63,12 +70,24 @@ fn rows(bytes: bytes::Bytes, file: &mut Unpacked) -> Result<(), Error> {
     let reader = SerializedFileReader::new(bytes).map_err(failed)?;
     let columns = columns(reader.metadata().file_metadata().schema(), &mut file.notes)?;
     let partition = partition(&columns, file);
-    for row in reader.get_row_iter(None).map_err(failed)? {
-        let mut record = object(&row.map_err(failed)?, &columns, false);
-        record.as_object_mut().into_iter().for_each(|entries| entries.extend(partition.clone()));
-        file.bytes.extend(record.to_string().bytes().chain([b'\n']));
-        check_size(file.bytes.len())?;
-    }
+    let size = AtomicUsize::new(0);
+    let lines = |group: usize| {
+        let (group, mut lines) = (reader.get_row_group(group).map_err(failed)?, Vec::new());
+        for row in group.get_row_iter(None).map_err(failed)? {
+            let (row, start) = (row.map_err(failed)?, lines.len());
+            let entries =
+                entries(&row, &columns, false).chain(partition.iter().map(|(key, it)| (key, it.clone())));
+            serde_json::Serializer::new(&mut lines)
+                .collect_map(entries)
+                .map_err(|it| unreadable(&it.to_string()))?;
+            lines.push(b'\n');
+            let added = lines.len() - start;
+            check_size(size.fetch_add(added, Relaxed) + added)?;
+        }
+        Ok(lines)
+    };
+    let worker = || |group| without_panic(|| lines(group));
+    in_order(reader.num_row_groups(), worker, |lines| lines.map(|lines| file.bytes.extend(lines)))?;
     note_nulls(&columns, &mut file.notes);
     Ok(())
 }
@@ -77,7 +96,7 @@ fn rows(bytes: bytes::Bytes, file: &mut Unpacked) -> Result<(), Error> {
 fn note_nulls(columns: &[Column], notes: &mut Vec<String>) {
     for Column { name, shape, is_json, has_values, has_null_elements, .. } in columns {
         match shape {
-            _ if !has_values.get() => {
+            _ if !has_values.load(Relaxed) => {
                 notes.push(format!("the column {name:?} has no values, and is skipped"))
             }
             Shape::Group(members) if !is_json => note_nulls(members, notes),
@@ -85,7 +104,7 @@ fn note_nulls(columns: &[Column], notes: &mut Vec<String>) {
         }
         notes.extend(
             has_null_elements
-                .get()
+                .load(Relaxed)
                 .then(|| format!("the column {name:?} has nulls in lists, which are skipped")),
         );
     }
@@ -154,8 +173,8 @@ fn column(field: &Type, notes: &mut Vec<String>) -> Result<Column, Error> {
         key,
         shape,
         is_json,
-        has_values: Cell::new(false),
-        has_null_elements: Cell::new(false),
+        has_values: AtomicBool::new(false),
+        has_null_elements: AtomicBool::new(false),
     })
 }
 
@@ -215,27 +234,35 @@ fn leaf(field: &Type) -> (&'static str, Shape) {
 }
 
 /// With `is_json`, the row is a part of a value that becomes a string, so its keys have no types.
-fn object(row: &Row, columns: &[Column], is_json: bool) -> Value {
+fn entries<'a>(
+    row: &'a Row,
+    columns: &'a [Column],
+    is_json: bool,
+) -> impl Iterator<Item = (&'a String, Value)> {
     let fields =
-        row.get_column_iter().zip(columns).filter(|((_, field), _)| is_json || **field != Field::Null);
-    let fields = fields.inspect(|((_, field), column)| {
-        column.has_values.set(true);
+        row.get_column_iter().zip(columns).filter(move |((_, field), _)| is_json || **field != Field::Null);
+    let fields = fields.inspect(move |((_, field), column)| {
+        // A store for every row would move the flag between the cores.
+        if !column.has_values.load(Relaxed) {
+            column.has_values.store(true, Relaxed);
+        }
         if let (Field::ListInternal(list), false) = (field, is_json || column.is_json) {
-            column.has_null_elements.update(|known| known || list.elements().contains(&Field::Null));
+            column.has_null_elements.fetch_or(list.elements().contains(&Field::Null), Relaxed);
         }
     });
-    let entries = fields.map(|((_, field), column)| match (is_json, column.is_json) {
-        (true, _) => (column.name.clone(), value(field, &column.shape, true)),
-        (false, true) => (column.key.clone(), value(field, &column.shape, true).to_string().into()),
-        (false, false) => (column.key.clone(), value(field, &column.shape, false)),
-    });
-    Value::Object(entries.collect())
+    fields.map(move |((_, field), column)| match (is_json, column.is_json) {
+        (true, _) => (&column.name, value(field, &column.shape, true)),
+        (false, true) => (&column.key, value(field, &column.shape, true).to_string().into()),
+        (false, false) => (&column.key, value(field, &column.shape, false)),
+    })
 }
 
 fn value(field: &Field, shape: &Shape, is_json: bool) -> Value {
     match (field, shape) {
         (Field::Null, _) => Value::Null,
-        (Field::Group(row), Shape::Group(members)) => object(row, members, is_json),
+        (Field::Group(row), Shape::Group(members)) => {
+            entries(row, members, is_json).map(|(key, it)| (key.clone(), it)).collect()
+        }
         (Field::ListInternal(list), _) => {
             list.elements().iter().map(|item| value(item, shape, is_json)).collect()
         }
@@ -285,6 +312,8 @@ fn scalar(field: &Field) -> Value {
         Field::TimestampMicros(micros) => instant(micros.div_euclid(1000), micros.rem_euclid(1000) * 1000),
         Field::TimeMillis(millis) => time(i64::from(*millis) * 1_000_000),
         Field::TimeMicros(micros) => time(micros.saturating_mul(1000)),
+        Field::Int(n) => (*n).into(),
+        Field::Long(n) => (*n).into(),
         integer => integer.to_string().parse().unwrap_or_default(),
     }
 }
