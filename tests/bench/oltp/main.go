@@ -20,8 +20,9 @@ var (
 	only     = flag.String("only", "", "run the workloads that match this `expression`, such as ledger/transfers$")
 	clients  = flag.String("clients", "1,16,64", "the `numbers` of concurrent clients")
 	systems  = flag.String("systems", "annals,postgres", "the `names` of the systems")
-	duration = flag.Duration("duration", 30*time.Second, "the time for each workload, system and number of clients")
-	rounds   = flag.Int("rounds", 3, "the number of turns in which the systems use that time")
+	duration = flag.Duration("duration", 20*time.Second, "the time of a run")
+	sustain  = flag.Duration("sustained", 3*time.Minute, "the time of a run of mixed transactions with 16 clients")
+	runs     = flag.Int("runs", 1, "the number of runs of each system, of which the median and the range are shown")
 	noDatoms = flag.Bool("without-datoms", false, "omit the datoms from the reports of Annals")
 	profile  = flag.String("cpuprofile", "", "write a CPU profile of this program to the `file`")
 )
@@ -89,7 +90,7 @@ func main() {
 			measureFloor(count)
 		}
 	}
-	for _, s := range []schema{ledger, wholesale, ycsb, tickets, forum, orders, queue} {
+	for _, s := range []schema{ledger, wholesale, market, ycsb, tickets, forum, orders, queue} {
 		s.workloads = slices.DeleteFunc(s.workloads, func(w workload) bool { return !selected.MatchString(s.name + "/" + w.name) })
 		if len(s.workloads) > 0 {
 			s.run()

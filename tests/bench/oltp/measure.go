@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -12,12 +13,12 @@ import (
 	"time"
 )
 
-const header = "| workload | clients | system | per second | p50 ms | p99 ms | slowest ms | server µs | client µs | last fifth |\n" +
-	"|---|---|---|---|---|---|---|---|---|---|"
+const header = "| workload | clients | system | per second | range | p50 ms | p99 ms | slowest ms | server µs | client µs | last fifth |\n" +
+	"|---|---|---|---|---|---|---|---|---|---|---|"
 
 var self = strconv.Itoa(os.Getpid())
 
-// A tally is what one system has done in all its turns.
+// A tally is what one system has done in one run.
 type tally struct {
 	latencies               []time.Duration
 	fifths                  [5]int // operations, by the fifth of the run in which they started
@@ -32,33 +33,46 @@ type entry struct {
 	system   system
 }
 
-// compare runs the entries in turns, so that a change in the speed of the host affects all of them.
+// compare prints and returns the median run of each entry. The entries alternate, so that a change in the speed of the host
+// affects all of them. A run is never interrupted, because background work would catch up in the pause.
 func compare(entries []entry, clients int) []tally {
-	tallies, sessions := make([]tally, len(entries)), make([][]session, len(entries))
+	all, medians := make([][]tally, len(entries)), make([]tally, len(entries))
+	sessions := make([][]session, len(entries))
 	for i, e := range entries {
-		s, w := e.system, e.workload
 		for range clients {
-			client := s.connect()
+			client := e.system.connect()
 			defer client.close()
 			sessions[i] = append(sessions[i], client)
 		}
-		warmUp := tally{added: s.sum(w.count)}
-		warmUp.turn(s, sessions[i], w, min(*duration/10, 2*time.Second))
-		tallies[i].added = warmUp.added
 	}
-	for range *rounds {
+	for range *runs {
 		for i, e := range entries {
-			tallies[i].turn(e.system, sessions[i], e.workload, *duration/time.Duration(*rounds))
+			all[i] = append(all[i], e.run(sessions[i]))
 		}
 	}
 	for i, e := range entries {
-		e.system.expect("the number of rows after "+e.name, tallies[i].added, e.workload.count)
-		fmt.Printf("| %s | %d | %s | %s |\n", e.name, clients, e.system.name, &tallies[i])
+		sorted := slices.SortedFunc(slices.Values(all[i]), func(a, b tally) int { return cmp.Compare(a.rate(), b.rate()) })
+		medians[i] = sorted[len(sorted)/2]
+		fmt.Printf("| %s | %d | %s | %.0f | %.0f–%.0f | %s |\n", e.name, clients, e.system.name,
+			medians[i].rate(), sorted[0].rate(), sorted[len(sorted)-1].rate(), &medians[i])
 	}
-	return tallies
+	return medians
 }
 
-func (t *tally) turn(s system, sessions []session, w workload, length time.Duration) {
+// run warms up, measures, and checks the number of rows.
+func (e entry) run(sessions []session) tally {
+	s, w, length := e.system, e.workload, *duration
+	if w.name == "mixed" && len(sessions) == 16 {
+		length = *sustain
+	}
+	rows := s.sum(w.count)
+	rows += measure(s, sessions, w, min(length/10, 2*time.Second)).added
+	result := measure(s, sessions, w, length)
+	s.expect("the number of rows after "+e.name, rows+result.added, w.count)
+	return result
+}
+
+func measure(s system, sessions []session, w workload, length time.Duration) (t tally) {
 	var running sync.WaitGroup
 	var mutex sync.Mutex
 	server, client, start := cpuTime(s.processes), cpuTime(self), time.Now()
@@ -72,15 +86,16 @@ func (t *tally) turn(s system, sessions []session, w workload, length time.Durat
 				latency := time.Since(start) - begun
 				mutex.Lock()
 				t.latencies, t.added = append(t.latencies, latency), t.added+added
-				t.fifths[min(4, 5*(t.elapsed+begun) / *duration)]++
+				t.fifths[5*begun/length]++
 				mutex.Unlock()
 			}
 		}()
 	}
 	running.Wait()
-	t.elapsed += time.Since(start)
-	t.client += cpuTime(self) - client
-	t.server += cpuTimeWhenIdle(s.processes) - server
+	t.elapsed = time.Since(start)
+	t.client = cpuTime(self) - client
+	t.server = cpuTimeWhenIdle(s.processes) - server
+	return t
 }
 
 // rate returns the operations per second.
@@ -90,7 +105,7 @@ func (t *tally) String() string {
 	slices.Sort(t.latencies)
 	count := float64(len(t.latencies))
 	ms := func(quantile float64) float64 { return t.latencies[int(quantile*(count-1))].Seconds() * 1e3 }
-	return fmt.Sprintf("%.0f | %.2f | %.1f | %.0f | %.0f | %.0f | %d%%", t.rate(), ms(0.5), ms(0.99), ms(1),
+	return fmt.Sprintf("%.2f | %.1f | %.0f | %.0f | %.0f | %d%%", ms(0.5), ms(0.99), ms(1),
 		t.server.Seconds()*1e6/count, t.client.Seconds()*1e6/count, 100*t.fifths[4]/t.fifths[0])
 }
 

@@ -57,7 +57,7 @@ func insertOrder(table string) workload {
 	return workload{table, run, rowCount(table, "quantity")}
 }
 
-// compareChecks lets both workloads take turns, and prints the rate of the second relative to the first.
+// compareChecks alternates both workloads, and prints the rate of the second relative to the first.
 func compareChecks(s schema, contenders []system) {
 	for _, count := range clientCounts() {
 		var entries []entry
@@ -69,7 +69,7 @@ func compareChecks(s schema, contenders []system) {
 		tallies := compare(entries, count)
 		for i := 0; len(s.workloads) == 2 && i < len(entries); i += 2 {
 			fmt.Printf("| %s/checked, relative to unchecked | %d | %s | %.0f%% |%s\n",
-				s.name, count, entries[i].system.name, 100*tallies[i+1].rate()/tallies[i].rate(), strings.Repeat(" |", 6))
+				s.name, count, entries[i].system.name, 100*tallies[i+1].rate()/tallies[i].rate(), strings.Repeat(" |", 7))
 		}
 	}
 }
