@@ -11,10 +11,8 @@ use annals_transport::telemetry::{LogFormat, traces};
 use annals_transport::{Settings, process};
 use clap::Parser;
 
-/// Queries allocate and free many blocks of a few kilobytes. With the system allocator, that is a third of the time of
-/// a small query.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: annals_transport::internal::Allocator = annals_transport::internal::Allocator;
 
 /// Run a peer server, which executes queries for clients and forwards their writes
 #[derive(Parser)]

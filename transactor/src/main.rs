@@ -10,10 +10,8 @@ use annals_transport::telemetry::{LogFormat, traces};
 use annals_transport::{Settings, process};
 use clap::Parser;
 
-/// Queries allocate and free many blocks of a few kilobytes. With the C library's allocator, that takes a third of a
-/// small query's time.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: annals_transport::internal::Allocator = annals_transport::internal::Allocator;
 
 /// Run a transactor: a member of the Raft group that commits transactions
 #[derive(Parser)]

@@ -23,10 +23,8 @@ use clap::error::ErrorKind::{DisplayHelp, DisplayHelpOnMissingArgumentOrSubcomma
 
 use args::Arguments;
 
-/// Queries allocate and free many blocks of a few kilobytes. With the C library's allocator, that takes a third of the
-/// time of a small query.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: annals_transport::internal::Allocator = annals_transport::internal::Allocator;
 
 fn main() -> ExitCode {
     let arguments = parse_arguments();

@@ -52,10 +52,8 @@ use places::Place;
 use report::Report;
 use workload::Setup;
 
-/// Queries take and drop many blocks of a few kilobytes, on which the C library's allocator spends a third of a small
-/// query's time.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: annals_transport::internal::Allocator = annals_transport::internal::Allocator;
 
 /// Figures of Annals, and data to try it with.
 #[derive(Parser)]
