@@ -1,6 +1,6 @@
 import { StrictMode } from "react";
 import { createRoot } from "react-dom/client";
-import { takeCredentialFromAddress } from "./api/session.ts";
+import { shareCredentialWithTabs, takeCredentialFromAddress } from "./api/session.ts";
 import { App } from "./layout/App.tsx";
 import "./styles/theme.css";
 import "./styles/controls.css";
@@ -9,6 +9,7 @@ import "./styles/tables.css";
 import "./styles/screens.css";
 
 takeCredentialFromAddress();
+shareCredentialWithTabs();
 addEventListener("hashchange", takeCredentialFromAddress);
 
 const root = document.getElementById("root");

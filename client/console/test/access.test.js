@@ -9,6 +9,7 @@ import {
   column,
   directory,
   eventually,
+  newTab,
   open,
   shopViews,
   startServer,
@@ -86,6 +87,19 @@ test("a revoked key asks for another, and the editor keeps its text", async () =
   await button(page, "Sign out").click();
   await button(page, "Sign in").waitFor();
   assert.deepEqual(await page.evaluate(() => [sessionStorage.length, document.cookie, location.hash]), [0, "", "#/"]);
+});
+
+test("a link in a new tab needs no key, and signing out ends every tab", async () => {
+  const page = await open(server);
+  await button(page, "Sign out").waitFor();
+  const other = await newTab(page.context(), server.url);
+  await other.goto(`${server.url}/console/#/data?db=sample&table=label`);
+  await eventually(async () => (await column(other, "Rows", 1)).length, 4);
+  await button(other, "Sign out").click();
+  for (const tab of [page, other]) {
+    await button(tab, "Sign in").waitFor();
+    assert.deepEqual(await tab.evaluate(() => [sessionStorage.length, localStorage.length]), [0, 0]);
+  }
 });
 
 test("an open edit survives the renewal of a key", async () => {

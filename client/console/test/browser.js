@@ -1,6 +1,6 @@
 // A development server and Chromium, and pages that record what a console must never do.
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, afterEach } from "node:test";
@@ -42,6 +42,8 @@ export async function startServer(...flags) {
   return { ...server, api, transact, query, create };
 }
 
+export const range = (count, of) => Array.from({ length: count }, (_, at) => of(at));
+
 export const attribute = (ident, type, more = "") =>
   `{:db/ident :${ident} :db/valueType :db.type/${type} :db/cardinality :db.cardinality/${more.includes("many") ? "many" : "one"} ${more.replace("many", "")}}`;
 
@@ -49,6 +51,12 @@ export const attribute = (ident, type, more = "") =>
 export async function open({ url, key }, options = {}) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
   context.setDefaultTimeout(TIMEOUT_MS);
+  const page = await newTab(context, url);
+  await page.goto(`${url}/console/${key ? `#key=${key}` : ""}`);
+  return page;
+}
+
+export async function newTab(context, url) {
   const page = await context.newPage();
   page.on("pageerror", (error) => violations.push(error.stack));
   page.on("dialog", (dialog) => violations.push(`a dialog opened: ${dialog.message()}`));
@@ -64,7 +72,6 @@ export async function open({ url, key }, options = {}) {
     )
       violations.push(`requested ${request.url()}`);
   });
-  await page.goto(`${url}/console/${key ? `#key=${key}` : ""}`);
   return page;
 }
 
@@ -92,6 +99,32 @@ export const cells = (page, label) =>
     .evaluateAll((rows) => rows.map((row) => [...row.cells].map((cell) => cell.textContent)));
 
 export const column = async (page, label, at) => (await cells(page, label)).map((row) => row[at]);
+
+/** Commits the transaction that is previewed. */
+export async function commit(page) {
+  await button(page, "Commit").click();
+  await page.getByText("Committed as transaction").waitFor();
+}
+
+export async function addFilter(page, name, text) {
+  await button(page, "Add filter").click();
+  await page.getByLabel("Attribute").selectOption(name);
+  await page.getByLabel("Value").fill(text);
+  await button(page, "Apply").click();
+}
+
+/** The cells of the CSV file that the screen offers, with the header. */
+export async function downloadCsv(page) {
+  await button(page, "Download").click();
+  const [download] = await Promise.all([page.waitForEvent("download"), button(page, "CSV").click()]);
+  const text = readFileSync(await download.path(), "utf8");
+  const rows = [[]];
+  for (const [, quoted, bare, end] of text.matchAll(/(?:"((?:[^"]|"")*)"|([^",\n]*))([,\n])/gy)) {
+    rows.at(-1).push(bare ?? quoted.replaceAll('""', '"'));
+    if (end === "\n") rows.push([]);
+  }
+  return rows.slice(0, -1);
+}
 
 /** Waits until `read` returns the expected value. */
 export async function eventually(read, expected) {

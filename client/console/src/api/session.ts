@@ -12,6 +12,10 @@ export interface Session {
   epoch: number;
 }
 
+/** Sent to the other tabs of this console. */
+type Message = { kind: "request" | "signOut" } | { kind: "credential"; credential: string };
+
+const tabs = new BroadcastChannel(`annals ${location.pathname}`);
 const listeners = new Set<() => void>();
 let current: Session = {
   credential: stored("sessionStorage", "credential") ?? "",
@@ -29,8 +33,28 @@ export function signIn(credential: string): void {
   update({ credential, rejection: undefined, signIns: current.signIns + 1 });
 }
 
-/** Reloads the page, so that no result stays in memory. */
+/** Signs out of all tabs, because any of them would sign this one in again. */
 export function signOut(): void {
+  post({ kind: "signOut" });
+  endSession();
+}
+
+/** A new tab has its own session storage, so it gets the credential from a tab that is signed in. */
+export function shareCredentialWithTabs(): void {
+  tabs.onmessage = ({ data }: MessageEvent<Message>) => {
+    const { credential, rejection } = current;
+    if (data.kind === "signOut") endSession();
+    if (data.kind === "request" && credential && rejection === undefined) post({ kind: "credential", credential });
+    if (data.kind === "credential" && !credential) signIn(data.credential);
+  };
+  if (!current.credential) post({ kind: "request" });
+}
+
+const post = (message: Message) => tabs.postMessage(message);
+
+/** Reloads the page, so that no result stays in memory. */
+function endSession(): void {
+  tabs.onmessage = null;
   clearSession();
   history.replaceState(null, "", "#/");
   location.reload();

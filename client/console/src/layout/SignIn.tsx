@@ -30,7 +30,7 @@ export function SignIn({ rejection }: { rejection: string }) {
           Sign in
         </Button>
         <p className="muted">
-          It is kept only in this tab. <code>annals dev</code> prints a link that signs you in, and{" "}
+          It is kept only in the open tabs of this console. <code>annals dev</code> prints a link that signs you in, and{" "}
           <code>annals access key create</code> makes a key.
         </p>
       </Form>
