@@ -1,37 +1,48 @@
 // Readable names for entities, so that a reference shows more than a number.
 import type { Reader } from "../api/reader.ts";
 import type { Attribute, Schema } from "./schema.ts";
-import { field, type Id, idValue, isNumeric, plain, tOf } from "./value.ts";
+import { field, type Id, idValue, isNumeric, plain, tOf, type Value } from "./value.ts";
 
 export type Labels = ReadonlyMap<Id, string>;
 
 const MAX_LABELLED = 1000;
 const MAX_CANDIDATES = 300;
 const MAX_LENGTH = 80;
+const LAST_NAME = /^last[-_]?name$/i;
+/** The names of attributes that name an entity, the best first. */
+const NAMES = [/^(name|(full|display|user|company)[-_]?name)$/i, LAST_NAME, /^(title|label)$/i];
 
 export async function loadLabels(reader: Reader, schema: Schema, wanted: Iterable<Id>): Promise<Labels> {
   const ids = [...new Set(wanted)].filter((id) => /^\d+$/.test(id) && tOf(id) === undefined).slice(0, MAX_LABELLED);
   const candidates = labelAttributes(schema);
-  const pattern = `[:db/ident ${candidates.map(({ ident }) => `:${ident}`).join(" ")}]`;
-  const entities = await reader.pull(pattern, ids.map(idValue));
-  const labels = new Map<Id, string>();
-  ids.forEach((id, at) => {
-    const attribute = candidates.find(({ ident }) => field(entities[at], ident) !== null);
-    const ident = field(entities[at], "db/ident");
-    if (attribute) {
-      const text = plain(field(entities[at], attribute.ident)).slice(0, MAX_LENGTH).trim();
-      if (text) labels.set(id, isNumeric(attribute.type) ? `${attribute.namespace} ${text}` : text);
-    } else if (ident !== null) {
-      labels.set(id, `:${plain(ident)}`);
-    }
-  });
-  return labels;
+  const entities = await reader.pull(labelPattern(candidates), ids.map(idValue));
+  const labels = ids.map((id, at) => [id, labelOf(entities[at], candidates).slice(0, MAX_LENGTH)] as const);
+  return new Map(labels.filter(([, label]) => label));
 }
 
 /** The attributes that can name an entity, the best first. */
 export function labelAttributes({ attributes }: Pick<Schema, "attributes">): Attribute[] {
   const single = attributes.filter(({ isMany, type }) => !isMany && type !== "ref" && type !== "tuple");
-  const names = single.filter(({ name }) => /^(name|title|label|(full|display|user)[-_]?name)$/i.test(name));
+  const names = NAMES.flatMap((pattern) => single.filter(({ name }) => pattern.test(name)));
   const keys = single.filter(({ isUnique, type }) => isUnique && type !== "bytes");
   return [...new Set([...names, ...keys])].slice(0, MAX_CANDIDATES);
+}
+
+/** The ident of the attribute that would hold the first name, if this one holds a last name. */
+export const firstNameOf = ({ ident, name }: Attribute): string | undefined =>
+  LAST_NAME.test(name) ? ident.replace(/last(?=[-_]?name$)/i, "first") : undefined;
+
+/** Pulls what `labelOf` needs. */
+export function labelPattern(candidates: Attribute[]): string {
+  const idents = candidates.flatMap((attribute) => [attribute.ident, firstNameOf(attribute) ?? []].flat());
+  return `[:db/id :db/ident ${[...new Set(idents)].map((ident) => `:${ident}`).join(" ")}]`;
+}
+
+/** The name of a pulled entity, or the empty string. */
+export function labelOf(entity: Value | undefined, candidates: Attribute[]): string {
+  const text = (ident: string | undefined) => plain((ident === undefined ? null : field(entity, ident)) ?? "");
+  const attribute = candidates.find(({ ident }) => field(entity, ident) !== null);
+  if (!attribute) return text("db/ident") && `:${text("db/ident")}`;
+  const prefix = isNumeric(attribute.type) ? attribute.namespace : text(firstNameOf(attribute));
+  return `${prefix} ${text(attribute.ident)}`.trim();
 }
