@@ -23,6 +23,8 @@ export interface Page<T> {
   columns: Column[];
   result: T;
   next?: string | null;
+  /** The token of a serializable transaction. */
+  transaction?: string;
 }
 
 export type DatomRow = [e: Value, a: Value, v: Value, tx: Value, added: boolean];
@@ -37,6 +39,7 @@ export interface Report {
   datoms: DatomRow[];
   replayed?: boolean;
   tempids: Record<string, Value>;
+  transaction?: string;
 }
 
 export interface PlanStep {

@@ -42,6 +42,9 @@ export function tOf(id: Id): number | undefined {
   return t >= 0 && t < 2 ** 42 ? t : undefined;
 }
 
+/** Whether this is the id of a new entity in a preview. Those come from the last 2^32 values of the entity counter. */
+export const isProvisional = (id: Id): boolean => BigInt(id) % 2n ** 42n >= 2n ** 42n - 2n ** 32n;
+
 export function typeOf(value: Value): string {
   if (value === null) return "nil";
   if (Array.isArray(value)) return "tuple";

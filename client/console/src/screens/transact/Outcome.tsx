@@ -4,7 +4,10 @@ import { ChangeTable } from "../../components/Changes.tsx";
 import { Card } from "../../components/Page.tsx";
 import { Async, Empty, Notice } from "../../components/States.tsx";
 import { LabelsContext } from "../../components/Value.tsx";
+import type { Change } from "../../model/changes.ts";
 import { plural } from "../../model/format.ts";
+import { namespaceOf } from "../../model/schema.ts";
+import { type Id, idOf } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
 import type { Loaded } from "../../state/load.ts";
 import { TransactionDetails } from "../transactions/Difference.tsx";
@@ -16,7 +19,7 @@ export function PreviewCard({ loaded }: { loaded: Loaded<Preview | undefined> })
     <Card title="Preview" detail={data && plural(data.changes.length, "change")}>
       {!data && !error && !isLoading ? (
         <Empty icon="edit" title="Write a transaction to see what it would change">
-          <p>Or click Edit or Restore on an entity, or Revert on a transaction, which writes one for you.</p>
+          <p>Add row, Edit, Delete, Restore and Revert write one for you.</p>
         </Empty>
       ) : (
         <Async loaded={loaded}>{(preview) => preview && <Changes {...preview} />}</Async>
@@ -25,15 +28,37 @@ export function PreviewCard({ loaded }: { loaded: Loaded<Preview | undefined> })
   );
 }
 
-function Changes({ changes, labels, excises }: Preview) {
-  if (changes.length === 0)
-    return <Empty icon="check" title="This changes nothing: the database already has these facts" />;
+function Changes({ changes, labels, excises, deleted, dangling: [dangling] }: Preview) {
+  if (changes.length === 0) {
+    return (
+      <Empty icon="check" title="This changes nothing">
+        <p>The database already has the facts to add, and no longer has those to remove.</p>
+      </Empty>
+    );
+  }
   return (
     <LabelsContext value={labels}>
       {excises && <Notice kind="warning">This transaction erases data permanently, including its history.</Notice>}
+      {dangling && (
+        <Notice kind="warning">
+          This cannot be committed: :{dangling.a} would refer to entity {idOf(dangling.after ?? null)}, which does not
+          exist or has been deleted.
+        </Notice>
+      )}
+      {deleted.size > 0 && <Notice kind="warning">{describeDeletion(changes, deleted)}</Notice>}
       <ChangeTable changes={changes} />
     </LabelsContext>
   );
+}
+
+function describeDeletion(changes: Change[], deleted: Set<Id>): string {
+  const tables = new Map(changes.filter(({ e }) => deleted.has(e)).map(({ e, a }) => [e, namespaceOf(a)]));
+  const counts = [...Map.groupBy(tables.values(), (table) => table)].map(
+    ([table, rows]) => `${plural(rows.length, "row")} of ${table}`,
+  );
+  const others = new Set(changes.map(({ e }) => e)).size - tables.size;
+  const rest = others > 0 ? ` It also changes ${plural(others, "other row")}.` : "";
+  return `This deletes ${new Intl.ListFormat("en").format(counts)}.${rest}`;
 }
 
 export function Committed({ report: { t, replayed }, hasDetails }: { report: Report; hasDetails: boolean }) {

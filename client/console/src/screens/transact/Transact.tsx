@@ -10,9 +10,9 @@ import { useCaller, useDatabase } from "../../state/database.ts";
 import { useDraft } from "../../state/draft.ts";
 import { useDebounced, useLoad } from "../../state/load.ts";
 import { replace, useRoute } from "../../state/route.ts";
-import { useCommit } from "./commit.ts";
+import { isConflict, useCommit } from "./commit.ts";
 import { Committed, PreviewCard } from "./Outcome.tsx";
-import { loadPreview } from "./preview.ts";
+import { loadPreview, type Preview, renewToken } from "./preview.ts";
 import { Unconfirmed } from "./Unconfirmed.tsx";
 
 const PREVIEW_DELAY_MS = 300;
@@ -28,13 +28,15 @@ export function Transact() {
     discard(committed);
     if (committed === text) replace(route.to("transact", { t: undefined }));
   };
-  const commit = useCommit(onCommitted);
+  const commit = useCommit(onCommitted, preview.reload);
   const { unconfirmed, failure } = commit;
 
   const obstacle = missingRole(useCaller(), latest.name, "writer");
-  const previewed = preview.data?.text === text && !preview.error ? preview.data : undefined;
-  const canCommit = !obstacle && !commit.isBusy && previewed !== undefined && !unconfirmed;
-  const submit = () => canCommit && (previewed.excises ? setConfirming(text) : commit.send(text));
+  const previewed = preview.data?.text === text && !preview.error && !preview.isLoading ? preview.data : undefined;
+  const isSound = previewed !== undefined && previewed.changes.length > 0 && previewed.dangling.length === 0;
+  const canCommit = !obstacle && !commit.isBusy && isSound && !unconfirmed;
+  const send = (shown: Preview) => commit.send(shown, () => renewToken(latest, schema, shown));
+  const submit = () => canCommit && (previewed.excises ? setConfirming(text) : send(previewed));
   return (
     <Page title="Transact" detail="Nothing changes until you commit.">
       {!snapshot.isLive && <Notice kind="warning">A transaction applies to the present, not to t {snapshot.t}.</Notice>}
@@ -54,13 +56,13 @@ export function Transact() {
           <span className="muted">{obstacle ?? <kbd>Ctrl+Enter</kbd>}</span>
         </div>
       </Card>
-      {failure?.text === text && !unconfirmed && <Failure error={failure.error} />}
+      {failure?.text === text && !unconfirmed && <Rejection error={failure.error} />}
       {unconfirmed && (
         <Unconfirmed
           key={unconfirmed.id}
           sent={unconfirmed}
           error={failure?.error}
-          onResend={() => commit.send(unconfirmed.text)}
+          onResend={() => commit.send(unconfirmed)}
           onDismiss={(isCommitted) => (commit.dismiss(isCommitted), isCommitted && onCommitted(unconfirmed.text))}
         />
       )}
@@ -71,7 +73,7 @@ export function Transact() {
           title="Erase data permanently"
           database={latest.name}
           action="Commit the excision"
-          onConfirm={() => (setConfirming(undefined), commit.send(confirming))}
+          onConfirm={() => (setConfirming(undefined), canCommit && send(previewed))}
           onClose={() => setConfirming(undefined)}
         >
           <p>This transaction excises data from the present and from all of history. That cannot be undone.</p>
@@ -79,4 +81,9 @@ export function Transact() {
       )}
     </Page>
   );
+}
+
+function Rejection({ error }: { error: Error }) {
+  if (!isConflict(error)) return <Failure error={error} />;
+  return <Notice kind="warning">Nothing was committed, because the preview was out of date. Check the new one.</Notice>;
 }

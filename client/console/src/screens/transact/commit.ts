@@ -9,12 +9,21 @@ import { pathOf } from "./preview.ts";
 export interface Sent {
   text: string;
   id: string;
+  /** The token of its preview. A retry must send the same one. */
+  transaction?: string;
   /** It no longer blocks the editor, but the same text is still sent with the same id. */
   isDismissed?: boolean;
 }
 
+type Previewed = Pick<Sent, "text" | "transaction">;
+
+/** Returns another token after a conflict, unless the effect has changed. */
+type Renew = () => Promise<string | undefined>;
+
+const MAX_RETRIES = 5;
+
 interface Commit {
-  send: (text: string) => void;
+  send: (previewed: Previewed, renew?: Renew) => void;
   isBusy: boolean;
   /** A transaction whose outcome the user has not seen. No other is sent until it is sent again or dismissed. */
   unconfirmed?: Sent;
@@ -23,7 +32,9 @@ interface Commit {
   report?: Report;
 }
 
-export function useCommit(onCommitted: (text: string) => void): Commit {
+export const isConflict = (error: unknown): boolean => error instanceof Problem && error.body.code === "TX_CONFLICT";
+
+export function useCommit(onCommitted: (text: string) => void, onConflict: () => void): Commit {
   const { latest, refresh } = useDatabase();
   const key = `unconfirmed.${latest.incarnation}`;
   const [sent, setSent] = useState(
@@ -41,20 +52,25 @@ export function useCommit(onCommitted: (text: string) => void): Commit {
     store("sessionStorage", key, sent && JSON.stringify(sent));
     setSent(sent);
   };
-  const send = async (text: string) => {
-    const id = sent?.text === text ? sent.id : randomUuid();
-    remember({ text, id });
+  const send = async (previewed: Previewed, renew?: Renew, retries = MAX_RETRIES): Promise<void> => {
+    // The id of an attempt that has conflicted is not used again.
+    const isResent = sent?.text === previewed.text && retries === MAX_RETRIES;
+    const { text, id, transaction } = isResent ? sent : { ...previewed, id: randomUuid() };
+    remember({ text, id, transaction });
     setState({ isBusy: true });
     try {
-      const options = { body: { data: text }, headers: { "Idempotency-Key": id } };
+      const options = { body: { data: text, transaction }, headers: { "Idempotency-Key": id } };
       setState({ isBusy: false, report: await request<Report>(`${pathOf(latest, "transact")}&omit_datoms`, options) });
       refresh();
       if (notify.current) remember(undefined);
       notify.current?.(text);
     } catch (error) {
+      const renewed = isConflict(error) && retries > 0 ? await renew?.() : undefined;
+      if (renewed && notify.current) return send({ text, transaction: renewed }, renew, retries - 1);
       // Any other error can follow an attempt that was committed.
       if (notify.current && error instanceof Problem && [400, 409].includes(error.status)) remember(undefined);
       setState({ isBusy: false, failure: { text, error: error as Error } });
+      if (isConflict(error)) onConflict();
     }
   };
   const dismiss = (isCommitted: boolean) => {
