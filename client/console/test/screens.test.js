@@ -111,6 +111,34 @@ test("the editor completes attributes, and underlines an error after non-ASCII t
   await eventually(() => editor.textContent(), "[:find ?p :where [_ :product/price ?p]]");
 });
 
+test("Back returns to an edited query, and its link shows the original", async () => {
+  const page = await open(server);
+  const [q, edited] = ["[:find ?n :where [_ :product/name ?n]]", "[:find ?unfinished"];
+  const editor = page.getByRole("textbox", { name: "Query" });
+  const leave = async () => {
+    await link(page, "Schema").click();
+    await editor.waitFor({ state: "detached" });
+  };
+  await visit(page, "query", { db, q });
+  await editor.fill(edited);
+  for (const view of ["Table", "Plan"]) {
+    await link(page, view).click();
+    await leave();
+    await page.goBack();
+    assert.equal(await editor.textContent(), edited);
+  }
+  await leave();
+  await visit(page, "query", { db, q });
+  assert.equal(await editor.textContent(), q);
+});
+
+test("on a phone, no button covers the tabs of a result", async () => {
+  const page = await open(server, { viewport: { width: 390, height: 800 } });
+  await visit(page, "query", { db, q: "[:find ?n :where [_ :product/name ?n]]" });
+  const [tab, download] = [await link(page, "Plan").boundingBox(), await button(page, "Download").boundingBox()];
+  assert.ok(download.y >= tab.y + tab.height || download.x >= tab.x + tab.width);
+});
+
 test("every shape of result is a table", async () => {
   const page = await open(server);
   const where = ':where [?e :supplier/country "Kenya"] [?e :supplier/name ?n] [(ground [1 2]) ?v]';
