@@ -2,12 +2,23 @@
 import assert from "node:assert/strict";
 import { createReadStream } from "node:fs";
 import { test } from "node:test";
-import { attribute, button, cells, column, eventually, link, open, startServer, views, visit } from "./browser.js";
+import {
+  attribute,
+  button,
+  cells,
+  column,
+  eventually,
+  link,
+  open,
+  range,
+  startServer,
+  views,
+  visit,
+} from "./browser.js";
 
 const [ROWS, ATTRIBUTES, DATABASES] = [1_000_000, 2000, 10_000];
 const [MAX_HEAP_BYTES, MAX_ELEMENTS] = [50e6, 6000];
 const server = await startServer("--memory");
-const range = (count, of) => Array.from({ length: count }, (_, at) => of(at));
 
 async function assertSmall(page) {
   const session = await page.context().newCDPSession(page);
@@ -67,12 +78,32 @@ test("with a million rows, no screen scans an attribute, and a result is paged a
     await eventually(async () => (await column(page, "Results", 0))[0], String(first));
     await button(page, "Next page").click();
   }
-  await button(page, "Download").click();
-  const [download] = await Promise.all([page.waitForEvent("download"), button(page, "CSV").click()]);
-  let lines = 0;
-  for await (const chunk of createReadStream(await download.path(), "latin1")) lines += chunk.split("\n").length - 1;
-  assert.equal(lines, ROWS + 1);
-  await assertSmall(page);
+  const assertDownloadsAllRows = async () => {
+    await button(page, "Download").click();
+    const [download] = await Promise.all([page.waitForEvent("download"), button(page, "CSV").click()]);
+    let lines = 0;
+    for await (const chunk of createReadStream(await download.path(), "latin1")) lines += chunk.split("\n").length - 1;
+    assert.equal(lines, ROWS + 1);
+    await assertSmall(page);
+  };
+  await assertDownloadsAllRows();
+  await visit(page, "data", { db, table: "item" });
+  await button(page, "Count").click();
+  await page.getByText("Rows 1–50 of 1,000,000").waitFor();
+  await assertDownloadsAllRows();
+});
+
+test("the first page of a table with 20 attributes reads only the start of each", async () => {
+  const [db, rows, idents] = ["columns", 30_000, range(20, (n) => `item/c${n}`)];
+  await server.create(db, `[${idents.map((ident) => attribute(ident, "long")).join("")}]`);
+  for (let first = 0; first < rows; first += 3000)
+    await server.transact(db, `[${range(3000, (n) => `{${idents.map((ident) => `:${ident} ${n}`)}}`)}]`);
+  const page = await open(server);
+  await visit(page, "data", { db });
+  assert.equal((await cells(page, "Rows")).length, 50);
+  const shapes = (await server.api("query-stats")).servers.flatMap(({ shapes }) => shapes);
+  const read = shapes.filter(({ database }) => database === db).map(({ rows_scanned, calls }) => rows_scanned / calls);
+  assert.ok(read.length > 0 && read.reduce((sum, count) => sum + count) < rows, String(read));
 });
 
 test("2,000 attributes, a string of 1 MiB and an attribute with many values", async () => {

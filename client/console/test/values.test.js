@@ -47,7 +47,7 @@ test("a value of every type is restored exactly, and a filter finds it", async (
   for (const type of types.filter((type) => type !== "string")) {
     await visit(page, "entity", { db: "types", e: original["db/id"] });
     await button(page, `Edit :v/${type}`).click();
-    const text = await page.getByRole("dialog").getByRole("textbox").inputValue();
+    const text = await page.getByRole("dialog").getByLabel("Value").inputValue();
     await visit(page, "data", { db: "types", filter: `v/${type} = ${text}` });
     assert.equal((await cells(page, "Rows")).length, 1, `${type}: ${text}`);
   }

@@ -1,6 +1,6 @@
 // Reads of one database at one time.
 import type { Value } from "../model/value.ts";
-import { Problem, request } from "./http.ts";
+import { Problem, request, requestBlob } from "./http.ts";
 import type { Page } from "./types.ts";
 
 /** The database value that a screen shows. */
@@ -42,6 +42,12 @@ export class Reader {
 
   read<T>(operation: string, body: object | string): Promise<T> {
     return this.with(operation, (path) => request<T>(path, { body, signal: this.signal }));
+  }
+
+  /** The whole result of a query, however many pages it has. */
+  download(body: object | string, format: string): Promise<Blob> {
+    const options = { body, signal: this.signal };
+    return this.with("query", (path) => requestBlob(`${path}&format=${format}&timeout_ms=3600000`, options));
   }
 
   async query<T>(query: string, inputs: Value[] = [], options: object = {}): Promise<T> {

@@ -7,6 +7,7 @@ import { useRoute } from "../state/route.ts";
 import { Dialog } from "./Dialog.tsx";
 
 const MAX_INLINE_LENGTH = 160;
+const MAX_UNTITLED_LENGTH = 24;
 const MAX_INLINE_ITEMS = 3;
 
 export const LabelsContext = createContext<Labels>(new Map());
@@ -76,10 +77,18 @@ export function TransactionLink({ t }: { t: number }) {
 
 function LongText({ text, className }: { text: string; className: string }) {
   const [isOpen, setOpen] = useState(false);
-  if (text.length <= MAX_INLINE_LENGTH) return <span className={className}>{text}</span>;
+  const isLong = text.length > MAX_INLINE_LENGTH;
+  // A table can clip a shorter text too.
+  const title = text.length > MAX_UNTITLED_LENGTH ? clip(text, MAX_INLINE_LENGTH) : undefined;
+  const shown = (
+    <span className={className} title={title}>
+      {isLong ? `${text.slice(0, MAX_INLINE_LENGTH / 2)}…` : text}
+    </span>
+  );
+  if (!isLong) return shown;
   return (
-    <span className={className}>
-      {text.slice(0, MAX_INLINE_LENGTH / 2)}…{" "}
+    <span>
+      {shown}{" "}
       <button type="button" className="link" onClick={() => setOpen(true)}>
         Show all
       </button>

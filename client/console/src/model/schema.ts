@@ -10,6 +10,8 @@ export interface Attribute {
   name: string;
   /** An attribute that its first use has declared has no type. */
   type?: string;
+  /** The attribute that the target of a checked reference must have. */
+  target?: string;
   isMany: boolean;
   isUnique: boolean;
   keepsHistory: boolean;
@@ -33,7 +35,7 @@ export interface Schema {
 }
 
 const QUERY = `[:find [(pull ?a [:db/id :db/ident :db/doc :db/index :db/fulltext :db/isComponent :db/noHistory :db/tupleAttrs
-                               {:db/valueType [:db/ident] :db/cardinality [:db/ident] :db/unique [:db/ident]}]) ...]
+                               :db.ref/target {:db/valueType [:db/ident] :db/cardinality [:db/ident] :db/unique [:db/ident]}]) ...]
                 :where [_ :db.install/attribute ?a]]`;
 const TRAITS = {
   "db/index": "indexed",
@@ -75,6 +77,7 @@ function attributeOf(entity: Value): Attribute {
     namespace: namespaceOf(ident),
     name: ident.slice(ident.indexOf("/") + 1) || ident,
     type: option("db/valueType"),
+    target: plain(field(entity, "db.ref/target") ?? "") || undefined,
     isMany: option("db/cardinality") === "many",
     isUnique: unique !== undefined,
     keepsHistory: !field(entity, "db/noHistory"),

@@ -1,6 +1,10 @@
 // One table per namespace.
+import { useState } from "react";
 import type { Reader } from "../../api/reader.ts";
+import { Button } from "../../components/Button.tsx";
+import { Download } from "../../components/Download.tsx";
 import { HistoryGaps } from "../../components/HistoryGaps.tsx";
+import { Icon } from "../../components/Icon.tsx";
 import { NamespacePicker, useNamespace } from "../../components/NamespacePicker.tsx";
 import { Card, Page } from "../../components/Page.tsx";
 import { SearchField } from "../../components/SearchField.tsx";
@@ -11,9 +15,12 @@ import { field, idOf, type Value } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
 import { EmptyDatabase } from "../start/EmptyDatabase.tsx";
-import { Filters } from "./Filters.tsx";
+import { AddRowDialog } from "./AddRow.tsx";
+import { Columns, useHiddenColumns } from "./Columns.tsx";
+import { downloadTable } from "./download.ts";
+import { FilterLabels, Filters } from "./Filters.tsx";
 import { Rows } from "./Rows.tsx";
-import { pageQuery, readableQuery, searchable, type TableView, viewOf } from "./tableQuery.ts";
+import { pageQuery, searchable, type TableView, viewOf, wholeQuery } from "./tableQuery.ts";
 
 export function Data() {
   const { schema } = useDatabase();
@@ -34,12 +41,13 @@ export function Data() {
 
 function DataTable({ namespace }: { namespace: string }) {
   const [route, { snapshot, schema }] = [useRoute(), useDatabase()];
-  const attributes = schema.namespaces.get(namespace);
-  if (!attributes) return <Empty icon="table" title={`No attribute has the namespace ${namespace}`} />;
-  let view, query, readable;
+  const [hidden, setHidden] = useHiddenColumns(namespace);
+  if (!schema.namespaces.has(namespace))
+    return <Empty icon="table" title={`No attribute has the namespace ${namespace}`} />;
+  let view, query;
   try {
-    view = viewOf(route, attributes, schema);
-    [query, readable] = [pageQuery(view), readableQuery(view)];
+    view = viewOf(route, namespace, hidden, schema);
+    query = pageQuery(view);
   } catch (error) {
     return (
       <div className="stack">
@@ -48,20 +56,50 @@ function DataTable({ namespace }: { namespace: string }) {
       </div>
     );
   }
-  const actions = (
+  return (
+    <FilterLabels view={view}>
+      <Card title={namespace} actions={<Actions view={view} />}>
+        <div className="toolbar">
+          <Filters view={view} />
+          <div className="row end">
+            <Columns attributes={view.attributes} hidden={hidden} onChange={setHidden} />
+            <TableExport view={view} />
+          </div>
+        </div>
+        {!snapshot.isLive && <HistoryGaps attributes={view.attributes} />}
+        <LoadedRows view={view} query={query} />
+      </Card>
+    </FilterLabels>
+  );
+}
+
+function Actions({ view }: { view: TableView }) {
+  const { isLive } = useDatabase().snapshot;
+  const [isAdding, setAdding] = useState(false);
+  return (
     <>
-      {searchable(attributes).length > 0 && <SearchField label="Search words" />}
-      <a className="button" href={route.to("query", { q: readable })}>
+      {searchable(view.attributes).length > 0 && <SearchField label="Search words" />}
+      {isLive && (
+        <Button icon="add" onClick={() => setAdding(true)}>
+          Add row
+        </Button>
+      )}
+      {isLive && isAdding && <AddRowDialog view={view} onClose={() => setAdding(false)} />}
+    </>
+  );
+}
+
+function TableExport({ view }: { view: TableView }) {
+  const [route, { snapshot, schema }] = [useRoute(), useDatabase()];
+  const load = (reader: Reader) => downloadTable(reader, schema, view);
+  return (
+    <>
+      <Download snapshot={snapshot} name={`${snapshot.name}-${view.namespace}`} formats={["CSV"]} load={load} />
+      <a className="button quiet" href={route.to("query", { q: wholeQuery(view) })}>
+        <Icon name="query" />
         Open as query
       </a>
     </>
-  );
-  return (
-    <Card title={namespace} actions={actions}>
-      <Filters view={view} />
-      {!snapshot.isLive && <HistoryGaps attributes={attributes} />}
-      <LoadedRows view={view} query={query} />
-    </Card>
   );
 }
 

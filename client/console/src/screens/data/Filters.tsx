@@ -1,14 +1,28 @@
-import { useState } from "react";
+import { type ReactNode, use, useState } from "react";
+import { Reader } from "../../api/reader.ts";
 import { Button } from "../../components/Button.tsx";
 import { Form } from "../../components/Form.tsx";
 import { Icon } from "../../components/Icon.tsx";
-import { parseInput } from "../../model/input.ts";
+import { LabelsContext } from "../../components/Value.tsx";
+import { ValueField } from "../../components/ValueField.tsx";
+import { sentence } from "../../model/format.ts";
+import { loadLabels } from "../../model/labels.ts";
 import type { Attribute } from "../../model/schema.ts";
+import { type Entry, resolveEntry } from "../../model/targets.ts";
+import { useDatabase, useRead } from "../../state/database.ts";
+import { useAction } from "../../state/load.ts";
 import { navigate, useRoute } from "../../state/route.ts";
 import { type Filter, filterParameter, OPERATOR_NAMES, operatorsOf, type TableView, takesValue } from "./tableQuery.ts";
 
+/** Provides the names of the entities in filters. The address has their ids. */
+export function FilterLabels({ view: { filters }, children }: { view: TableView; children: ReactNode }) {
+  const ids = filters.filter(({ attribute }) => attribute.type === "ref").map(({ text }) => text);
+  const { data } = useRead(JSON.stringify(ids), (reader, schema) => loadLabels(reader, schema, ids));
+  return <LabelsContext value={data ?? new Map()}>{children}</LabelsContext>;
+}
+
 export function Filters({ view: { filters, attributes } }: { view: TableView }) {
-  const route = useRoute();
+  const [route, labels] = [useRoute(), use(LabelsContext)];
   const [isAdding, setAdding] = useState(false);
   const linkWith = (filters: Filter[]) => route.with({ filter: filters.map(filterParameter), offset: undefined });
   const add = (filter: Filter) => {
@@ -16,9 +30,10 @@ export function Filters({ view: { filters, attributes } }: { view: TableView }) 
     setAdding(false);
   };
   return (
-    <div className="toolbar">
+    <>
       {filters.map((filter, at) => {
-        const text = `${filter.attribute.name} ${OPERATOR_NAMES.get(filter.operator)} ${filter.text}`;
+        const value = (filter.attribute.type === "ref" && labels.get(filter.text)) || filter.text;
+        const text = `${filter.attribute.name} ${OPERATOR_NAMES.get(filter.operator)} ${value}`;
         return (
           <a
             key={at}
@@ -38,7 +53,7 @@ export function Filters({ view: { filters, attributes } }: { view: TableView }) 
           Add filter
         </Button>
       )}
-    </div>
+    </>
   );
 }
 
@@ -51,18 +66,24 @@ interface FormProps {
 function FilterForm({ attributes, onAdd, onCancel }: FormProps) {
   const [at, setAt] = useState(0);
   const [chosen, setOperator] = useState("=");
-  const [error, setError] = useState<string>();
+  const [entry, setEntry] = useState<Entry>({ text: "" });
+  const [{ snapshot, schema }, action] = [useDatabase(), useAction()];
   const attribute = attributes[at];
   if (!attribute) return null;
   const operator = operatorsOf(attribute).includes(chosen) ? chosen : "=";
-  const submit = (text: string) => {
-    const error = takesValue(operator) ? parseInput(attribute.type, text).error : undefined;
-    if (error) setError(error);
-    else onAdd({ attribute, operator, text });
+  const submit = async () => {
+    if (!takesValue(operator)) return onAdd({ attribute, operator, text: "" });
+    const edn = await resolveEntry(new Reader(snapshot), schema, attribute, entry);
+    onAdd({ attribute, operator, text: attribute.type === "ref" ? edn : entry.text });
   };
   return (
-    <Form className="row" onSubmit={(field) => submit(field("value"))}>
-      <select aria-label="Attribute" value={at} onChange={(event) => setAt(Number(event.target.value))} autoFocus>
+    <Form className="row" onSubmit={() => action.run(submit)}>
+      <select
+        aria-label="Attribute"
+        value={at}
+        onChange={(event) => (setAt(Number(event.target.value)), setEntry({ text: entry.text }))}
+        autoFocus
+      >
         {attributes.map(({ name }, at) => (
           <option key={at} value={at}>
             {name}
@@ -77,7 +98,7 @@ function FilterForm({ attributes, onAdd, onCancel }: FormProps) {
         ))}
       </select>
       {takesValue(operator) && (
-        <input name="value" aria-label="Value" placeholder={attribute.type} autoComplete="off" />
+        <ValueField attribute={attribute} label="Value" entry={entry} isInvalid={!!action.error} onChange={setEntry} />
       )}
       <Button type="submit" kind="primary">
         Apply
@@ -86,7 +107,7 @@ function FilterForm({ attributes, onAdd, onCancel }: FormProps) {
         Cancel
       </Button>
       <span className="invalid" role="status">
-        {error}
+        {action.error && sentence(action.error.message)}
       </span>
     </Form>
   );

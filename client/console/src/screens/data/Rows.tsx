@@ -2,11 +2,13 @@ import { Icon } from "../../components/Icon.tsx";
 import { Empty } from "../../components/States.tsx";
 import { Pager, rangeText, Table, type TableColumn } from "../../components/Table.tsx";
 import { EntityLink, LabelsContext, ValueList, ValueView } from "../../components/Value.tsx";
+import { formatCount } from "../../model/format.ts";
 import type { Labels } from "../../model/labels.ts";
 import type { Attribute } from "../../model/schema.ts";
 import { field, idOf, isNumeric, type Value } from "../../model/value.ts";
 import { useDatabase } from "../../state/database.ts";
 import { navigate, type Route, useRoute } from "../../state/route.ts";
+import { RowCount } from "./RowCount.tsx";
 import { MAX_COLUMNS, PAGE_ROWS, type TableView } from "./tableQuery.ts";
 
 const NO_LABELS: Labels = new Map();
@@ -40,6 +42,11 @@ export function Rows({ view, rows, labels }: { view: TableView; rows: Value[]; l
         onNext={rows.length > PAGE_ROWS ? pageAt(offset + PAGE_ROWS) : undefined}
       >
         {page.length > 0 ? `Rows ${rangeText(offset, page.length)}` : "No rows"}
+        {rows.length > PAGE_ROWS ? (
+          <RowCount view={view} />
+        ) : (
+          page.length > 0 && ` of ${formatCount(offset + page.length)}`
+        )}
         {sort && `. Sorting omits entities without :${sort.attribute.ident}.`}
       </Pager>
     </LabelsContext>
@@ -52,8 +59,8 @@ function columnOf(attribute: Attribute, { sort }: TableView, route: Route): Tabl
   const next = { sort: order === "descending" ? undefined : ident, order: order === "ascending" ? "desc" : undefined };
   const title = (
     <>
-      {name} <small>{isMany ? `[${type ?? "any"}]` : type}</small>
-      {order && <Icon name={order} />}
+      {name}
+      {order && <Icon name={order} />} <small>{isMany ? `[${type ?? "any"}]` : type}</small>
     </>
   );
   return {
@@ -78,19 +85,16 @@ function columnOf(attribute: Attribute, { sort }: TableView, route: Route): Tabl
   };
 }
 
-function ColumnPager({ view: { attributes, columns } }: { view: TableView }) {
+function ColumnPager({ view: { visible, columns, firstColumn: first } }: { view: TableView }) {
   const route = useRoute();
-  const first = route.count("column") ?? 0;
-  if (attributes.length <= MAX_COLUMNS) return null;
+  if (visible.length <= MAX_COLUMNS) return null;
   return (
     <div className="toolbar">
       <span className="muted">
-        Columns {rangeText(first, columns.length)} of {attributes.length}
+        Columns {rangeText(first, columns.length)} of {visible.length}
       </span>
       {first > 0 && <a href={route.with({ column: Math.max(first - MAX_COLUMNS, 0) })}>Previous columns</a>}
-      {first + MAX_COLUMNS < attributes.length && (
-        <a href={route.with({ column: first + MAX_COLUMNS })}>Next columns</a>
-      )}
+      {first + MAX_COLUMNS < visible.length && <a href={route.with({ column: first + MAX_COLUMNS })}>Next columns</a>}
     </div>
   );
 }

@@ -18,8 +18,13 @@ export interface Filter {
 }
 
 export interface TableView {
+  namespace: string;
   attributes: Attribute[];
+  /** Those that are not hidden. */
+  visible: Attribute[];
+  /** The part of them that is on this page, which starts at `firstColumn`. */
   columns: Attribute[];
+  firstColumn: number;
   filters: Filter[];
   search: string;
   sort?: { attribute: Attribute; isDescending: boolean };
@@ -55,7 +60,8 @@ export const searchable = (attributes: Attribute[]): Attribute[] =>
   attributes.filter(({ type }) => type === "string" || type === undefined);
 
 /** A filter that cannot be applied is an error, because ignoring it would show rows that it excludes. */
-export function viewOf(route: Route, attributes: Attribute[], schema: Schema): TableView {
+export function viewOf(route: Route, namespace: string, hidden: string[], schema: Schema): TableView {
+  const attributes = schema.namespaces.get(namespace) ?? [];
   const filters = route.all("filter").map((parameter) => {
     const [, ident = "", operator = "", text = ""] = /^(\S+) (\S+) ?(.*)$/s.exec(parameter) ?? [];
     const attribute = schema.byIdent.get(ident);
@@ -63,13 +69,16 @@ export function viewOf(route: Route, attributes: Attribute[], schema: Schema): T
     throw new Error(`the filter "${parameter}" does not fit the schema`);
   });
   const sorted = schema.byIdent.get(route.get("sort") ?? "");
-  const first = route.count("column") ?? 0;
+  const ordered = new Set([...labelAttributes({ attributes }).slice(0, 1), ...attributes]);
+  const visible = [...ordered].filter(({ ident }) => !hidden.includes(ident));
+  const wanted = route.count("column") ?? 0;
+  const firstColumn = wanted < visible.length ? wanted : 0;
   return {
+    namespace,
     attributes,
-    columns: [...new Set([...labelAttributes({ attributes }).slice(0, 1), ...attributes])].slice(
-      first,
-      first + MAX_COLUMNS,
-    ),
+    visible,
+    columns: visible.slice(firstColumn, firstColumn + MAX_COLUMNS),
+    firstColumn,
     filters,
     search: route.get("search")?.trim() ?? "",
     sort: sorted && !sorted.isMany ? { attribute: sorted, isDescending: route.get("order") === "desc" } : undefined,
@@ -79,25 +88,44 @@ export function viewOf(route: Route, attributes: Attribute[], schema: Schema): T
 
 /** Returns one row more than a page, to show whether another follows. */
 export function pageQuery(view: TableView): string {
-  const end = view.offset + PAGE_ROWS + 1;
-  const { required, excluded } = conditions(view);
-  // An `or` would read all of each attribute. This reads only the start of each.
-  const first = `[:find [?e ...] :in $ ?a :where [?e ?a] ${excluded.join(" ")} :order-by ?e :limit ${end}]`;
-  const union = [`[(ground [${idents(view.attributes)}]) [?a ...]]`, `[(q ${first} $ ?a) [?e ...]]`];
-  const column = ({ ident, isMany, type }: Attribute) => {
-    const limited = isMany ? `(:${ident} :limit ${MAX_VALUES})` : `:${ident}`;
-    return type === "ref" ? `{${limited} [:db/id]}` : limited;
-  };
-  const where = required.length > 0 ? [...required, ...excluded] : union;
-  return query(view, [":db/id", ...view.columns.map(column)], where, `:offset ${view.offset} :limit ${PAGE_ROWS + 1}`);
+  const pattern = [":db/id", ...view.columns.map((attribute) => pulled(attribute, MAX_VALUES, "[:db/id]"))];
+  const where = firstRows(view, view.offset + PAGE_ROWS + 1, view.attributes);
+  return query(view, pattern, where, `:offset ${view.offset} :limit ${PAGE_ROWS + 1}`);
 }
 
-/** The same rows, as a person would ask for them. */
-export function readableQuery(view: TableView): string {
+/** All rows, attributes and values, as a person would ask for them. `target` is the pattern of a reference. */
+export function wholeQuery(view: TableView, target?: string): string {
+  // Without a pattern of its own, a component would be pulled whole.
+  const targetOf = ({ traits }: Attribute) => target ?? (traits.includes("component") ? "[:db/id]" : undefined);
+  const pattern = view.attributes.map((attribute) => pulled(attribute, "nil", targetOf(attribute)));
+  return query(view, pattern, allRows(view), "");
+}
+
+/** With a `limit`, this counts exactly only up to it. An unfiltered table has the entities of `attributes`. */
+export function countQuery(view: TableView, limit?: number, attributes = view.attributes): string {
+  if (limit === undefined) return `[:find (count ?e) . :where ${allRows(view).join(" ")}]`;
+  const rows = `[:find [?e ...] :where ${firstRows(view, limit, attributes).join(" ")} :order-by ?e :limit ${limit}]`;
+  return `[:find (count ?e) . :where [(q ${rows} $) [?e ...]]]`;
+}
+
+function allRows(view: TableView): string[] {
   const { required, excluded } = conditions(view);
   const patterns = view.attributes.map(({ ident }) => `[?e :${ident}]`);
   const any = patterns.length > 1 ? [`(or ${patterns.join("\n            ")})`] : patterns;
-  return query(view, [idents(view.columns)], [...(required.length > 0 ? required : any), ...excluded], "");
+  return [...(required.length > 0 ? required : any), ...excluded];
+}
+
+/** Clauses that match at least the first `count` rows. An `or` would read all of each attribute, not only its start. */
+function firstRows(view: TableView, count: number, attributes: Attribute[]): string[] {
+  const { required, excluded } = conditions(view);
+  if (required.length > 0) return [...required, ...excluded];
+  const first = `[:find [?e ...] :in $ ?a :where [?e ?a] ${excluded.join(" ")} :order-by ?e :limit ${count}]`;
+  return [`[(ground [${idents(attributes)}]) [?a ...]]`, `[(q ${first} $ ?a) [?e ...]]`];
+}
+
+function pulled({ ident, isMany, type }: Attribute, limit: number | "nil", target: string | undefined): string {
+  const limited = isMany ? `(:${ident} :limit ${limit})` : `:${ident}`;
+  return type === "ref" && target ? `{${limited} ${target}}` : limited;
 }
 
 function query({ sort }: TableView, pattern: string[], where: string[], window: string): string {

@@ -1,14 +1,16 @@
 // An entity: its facts, the references to it, and its timeline.
 import { HistoryGaps } from "../../components/HistoryGaps.tsx";
+import { Icon } from "../../components/Icon.tsx";
 import { Card, Page } from "../../components/Page.tsx";
 import { Async, Empty } from "../../components/States.tsx";
 import { LabelsContext } from "../../components/Value.tsx";
-import type { Id } from "../../model/value.ts";
+import { type Id, tOf } from "../../model/value.ts";
 import { useDatabase, useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
+import { deletion } from "./edits.ts";
 import { EntityFinder } from "./EntityFinder.tsx";
 import { Facts } from "./Facts.tsx";
-import { loadEntity } from "./load.ts";
+import { type Fact, loadEntity } from "./load.ts";
 import { References } from "./References.tsx";
 import { Timeline } from "./Timeline.tsx";
 
@@ -42,7 +44,11 @@ function Details({ e }: { e: Id }) {
           {({ facts, references, labels }) => (
             <LabelsContext value={labels}>
               <div className="stack">
-                <Card title="Facts" detail={snapshot.isLive ? undefined : `as of t ${snapshot.t}`}>
+                <Card
+                  title="Facts"
+                  detail={snapshot.isLive ? undefined : `as of t ${snapshot.t}`}
+                  actions={snapshot.isLive && isRow(e, facts) && <DeleteLink e={e} />}
+                >
                   {facts.length > 0 ? (
                     <Facts e={e} facts={facts} />
                   ) : (
@@ -59,5 +65,19 @@ function Details({ e }: { e: Id }) {
         <Timeline e={e} />
       </div>
     </Page>
+  );
+}
+
+/** Transactions, attributes and other entities with an ident are not rows of a table. */
+const isRow = (e: Id, facts: Fact[]): boolean =>
+  facts.length > 0 && tOf(e) === undefined && facts.every(({ attribute }) => attribute.ident !== "db/ident");
+
+function DeleteLink({ e }: { e: Id }) {
+  const href = useRoute().to("transact", { data: deletion(e) });
+  return (
+    <a className="button quiet" title="Preview what deleting this entity removes" href={href}>
+      <Icon name="trash" />
+      Delete
+    </a>
   );
 }

@@ -17,8 +17,9 @@ const MAX_HISTORY_TRANSACTIONS = 20;
 
 export interface Fact {
   attribute: Attribute;
+  /** Null for an empty field. */
   value: Value;
-  t: number;
+  t?: number;
   /** Whether this stands for the values that are not listed. */
   isRemainder?: boolean;
 }
@@ -40,7 +41,7 @@ export async function loadEntity(reader: Reader, schema: Schema, e: Id) {
   ]);
   const facts = own.flatMap(({ attribute, datoms, hasMore }): Fact[] => [
     ...datoms.map(([, , value, tx]) => ({ attribute, value, t: tOf(idOf(tx)) ?? 0 })),
-    ...(hasMore && attribute.isMany ? [{ attribute, value: null, t: 0, isRemainder: true }] : []),
+    ...(hasMore && attribute.isMany ? [{ attribute, value: null, isRemainder: true }] : []),
   ]);
   const references = incoming.map(({ attribute, datoms, hasMore }): Referrers => ({
     attribute,

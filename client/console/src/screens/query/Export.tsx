@@ -1,8 +1,10 @@
-import { useEffect, useRef, useState } from "react";
-import { Reader, type Snapshot } from "../../api/reader.ts";
+import { useState } from "react";
+import type { Snapshot } from "../../api/reader.ts";
+import type { Column } from "../../api/types.ts";
 import { Button } from "../../components/Button.tsx";
 import { Dialog } from "../../components/Dialog.tsx";
-import { Failure, Notice } from "../../components/States.tsx";
+import { Download } from "../../components/Download.tsx";
+import { Failure } from "../../components/States.tsx";
 import { useAction } from "../../state/load.ts";
 import { curlCommand, download, type QuerySpec } from "./run.ts";
 
@@ -11,46 +13,21 @@ interface Props {
   snapshot: Snapshot;
 }
 
-export function Export(props: Props) {
-  const [open, setOpen] = useState<"download" | "curl">();
-  const close = () => setOpen(undefined);
+export function Export({ spec, snapshot, found }: Props & { found: Column[] }) {
+  const [isCurlOpen, setCurlOpen] = useState(false);
   return (
     <div className="corner row">
-      <Button kind="quiet" icon="download" onClick={() => setOpen("download")}>
-        Download
-      </Button>
-      <Button kind="quiet" icon="query" onClick={() => setOpen("curl")}>
+      <Download
+        snapshot={snapshot}
+        name={snapshot.name}
+        formats={["CSV", "JSON", "NDJSON", "EDN"]}
+        load={(reader, format) => download(reader, spec, found, format)}
+      />
+      <Button kind="quiet" icon="query" onClick={() => setCurlOpen(true)}>
         curl
       </Button>
-      {open === "download" && <DownloadDialog {...props} onClose={close} />}
-      {open === "curl" && <CurlDialog {...props} onClose={close} />}
+      {isCurlOpen && <CurlDialog spec={spec} snapshot={snapshot} onClose={() => setCurlOpen(false)} />}
     </div>
-  );
-}
-
-function DownloadDialog({ spec, snapshot, onClose }: Props & { onClose: () => void }) {
-  const action = useAction();
-  const running = useRef<AbortController>(undefined);
-  useEffect(() => () => running.current?.abort(), []);
-  const start = async (format: string) => {
-    running.current = new AbortController();
-    await download(new Reader(snapshot, running.current.signal), spec, format);
-    onClose();
-  };
-  return (
-    <Dialog title="Download all rows" onClose={onClose}>
-      <div className="stack">
-        <div className="row">
-          {["CSV", "JSON", "NDJSON", "EDN"].map((format) => (
-            <Button key={format} disabled={action.isBusy} onClick={() => action.run(() => start(format.toLowerCase()))}>
-              {format}
-            </Button>
-          ))}
-        </div>
-        {action.isBusy && <Notice>Downloading. Close this dialog to cancel.</Notice>}
-        {action.error && <Failure error={action.error} />}
-      </div>
-    </Dialog>
   );
 }
 

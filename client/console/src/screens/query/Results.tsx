@@ -46,7 +46,7 @@ export function Results({ spec, isChart, onError }: Props) {
     const visit = (positions: Position[]) => () => loaded.isLoading || setVisited({ time, positions });
     return (
       <LabelsContext value={page.labels}>
-        <Export spec={spec} snapshot={page.snapshot} />
+        <Export spec={spec} snapshot={page.snapshot} found={page.found} />
         {rows.length === 0 ? (
           <Empty icon="search" title="The query has no results" />
         ) : isChart ? (

@@ -1,9 +1,10 @@
 // The requests of the query screen.
-import { apiUrl, requestBlob } from "../../api/http.ts";
+import { apiUrl } from "../../api/http.ts";
 import { databasePath, type Reader, type Snapshot } from "../../api/reader.ts";
 import { session } from "../../api/session.ts";
 import type { Column, Page } from "../../api/types.ts";
-import { isSingleForm, outline, withoutComments } from "../../model/edn.ts";
+import { readLines, writeCsv } from "../../model/csv.ts";
+import { isSingleForm, type Outline, outline, withoutComments } from "../../model/edn.ts";
 import { shellWord } from "../../model/format.ts";
 import { type Labels, loadLabels } from "../../model/labels.ts";
 import type { Schema } from "../../model/schema.ts";
@@ -20,6 +21,8 @@ export interface QuerySpec {
 }
 
 export interface ResultPage {
+  /** The elements of `:find`. In `columns`, a pull is replaced by its attributes. */
+  found: Column[];
   columns: Column[];
   rows: Value[][];
   labels: Labels;
@@ -54,15 +57,27 @@ export async function loadPage(reader: Reader, schema: Schema, spec: QuerySpec, 
     row.flatMap((value, at) => (columns[at]?.type === "ref" ? [value ?? []].flat().slice(0, 3).map(idOf) : [])),
   );
   const labels = await loadLabels(reader, schema, ids);
-  return { columns, rows, labels, next: page.next ?? undefined, snapshot: reader.snapshot, milliseconds };
+  return {
+    found: page.columns,
+    columns,
+    rows,
+    labels,
+    next: page.next ?? undefined,
+    snapshot: reader.snapshot,
+    milliseconds,
+  };
 }
 
 function rowsOf(result: Value, query: string): Value[][] {
   const { shape } = outline(query);
   if (result === null) return [];
   const rows = shape === "scalar" || shape === "tuple" ? [result] : (result as Value[]);
-  if (shape === "scalar" || shape === "collection") return rows.map((value) => [value]);
-  return rows.map((row) => (Array.isArray(row) ? row : members(row)));
+  return rows.map((row) => rowOf(row, shape));
+}
+
+function rowOf(row: Value, shape: Outline["shape"]): Value[] {
+  if (shape === "scalar" || shape === "collection") return [row];
+  return Array.isArray(row) ? row : members(row);
 }
 
 /** The values of a row that `:keys`, `:strs` or `:syms` has turned into a map. They are in the order of the columns. */
@@ -73,10 +88,10 @@ function members(row: Value): Value[] {
 
 /** Gives each attribute of a pulled entity a column of its own. */
 function spread(columns: Column[], rows: Value[][], schema: Schema): { columns: Column[]; rows: Value[][] } {
-  const keysOf = columns.map(({ name }, at) => {
-    const isPull =
-      name.startsWith("(pull ") && rows.every(({ [at]: cell }) => cell === null || (isObject(cell) && !tagged(cell)));
-    const keys = isPull ? [...new Set(rows.flatMap((row) => Object.keys(row[at] ?? {})))] : [];
+  const keysOf = columns.map((column, at) => {
+    const isSpread =
+      isPull(column) && rows.every(({ [at]: cell }) => cell === null || (isObject(cell) && !tagged(cell)));
+    const keys = isSpread ? [...new Set(rows.flatMap((row) => Object.keys(row[at] ?? {})))] : [];
     return keys.length > 0 && keys.length <= MAX_SPREAD_COLUMNS ? keys : undefined;
   });
   const typeOf = (key: string) => (key === "db/id" ? "ref" : (schema.byIdent.get(key)?.type ?? null));
@@ -84,21 +99,33 @@ function spread(columns: Column[], rows: Value[][], schema: Schema): { columns: 
     columns: columns.flatMap(
       (column, at) => keysOf[at]?.map((key) => ({ name: `:${key}`, type: typeOf(key) })) ?? [column],
     ),
-    rows: rows.map((row) => row.flatMap((cell, at) => keysOf[at]?.map((key) => field(cell, key)) ?? [cell])),
+    rows: rows.map((row) => spreadRow(row, keysOf)),
   };
 }
 
-/** Saves the whole result, however many pages it has. */
-export async function download(reader: Reader, spec: QuerySpec, format: string): Promise<void> {
-  const options = { body: bodyOf(spec), signal: reader.signal };
-  const blob = await reader.with("query", (path) =>
-    requestBlob(`${path}&format=${format}&timeout_ms=3600000`, options),
+const spreadRow = (row: Value[], keysOf: (string[] | undefined)[]): Value[] =>
+  row.flatMap((cell, at) => keysOf[at]?.map((key) => field(cell, key)) ?? [cell]);
+
+const isPull = ({ name }: Column): boolean => name.startsWith("(pull ");
+
+/** The whole result. In CSV, each attribute of a pulled entity has a column of its own. */
+export async function download(reader: Reader, spec: QuerySpec, found: Column[], format: string): Promise<Blob> {
+  if (format !== "csv" || !found.some(isPull)) return reader.download(bodyOf(spec), format);
+  const ndjson = await reader.download(bodyOf(spec, ":typed true"), "ndjson");
+  const { shape } = outline(spec.text);
+  // Any row can have an attribute that the earlier ones do not have.
+  const keysOf = found.map((column) => (isPull(column) ? new Set<string>() : undefined));
+  for await (const lines of readLines(ndjson, reader.signal)) {
+    const rows = lines.map((line) => rowOf(line, shape));
+    keysOf.forEach((keys, at) =>
+      rows.forEach((row) => keys && Object.keys(row[at] ?? {}).forEach((key) => keys.add(key))),
+    );
+  }
+  const spreadKeys = keysOf.map((keys) =>
+    keys?.size && ![...keys].some((key) => key.startsWith("#")) ? [...keys] : undefined,
   );
-  const anchor = document.createElement("a");
-  anchor.href = URL.createObjectURL(blob);
-  anchor.download = `${reader.snapshot.name}-t${reader.snapshot.t}.${format}`;
-  anchor.click();
-  setTimeout(() => URL.revokeObjectURL(anchor.href), 60_000);
+  const header = found.flatMap(({ name }, at) => spreadKeys[at]?.map((key) => `:${key}`) ?? [name]);
+  return writeCsv(header, readLines(ndjson, reader.signal), (line) => spreadRow(rowOf(line, shape), spreadKeys));
 }
 
 /** The command leaves out the credential, so that it can be shared. */

@@ -6,7 +6,7 @@ import { clip, plural } from "../../model/format.ts";
 import type { Attribute, Schema } from "../../model/schema.ts";
 import { useRead } from "../../state/database.ts";
 import { useRoute } from "../../state/route.ts";
-import { loadRelations, type Relation } from "./relations.ts";
+import { loadRelations, type Relation } from "../../model/relations.ts";
 
 const [BOX_WIDTH, HEAD_HEIGHT, LINE_HEIGHT] = [172, 32, 20];
 const MAX_RELATIONS = 24;

@@ -1,7 +1,7 @@
-// Which namespaces refer to each other. References have no declared target, so a few of each attribute are sampled.
-import type { Reader } from "../../api/reader.ts";
-import { type Attribute, isBuiltIn, namespaceOf, type Schema } from "../../model/schema.ts";
-import { idOf, idValue, plain, typeOf, type Value } from "../../model/value.ts";
+// Which namespaces refer to each other. A reference need not declare its target, so a few of each attribute are sampled.
+import type { Reader } from "../api/reader.ts";
+import { type Attribute, isBuiltIn, namespaceOf, type Schema } from "./schema.ts";
+import { idOf, idValue, plain, typeOf, type Value } from "./value.ts";
 
 export interface Relation {
   attribute: Attribute;
@@ -14,8 +14,8 @@ const SAMPLES = `[:find ?a ?found :in $ [?a ...] :where
     [(q [:find [?found ...] :in $ ?target :where [?target ?found]] $ ?target) [?found ...]]
     [?target :db/ident ?found])]`;
 
-export async function loadRelations(reader: Reader, schema: Schema): Promise<Relation[]> {
-  const references = schema.attributes.filter(({ type }) => type === "ref");
+export async function loadRelations(reader: Reader, schema: Schema, of = schema.attributes): Promise<Relation[]> {
+  const references = of.filter(({ type }) => type === "ref");
   const rows = await reader.query<[Value, Value][]>(SAMPLES, [references.map(({ id }) => idValue(id))]);
   const byAttribute = Map.groupBy(rows, ([a]) => idOf(a));
   return references.flatMap((attribute) => {
