@@ -102,6 +102,19 @@ test("a link in a new tab needs no key, and signing out ends every tab", async (
   }
 });
 
+test("a tab that was on another page during a sign-out is signed out too", async () => {
+  const page = await open(server);
+  const other = await newTab(page.context(), server.url);
+  await other.goto(`${server.url}/console/`);
+  await button(other, "Sign out").waitFor();
+  await other.goto(`${server.url}/console/licenses.txt`);
+  await button(page, "Sign out").click();
+  await button(page, "Sign in").waitFor();
+  await other.goBack();
+  await other.getByRole("button", { name: /^Sign (in|out)$/ }).waitFor();
+  assert.deepEqual([await button(other, "Sign in").count(), await other.evaluate(() => sessionStorage.length)], [1, 0]);
+});
+
 test("an open edit survives the renewal of a key", async () => {
   const page = await open(server);
   const [, entity] = (await shopViews(server)).find(([screen]) => screen === "entity");

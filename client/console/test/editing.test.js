@@ -268,3 +268,33 @@ test("a writer under a policy commits an edit", async () => {
   await page.keyboard.press("Enter");
   await commit(page);
 });
+
+test("a deleted entity can be excised", async () => {
+  const db = "erased";
+  const { page, e } = await openAnn(db);
+  await server.transact(db, `[[:db/retractEntity ${e}]]`);
+  await visit(page, "transact", { db, data: `[{:db/excise ${e}}]` });
+  await page.getByText("This transaction erases data permanently").waitFor();
+  assert.ok(await button(page, "Commit").isEnabled());
+  await button(page, "Commit").click();
+  await page.getByLabel(`Type ${db}`).fill(db);
+  await button(page, "Commit the excision").click();
+  await page.getByText("Committed as transaction 4.").waitFor();
+});
+
+test("a reference is found by a key of 19 digits", async () => {
+  const db = "keys";
+  const { page, find } = await openAnn(db);
+  await server.transact(db, '[{:member/id 9223372036854775807 :member/last-name "Silva"}]');
+  await visit(page, "entity", { db, e: await find(":task/reviewer") });
+  await page.reload();
+  await button(page, "Edit :task/reviewer").click();
+  for (const [key, expected] of [
+    ["9223372036854775807", /^Silva/],
+    ["9223372036854775808", /^No entity matches/],
+  ]) {
+    await page.getByRole("combobox").fill(key);
+    const list = page.locator(".options").filter({ hasNotText: "Searching" });
+    assert.match(await list.textContent(), expected);
+  }
+});

@@ -175,3 +175,16 @@ test("a large table is counted on request, also if its first attribute is rare",
   await visit(page, "data", { db: "large", filter: "item/size < 700", sort: "item/size" });
   await page.getByText("Rows 1–50 of 700").waitFor();
 });
+
+test("the download of a sorted table ends with the rows that have no value to sort by", async () => {
+  const schema = `[${attribute("part/name", "string")} ${attribute("part/size", "long")}]`;
+  const parts = '[{:part/name "a" :part/size 1} {:part/name "b"} {:part/name "c" :part/size 2} {:part/name "d"}]';
+  await server.create("sorted", schema, parts);
+  const page = await open(server);
+  const names = async (filter) => {
+    await visit(page, "data", { db: "sorted", sort: "part/size", order: "desc", filter });
+    return (await downloadCsv(page)).slice(1).map((row) => row[1]);
+  };
+  assert.deepEqual(await names([]), ["c", "a", "b", "d"]);
+  assert.deepEqual(await names("part/name != d"), ["c", "a", "b"]);
+});

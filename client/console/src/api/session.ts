@@ -16,6 +16,12 @@ export interface Session {
 type Message = { kind: "request" | "signOut" } | { kind: "credential"; credential: string };
 
 const tabs = new BroadcastChannel(`annals ${location.pathname}`);
+/**
+ * Names a random value that local storage has from a sign-in until the next sign-out. Each tab keeps a copy, by which
+ * it detects a sign-out that it has missed while it was closed, unloaded or on another page.
+ */
+const PERIOD = `period ${location.pathname}`;
+if (hasMissedSignOut()) clearSession();
 const listeners = new Set<() => void>();
 let current: Session = {
   credential: stored("sessionStorage", "credential") ?? "",
@@ -29,12 +35,16 @@ export const session = (): Session => current;
 export const useSession = (): Session => useSyncExternalStore(subscribe, session);
 
 export function signIn(credential: string): void {
+  const period = stored("localStorage", PERIOD) ?? String(Math.random());
+  // Without local storage, the tab could not tell a reload from a sign-out.
+  if (store("localStorage", PERIOD, period)) store("sessionStorage", `own ${PERIOD}`, period);
   store("sessionStorage", "credential", credential);
   update({ credential, rejection: undefined, signIns: current.signIns + 1 });
 }
 
 /** Signs out of all tabs, because any of them would sign this one in again. */
 export function signOut(): void {
+  store("localStorage", PERIOD, undefined);
   post({ kind: "signOut" });
   endSession();
 }
@@ -47,7 +57,13 @@ export function shareCredentialWithTabs(): void {
     if (data.kind === "request" && credential && rejection === undefined) post({ kind: "credential", credential });
     if (data.kind === "credential" && !credential) signIn(data.credential);
   };
+  addEventListener("pageshow", ({ persisted }) => persisted && hasMissedSignOut() && endSession());
   if (!current.credential) post({ kind: "request" });
+}
+
+function hasMissedSignOut(): boolean {
+  const own = stored("sessionStorage", `own ${PERIOD}`);
+  return own !== undefined && own !== stored("localStorage", PERIOD);
 }
 
 const post = (message: Message) => tabs.postMessage(message);

@@ -141,9 +141,9 @@ function nameClauses(schema: Schema, attribute: Attribute, text: string): string
   const { ident, namespace, type } = attribute;
   if (isNumeric(type)) {
     const { edn } = parseInput(type, text.startsWith(`${namespace} `) ? text.slice(namespace.length) : text);
-    return edn === undefined || !/^-?\d{1,18}[NM]?$/.test(edn)
-      ? []
-      : [`[?e :${ident} ${edn}] [(ground ${toEdn(text)}) ?name]`];
+    if (edn === undefined || !/^-?\d+[NM]?$/.test(edn)) return [];
+    const isOutOfRange = type === "long" && BigInt.asIntN(64, BigInt(edn)) !== BigInt(edn);
+    return isOutOfRange ? [] : [`[?e :${ident} ${edn}] [(ground ${toEdn(text)}) ?name]`];
   }
   const own = `[?e :${ident} ?value] [(str ?value) ?name]`;
   const first = schema.byIdent.get(firstNameOf(attribute) ?? "");

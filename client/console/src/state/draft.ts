@@ -14,7 +14,7 @@ type Change = (text: string) => void;
 const EDITED = "edited";
 
 /**
- * The text of an editor. It starts as that of the address, or else as it was last typed in this tab,. An edit survives
+ * The text of an editor. It starts as that of the address, or else as it was last typed in this tab. An edit survives
  * a reload and the Back button, but following the same link again shows the link's own text. `discard` clears the draft
  * if it still equals its argument.
  */

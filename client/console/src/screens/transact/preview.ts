@@ -23,6 +23,8 @@ export interface Preview {
 }
 
 const WITHOUT_FACTS = "[:find [?e ...] :in $ [?e ...] :where (not [?e _])]";
+/** These references name what an excision erases, which often has only a history. */
+const EXCISED = ["db/excise", "annals.excise/parts"];
 const IDS_PER_REQUEST = 10_000;
 
 export async function loadPreview(
@@ -73,7 +75,7 @@ export const pathOf = ({ name, incarnation }: Snapshot, operation: string): stri
 async function findAbsences(latest: Snapshot, schema: Schema, text: string, report: Report, signal?: AbortSignal) {
   const datoms = report.datoms.map(datomOf);
   const [added, removed] = [datoms.filter(({ added }) => added), datoms.filter(({ added }) => !added)];
-  const references = added.filter(({ a }) => schema.byIdent.get(a)?.type === "ref");
+  const references = added.filter(({ a }) => !EXCISED.includes(a) && schema.byIdent.get(a)?.type === "ref");
   const written = new Set(added.map(({ e }) => e));
   const reduced = new Set(removed.map(({ e }) => e).filter((id) => !written.has(id)));
   const ids = [...new Set([...reduced, ...references.map(({ v }) => idOf(v)).filter((id) => !written.has(id))])];
