@@ -2,6 +2,7 @@ import annalsdb.Annals;
 import annalsdb.Profile;
 import annalsdb.internal.ReadChunkRequest;
 import annalsdb.internal.ReadChunkResponse;
+import com.zaxxer.hikari.HikariDataSource;
 import io.grpc.CallOptions;
 import io.grpc.Grpc;
 import io.grpc.MethodDescriptor;
@@ -9,17 +10,24 @@ import io.grpc.TlsChannelCredentials;
 import io.grpc.protobuf.ProtoUtils;
 import java.io.IOException;
 import java.sql.DriverManager;
+import java.sql.PreparedStatement;
+import java.sql.SQLException;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Comparator;
 import java.util.concurrent.Callable;
+import java.util.concurrent.Executors;
+import java.util.function.BiFunction;
+import java.util.stream.IntStream;
 
 /** Measures the Java client next to a bare gRPC call and JDBC. Started by {@code run}, with ROWS and CALLS. */
 final class Bench {
     private static final String DATABASE = "bench";
     private static final String SCAN = "[:find ?n ?s ?at :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/at ?at]]";
     private static final String POINT = "[:find ?s :in $ ?n :where [?e :row/n ?n] [?e :row/s ?s]]";
+    private static final String SELECT = "select s from bench where n = ?";
+    private static final int CONCURRENCY = 16;
 
     /** The JIT compiler needs tens of thousands of calls. */
     private static final int POINT_WARM_UPS = 15;
@@ -54,16 +62,42 @@ final class Bench {
                     }
                     return all.size();
                 }));
-            var select = postgres.prepareStatement("select s from bench where n = ?");
+            Point annals = n -> db.query(POINT, n).as(String.class).toList().get(0), bare = bare(Profile.find());
+            var select = postgres.prepareStatement(SELECT);
             compare(calls, POINT_WARM_UPS,
-                points("point query, annals", rows, calls, n -> db.query(POINT, n).as(String.class).toList().get(0)),
-                points("point query, bare gRPC", rows, calls, bare(Profile.find())),
-                points("point query, JDBC", rows, calls, n -> {
-                    select.setLong(1, n);
-                    try (var result = select.executeQuery()) {
-                        return result.next() ? result.getString(1) : null;
+                new Work("point query, annals", points(rows, 0, 1, calls, annals)),
+                new Work("point query, bare gRPC", points(rows, 0, 1, calls, bare)),
+                new Work("point query, JDBC", points(rows, 0, 1, calls, n -> select(select, n))));
+            compareThreads(rows, calls, url, annals, bare);
+        }
+    }
+
+    private static void compareThreads(int rows, int calls, String url, Point annals, Point bare) throws Exception {
+        var threads = Executors.newFixedThreadPool(CONCURRENCY);
+        BiFunction<String, Point, Work> work = (name, point) -> new Work(CONCURRENCY + " threads, " + name, () -> {
+            var shares = IntStream.range(0, CONCURRENCY).mapToObj(i -> points(rows, i, CONCURRENCY, calls, point));
+            int found = 0;
+            for (var share : threads.invokeAll(shares.toList())) found += share.get();
+            return found;
+        });
+        try (var pool = new HikariDataSource()) {
+            pool.setJdbcUrl(url);
+            pool.setMaximumPoolSize(CONCURRENCY);
+            compare(calls, POINT_WARM_UPS, work.apply("annals", annals), work.apply("bare gRPC", bare),
+                work.apply("JDBC", n -> {
+                    try (var connection = pool.getConnection(); var select = connection.prepareStatement(SELECT)) {
+                        return select(select, n);
                     }
                 }));
+        } finally {
+            threads.shutdown();
+        }
+    }
+
+    private static String select(PreparedStatement select, long n) throws SQLException {
+        select.setLong(1, n);
+        try (var result = select.executeQuery()) {
+            return result.next() ? result.getString(1) : null;
         }
     }
 
@@ -85,14 +119,14 @@ final class Bench {
         };
     }
 
-    private static Work points(String name, int rows, int calls, Point point) {
-        return new Work(name, () -> {
+    private static Callable<Integer> points(int rows, int first, int step, int calls, Point point) {
+        return () -> {
             int found = 0;
-            for (int i = 0; i < calls; i++) {
+            for (int i = first; i < calls; i += step) {
                 if (("row-" + i % rows).equals(point.query(i % rows))) found++;
             }
             return found;
-        });
+        };
     }
 
     /** Runs the works in turn, and prints the median of each. */

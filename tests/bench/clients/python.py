@@ -1,11 +1,14 @@
 """Measures the Python client next to a bare gRPC call and psycopg 3. Started by `run`, with ROWS and CALLS."""
 
+import asyncio
 import os
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import psycopg
+from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
 import annalsdb
 from annalsdb import _profile
@@ -13,8 +16,14 @@ from annalsdb._proto import query_pb2
 
 ROWS, CALLS = map(int, sys.argv[1:])
 WARM_UPS, RUNS = 2, 7
+CONCURRENCY = 16
+KEYS = [n % ROWS for n in range(CALLS)]
+SHARES = [KEYS[first::CONCURRENCY] for first in range(CONCURRENCY)]
+POSTGRES_URL = os.environ["POSTGRES_URL"]
+POOL = {"min_size": CONCURRENCY, "kwargs": {"autocommit": True}}
 SCAN = "[:find ?n ?s ?at :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/at ?at]]"
 POINT = "[:find ?s :in $ ?n :where [?e :row/n ?n] [?e :row/s ?s]]"
+SELECT = "select s from bench where n = %s"
 
 
 def compare(count, works):
@@ -30,9 +39,45 @@ def compare(count, works):
         print(f"  {name:28}{count / seconds:10.0f} per second{cpu * 1e6 / count:10.3f} us CPU")
 
 
-def points(query):
-    keys = [n % ROWS for n in range(CALLS)]
+def points(query, keys=KEYS):
     return lambda: sum(query(n) == f"row-{n}" for n in keys)
+
+
+def compare_threads(db):
+    def work(query):
+        return lambda: sum(threads.map(lambda keys: points(query, keys)(), SHARES))
+
+    def select(n):
+        with pool.connection() as connection:
+            return connection.execute(SELECT, [n]).fetchone()[0]
+
+    with ThreadPoolExecutor(CONCURRENCY) as threads, ConnectionPool(POSTGRES_URL, **POOL) as pool:
+        queries = {"annals": lambda n: db.query(POINT, n).one()[0], "bare gRPC": bare(), "psycopg": select}
+        compare(CALLS, {f"{CONCURRENCY} threads, {name}": work(query) for name, query in queries.items()})
+
+
+def compare_tasks():
+    async def share(query, keys):
+        return sum([(await query(n))[0] == f"row-{n}" for n in keys])
+
+    async def shares(query):
+        return sum(await asyncio.gather(*(share(query, keys) for keys in SHARES)))
+
+    async def select(n):
+        async with pool.connection() as connection:
+            return await (await connection.execute(SELECT, [n])).fetchone()
+
+    client, pool = annalsdb.connect_async(), AsyncConnectionPool(POSTGRES_URL, open=False, **POOL)
+    db = client.database("bench")
+    with asyncio.Runner() as loop:
+        loop.run(pool.open())
+        works = {
+            f"{CONCURRENCY} tasks, annals": lambda: loop.run(shares(lambda n: db.query(POINT, n).one())),
+            f"{CONCURRENCY} tasks, psycopg": lambda: loop.run(shares(select)),
+        }
+        compare(CALLS, works)
+        loop.run(pool.close())
+        loop.run(client.close())
 
 
 def bare():
@@ -51,9 +96,8 @@ def bare():
     return query
 
 
-with annalsdb.connect() as client, psycopg.connect(os.environ["POSTGRES_URL"], autocommit=True) as postgres:
+with annalsdb.connect() as client, psycopg.connect(POSTGRES_URL, autocommit=True) as postgres:
     db = client.database("bench")
-    select = "select s from bench where n = %s"
     scans = {
         "scan, annals": lambda: len(db.query(SCAN).all()),
         "scan, psycopg": lambda: len(postgres.execute("table bench", binary=True).fetchall()),
@@ -63,6 +107,8 @@ with annalsdb.connect() as client, psycopg.connect(os.environ["POSTGRES_URL"], a
     queries = {
         "point query, annals": points(lambda n: db.query(POINT, n).one()[0]),
         "point query, bare gRPC": points(bare()),
-        "point query, psycopg": points(lambda n: postgres.execute(select, [n]).fetchone()[0]),
+        "point query, psycopg": points(lambda n: postgres.execute(SELECT, [n]).fetchone()[0]),
     }
     compare(CALLS, queries)
+    compare_threads(db)
+compare_tasks()

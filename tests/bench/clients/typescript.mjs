@@ -10,6 +10,7 @@ import { readProfile } from "./node_modules/annalsdb/dist/profile.js";
 
 const [ROWS, CALLS] = process.argv.slice(2).map(Number);
 const [WARM_UPS, RUNS] = [2, 7];
+const CONCURRENCY = 16;
 const SCAN = "[:find ?n ?s ?at :where [?e :row/n ?n] [?e :row/s ?s] [?e :row/at ?at]]";
 const POINT = "[:find ?s :in $ ?n :where [?e :row/n ?n] [?e :row/s ?s]]";
 
@@ -30,10 +31,13 @@ async function compare(count, works) {
   }
 }
 
-function points(query) {
+function points(query, concurrency = 1) {
   return async () => {
     let found = 0;
-    for (let n = 0; n < CALLS; n++) found += (await query(n % ROWS)) === `row-${n % ROWS}`;
+    const share = async (_, first) => {
+      for (let n = first; n < CALLS; n += concurrency) if ((await query(n % ROWS)) === `row-${n % ROWS}`) found++;
+    };
+    await Promise.all(Array.from({ length: concurrency }, share));
     return found;
   };
 }
@@ -60,17 +64,25 @@ const db = client.database("bench");
 pg.types.setTypeParser(pg.types.builtins.INT8, Number);
 const postgres = new pg.Client(process.env.POSTGRES_URL);
 await postgres.connect();
-const select = async (query) => (await postgres.query({ ...query, rowMode: "array" })).rows;
+const pool = new pg.Pool({ connectionString: process.env.POSTGRES_URL, max: CONCURRENCY });
+const select = async (query, on = postgres) => (await on.query({ ...query, rowMode: "array" })).rows;
 
 await compare(ROWS, {
   "scan, annals": async () => (await db.query(SCAN).all()).length,
   "scan, node-postgres": async () => (await select({ text: "table bench" })).length,
 });
 const text = "select s from bench where n = $1";
+const annalsPoint = async (n) => (await db.query(POINT, n).one())[0];
+const postgresPoint = (on) => async (n) => (await select({ name: "point", text, values: [n] }, on))[0][0];
 await compare(CALLS, {
-  "point query, annals": points(async (n) => (await db.query(POINT, n).one())[0]),
+  "point query, annals": points(annalsPoint),
   "point query, bare gRPC": points(bare()),
-  "point query, node-postgres": points(async (n) => (await select({ name: "point", text, values: [n] }))[0][0]),
+  "point query, node-postgres": points(postgresPoint(postgres)),
+});
+await compare(CALLS, {
+  [`${CONCURRENCY} at once, annals`]: points(annalsPoint, CONCURRENCY),
+  [`${CONCURRENCY} at once, bare gRPC`]: points(bare(), CONCURRENCY),
+  [`${CONCURRENCY} at once, node-postgres`]: points(postgresPoint(pool), CONCURRENCY),
 });
 client.close();
-await postgres.end();
+await Promise.all([postgres.end(), pool.end()]);
