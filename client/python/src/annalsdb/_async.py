@@ -60,13 +60,14 @@ def connect_async(
     access_key: str | Callable[[], str | Awaitable[str]] | None = None,
     timeout: float | None = 60,
     read_level: ReadLevel = "session",
+    multiplex: bool = True,
 ) -> AsyncClient:
     """Returns a client for asyncio. The arguments are those of `connect`. Cancelling a task cancels its call.
 
     A function that is passed as `access_key` may be asynchronous. If it is not, it must not block.
     """
     found = _profile.find(profile, access_key, endpoints=endpoints, ca=ca, cert=cert, key=key)
-    return AsyncClient(Pool(found, timeout, grpc.aio.secure_channel, asyncio.get_running_loop), read_level)
+    return AsyncClient(Pool(found, timeout, grpc.aio.secure_channel, asyncio.get_running_loop, multiplex), read_level)
 
 
 class AsyncClient:
@@ -457,11 +458,12 @@ async def _results_of(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
         try:
             if (probe := attempts.connect()) is not None:
                 await probe
-            streams, sent = call.method.streams, attempts.send(access_key)
+            streams = call.method.streams
+            sent: Any = attempts.send(access_key) if streams else _unary(attempts, call, access_key)
             if call.method.style == "stream_stream":
                 statuses = record_statuses(sent)
             while (response := await (sent.read() if streams else sent)) is not _END_OF_STREAM:
-                for result in call.accept(response):
+                for result in attempts.accept(response):
                     yield result
                     attempts.progressed()
                 if not streams:
@@ -478,3 +480,9 @@ async def _results_of(pool: Pool, call: Call[T]) -> AsyncGenerator[T, None]:
         if pause:
             await asyncio.sleep(pause)
             attempts.resume()
+
+
+async def _unary(attempts: Attempts, call: Call[Any], access_key: str | None) -> Any:
+    if (shared := attempts.multiplex(access_key)) is not None and (response := await shared) is not None:
+        return call.method.parse(response)
+    return await attempts.send(access_key)

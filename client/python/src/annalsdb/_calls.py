@@ -79,6 +79,8 @@ class Call(ABC, Generic[T]):
     """Whether any attempt has sent the request."""
     note: Note | None = None
     """Records the bases that the errors of this call report."""
+    text: str | None = None
+    """The query or pattern of a read. If its latest run was short, the first attempt may be multiplexed."""
 
     @abstractmethod
     def request(self) -> Any:

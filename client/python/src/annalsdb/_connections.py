@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 import grpc
 
 from annalsdb._calls import HEALTH_CHECK, PROBE, Method
+from annalsdb._multiplex import Multiplexer
 from annalsdb._runtimes import run_now
 
 # gRPC queues the calls beyond a connection's limit, which is 128 on a server and 100 on many proxies. Probes need room.
@@ -46,6 +47,7 @@ class Connection:
     """Whether it is for the methods that are `Method.inline`."""
     used_at: float
     next_probe_at: float
+    multiplexer: Multiplexer
     traffic: Traffic = field(default_factory=Traffic)
     leases: set["Lease"] = field(default_factory=set)
     stubs: dict[Method, Any] = field(default_factory=dict)
@@ -148,10 +150,14 @@ class Connections:
         with self._lock:
             self._closed.set()
             closing, self.all = self.all, []
+        for connection in closing:
+            connection.multiplexer.cancel()
         return [connection.channel for connection in closing]
 
     def _open(self, at: int, inline: bool, now: float) -> Connection:
-        self.all.append(Connection(self._open_channel(at, inline), at, inline, now, now + _PROBE_INTERVAL_S / 2))
+        channel = self._open_channel(at, inline)
+        multiplexer = Multiplexer(channel, self._loop is not None)
+        self.all.append(Connection(channel, at, inline, now, now + _PROBE_INTERVAL_S / 2, multiplexer))
         return self.all[-1]
 
     def _start_checks(self) -> None:
@@ -190,6 +196,7 @@ class Connections:
         return continues
 
     def _update(self, connection: Connection, now: float) -> None:
+        connection.multiplexer.check(now)
         if connection.leases:
             connection.used_at = self._used_at = now
         if connection.probe is None:
@@ -243,6 +250,7 @@ class Connections:
         for call in (connection.probe, *(lease.sent for lease in list(connection.leases))):
             if call is not None:
                 call.cancel()
+        connection.multiplexer.cancel()
         run_now(connection.channel.close())
 
 

@@ -16,6 +16,7 @@ import grpc
 from annalsdb._calls import HEALTH_CHECK, MESSAGE_BYTES, PROBE, READ, READ_CHUNK, Call, Method, Read
 from annalsdb._connections import CONNECT_TIMEOUT_S, Connection, Connections, Lease, is_response
 from annalsdb._errors import AnnalsError, Fault, Forbidden, Unavailable, from_rpc, is_from_annals, unreachable
+from annalsdb._multiplex import CROWDED_CALLS, Request, ShortReads
 from annalsdb._profile import Profile
 from annalsdb._runtimes import run_now, support_gevent, watch_forks
 
@@ -60,6 +61,7 @@ class Pool:
         timeout: float | None,
         open_channel: Callable[..., Any],
         current_loop: Callable[[], asyncio.AbstractEventLoop | None] = lambda: None,
+        multiplex: bool = True,
     ) -> None:
         self.endpoints, self.timeout = profile.endpoints, MAX_TIMEOUT_SECONDS if timeout is None else timeout
         self.resting_until = [0.0] * len(self.endpoints)
@@ -75,6 +77,7 @@ class Pool:
         self.sessions: set[Any] = set()
         """The live sessions that are open."""
         self.result_streams: set[Lease] = set()
+        self.short_reads = ShortReads() if multiplex else None
         self._lock = threading.Lock()
         self._closed = False
         watch_forks(self)
@@ -158,6 +161,8 @@ class Attempts:
         self._lease = Lease()
         self._not_before: dict[int, float] = {}
         self._cause: AnnalsError | None = None
+        self._observed: str | None = None
+        """The text of the read, if the response of this attempt is to be recorded."""
 
     def access_key(self) -> str | None:
         """Returns the key for the next attempt, if the client has one."""
@@ -181,6 +186,7 @@ class Attempts:
         It probes a new connection first, because gRPC does not report whether a call that timed out was ever sent.
         """
         self._progressed = self._is_sent = False
+        self._observed = None
         if self._call.method is READ and isinstance(self._call, Read):
             if len(self._pool.result_streams) < _MAX_RESULT_STREAMS:
                 self._pool.result_streams.add(self._lease)
@@ -188,6 +194,32 @@ class Attempts:
                 self._call.method = READ_CHUNK
         self._connection = self._pool.acquire(self._at, self._call.method, self._lease)
         return None if self._connection.confirmed else self._invoke(HEALTH_CHECK, PROBE, ())
+
+    def multiplex(self, access_key: str | None) -> Any:
+        """Tries a short read on a shared stream, after `connect`. Returns its encoded response, or else `None`.
+
+        With asyncio, await the result unless it is `None`.
+        """
+        call, connection, short_reads = self._call, self._connection, self._pool.short_reads
+        text, call.text = call.text, None
+        is_crowded = len(connection.leases) >= CROWDED_CALLS
+        if not (is_crowded or connection.multiplexer.stream) or not text or not short_reads or call.method.streams:
+            return None
+        self._observed, timeout = text, self._deadline - time.monotonic()
+        if text not in short_reads.texts or timeout <= 0:
+            return None
+        headers = dict(self._metadata(access_key))
+        request = Request(call.method.path, call.request().SerializeToString(), headers, timeout)
+        if not (stream := connection.multiplexer.stream_for(request, is_crowded)):
+            return None
+        self._is_sent = call.is_sent = True
+        return stream.read(request)
+
+    def accept(self, response: Any) -> list[Any]:
+        """Returns the results in a response, and records whether the read was short."""
+        if self._observed and self._pool.short_reads:
+            self._pool.short_reads.record(self._observed, response)
+        return self._call.accept(response)
 
     def send(self, access_key: str | None) -> Any:
         """Sends the request, after `connect`. Returns what the gRPC callable returns."""

@@ -235,9 +235,10 @@ class Source:
             for at, source in inputs:
                 source._fill(inner.inputs[at].database)
             read = Read(request, inner, timeout, self._read_note(inner.database) if own else lambda *_: None)
+            read.text = text
             return pinned._recorded(read, inner.database, *(inner.inputs[at].database for at, _ in inputs))
 
-        pinned = self.pinned()
+        pinned, text = self.pinned(), template.query if kind == "query" else None
         template.options.CopyFrom(_OPTIONS)
         if limit is not None:
             template.options.limit = _encode.unsigned("limit", limit)
@@ -256,7 +257,9 @@ class Source:
         note = self._read_note(request.database)
         request.entity_refs.extend([_encode.entity_ref(entity) for entity in entities])
         request.answer_bytes = MESSAGE_BYTES
-        return self._recorded(Unary(method, request, timeout, finish), request.database)
+        read = Unary(method, request, timeout, finish)
+        read.text = request.pattern if method is _calls.PULL else "[*]"
+        return self._recorded(read, request.database)
 
     def _recorded(self, read: Call[T], *values: common_pb2.DatabaseValue) -> Call[T]:
         read.note = self.note

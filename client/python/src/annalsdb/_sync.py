@@ -50,6 +50,7 @@ def connect(
     access_key: str | Callable[[], str] | None = None,
     timeout: float | None = 60,
     read_level: ReadLevel = "session",
+    multiplex: bool = True,
 ) -> Client:
     """Returns a client. It connects on first use.
 
@@ -64,9 +65,12 @@ def connect(
     token that expires, pass a function. It is called before every request, so it should cache its token.
 
     `read_level` is the default for all reads; see `Database.with_read_level`.
+
+    A busy client sends its concurrent short reads on a shared stream. If a proxy must see each call, pass
+    `multiplex=False`.
     """
     found = _profile.find(profile, access_key, endpoints=endpoints, ca=ca, cert=cert, key=key)
-    return Client(Pool(found, timeout, grpc.secure_channel), read_level)
+    return Client(Pool(found, timeout, grpc.secure_channel, multiplex=multiplex), read_level)
 
 
 class Client:
@@ -426,9 +430,10 @@ def _results_of(pool: Pool, call: Call[T]) -> Generator[T, None, None]:
         access_key = attempts.access_key()
         try:
             attempts.connect()
-            streams, sent = call.method.streams, attempts.send(access_key)
+            streams, shared = call.method.streams, attempts.multiplex(access_key)
+            sent = attempts.send(access_key) if shared is None else call.method.parse(shared)
             for response in sent if streams else [sent]:
-                for result in call.accept(response):
+                for result in attempts.accept(response):
                     yield result
                     attempts.progressed()
             pause = attempts.failed(None) if streams and not call.done else 0

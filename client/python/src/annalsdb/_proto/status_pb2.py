@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x0cstatus.proto\x12\rannals.status\"A\n\x06Status\x12\x0f\n\x07message\x18\x02 \x01(\t\x12&\n\x07\x64\x65tails\x18\x03 \x03(\x0b\x32\x15.annals.status.Detail\")\n\x06\x44\x65tail\x12\x10\n\x08type_url\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\"\x96\x01\n\tErrorInfo\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0e\n\x06\x64omain\x18\x02 \x01(\t\x12\x38\n\x08metadata\x18\x03 \x03(\x0b\x32&.annals.status.ErrorInfo.MetadataEntry\x1a/\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x62\x06proto3')
+DESCRIPTOR = _POOL.AddSerializedFile(b'\n\x0cstatus.proto\x12\rannals.status\"O\n\x06Status\x12\x0c\n\x04\x63ode\x18\x01 \x01(\x05\x12\x0f\n\x07message\x18\x02 \x01(\t\x12&\n\x07\x64\x65tails\x18\x03 \x03(\x0b\x32\x15.annals.status.Detail\")\n\x06\x44\x65tail\x12\x10\n\x08type_url\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\"\x96\x01\n\tErrorInfo\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0e\n\x06\x64omain\x18\x02 \x01(\t\x12\x38\n\x08metadata\x18\x03 \x03(\x0b\x32&.annals.status.ErrorInfo.MetadataEntry\x1a/\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -25,11 +25,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ERRORINFO_METADATAENTRY']._loaded_options = None
   _globals['_ERRORINFO_METADATAENTRY']._serialized_options = b'8\001'
   _globals['_STATUS']._serialized_start=31
-  _globals['_STATUS']._serialized_end=96
-  _globals['_DETAIL']._serialized_start=98
-  _globals['_DETAIL']._serialized_end=139
-  _globals['_ERRORINFO']._serialized_start=142
-  _globals['_ERRORINFO']._serialized_end=292
-  _globals['_ERRORINFO_METADATAENTRY']._serialized_start=245
-  _globals['_ERRORINFO_METADATAENTRY']._serialized_end=292
+  _globals['_STATUS']._serialized_end=110
+  _globals['_DETAIL']._serialized_start=112
+  _globals['_DETAIL']._serialized_end=153
+  _globals['_ERRORINFO']._serialized_start=156
+  _globals['_ERRORINFO']._serialized_end=306
+  _globals['_ERRORINFO_METADATAENTRY']._serialized_start=259
+  _globals['_ERRORINFO_METADATAENTRY']._serialized_end=306
 # @@protoc_insertion_point(module_scope)
