@@ -14,6 +14,7 @@ inputs:
       - ../../proto/annals/v1/error.proto
       - ../../proto/annals/v1/error_code.proto
       - ../../proto/annals/v1/live.proto
+      - ../../proto/annals/v1/multiplex.proto
       - ../../proto/annals/v1/query.proto
       - ../../proto/annals/v1/transact.proto
       - ../../proto/annals/v1/value.proto

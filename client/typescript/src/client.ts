@@ -18,6 +18,8 @@ export interface ConnectOptions extends Partial<Profile> {
   timeoutMs?: number;
   /** The default read level; `session` if absent. */
   readLevel?: ReadLevel;
+  /** Whether a busy client sends its short reads on a shared stream; `true` if absent. Disable it if a proxy must see each call. */
+  multiplex?: boolean;
 }
 
 /** How to create a database. */
@@ -39,7 +41,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     telemetry?.propagation.inject(telemetry.context.active(), carrier);
     return carrier;
   };
-  return new Client(new Pool(findProfile(options), options.timeoutMs ?? 60_000, headers), options.readLevel);
+  return new Client(new Pool(findProfile(options), options.timeoutMs ?? 60_000, headers, options.multiplex), options.readLevel);
 }
 
 /**

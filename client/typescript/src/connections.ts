@@ -4,6 +4,7 @@
  */
 import type { EventEmitter } from "node:events";
 import { status, type Client, type ServiceError } from "@grpc/grpc-js";
+import { Multiplexer } from "./multiplex.js";
 
 /** gRPC queues the calls beyond a connection's limit, which is 128 on a server and 100 on many proxies. Probes need room. */
 const MAX_CALLS = 96;
@@ -89,6 +90,7 @@ export class Lease {
 /** A gRPC channel to endpoint number `at`. All its calls agree in `isPipeline` and `probeTimeoutMs`. */
 class Connection {
   readonly client: Client;
+  readonly multiplexer: Multiplexer;
   readonly leases = new Set<Lease>();
   readonly #sockets = new AbortController();
   isPipeline = false;
@@ -107,6 +109,7 @@ class Connection {
     open: Open,
   ) {
     this.client = open(at, this.#sockets.signal);
+    this.multiplexer = new Multiplexer(this.client);
   }
 
   /** Since when its calls have been waiting for an overdue probe, or else infinity. */
@@ -195,6 +198,7 @@ export class Connections {
 
   #update(connection: Connection, now: number): void {
     const { leases, probe } = connection;
+    connection.multiplexer.check(now);
     if (leases.size) connection.usedAt = this.#usedAt = now;
     if (!probe) {
       if (leases.size && now >= connection.nextProbeAt) this.#probe(connection, now);

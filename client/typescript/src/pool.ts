@@ -8,6 +8,7 @@ import { openChannel } from "./channel.js";
 import { Connections, HEALTH_CHECK, Lease, PROBE, SILENT, isResponse, same } from "./connections.js";
 import * as decode from "./decode.js";
 import { AnnalsError, unreachable } from "./errors.js";
+import { ShortReads } from "./multiplex.js";
 import type { Settings } from "./profile.js";
 import { BACKOFF_FIRST_MS, Failover, isTransient } from "./retry.js";
 import { fromStatus, isFromAnnals } from "./status.js";
@@ -32,6 +33,8 @@ export interface Call {
   done?: boolean;
   /** A unary method that can replace a streaming one. */
   fallback?: DescMethod;
+  /** The query or pattern of a unary read. If its latest run was short, the first attempt may be multiplexed. */
+  text?: string;
   /** Whether a retry starts from the beginning, so that responses do not extend the timeout. */
   restarts?: boolean;
   /** Whether a failed attempt may have taken effect. */
@@ -50,6 +53,7 @@ const MAX_RESULT_STREAMS = 128;
 export class Pool {
   readonly #connections: Connections;
   readonly #resultStreams = new Set<Lease>();
+  readonly #shortReads = new ShortReads();
   #restingUntil: number[] = [];
   #turn = Math.floor(Math.random() * 1000);
   #tls?: { files: Buffer; context: SecureContext };
@@ -61,6 +65,7 @@ export class Pool {
     private readonly profile: Settings,
     readonly timeoutMs: number,
     private readonly headers: () => Record<string, string>,
+    private readonly multiplexes = true,
   ) {
     const { endpoints } = profile;
     this.#connections = new Connections(endpoints.length, (at, signal) => openChannel(endpoints[at], this.#context(), signal));
@@ -93,7 +98,7 @@ export class Pool {
 
   /** Starts a bidirectional call without a deadline. `signal` only interrupts the wait for the credential. */
   async duplex(at: number, method: DescMethod, lease: Lease, signal: AbortSignal): Promise<ClientDuplexStream<Buffer, Buffer>> {
-    const metadata = await this.#metadata(Date.now() + this.timeoutMs, signal);
+    const metadata = metadataOf(await this.#headers(Date.now() + this.timeoutMs, signal));
     signal.throwIfAborted();
     const stream = this.#acquire(at, lease).makeBidiStreamRequest(pathOf(method), same, same, metadata);
     return lease.track(stream);
@@ -109,12 +114,14 @@ export class Pool {
     while (!call.done) {
       const at = (call.at = failover.at);
       if (call.fallback && this.#resultStreams.size >= MAX_RESULT_STREAMS) call.method = call.fallback;
-      const { method } = call;
+      const { method, text } = call;
       let progressed = false;
       let error: AnnalsError;
       try {
         for await (const response of this.#send(at, call, lease, deadline, options.signal)) {
-          yield decode.message(method.output, response) as Response;
+          const message = decode.message(method.output, response) as Response & object;
+          if (text !== undefined && this.multiplexes) this.#shortReads.record(text, message, response.length);
+          yield message;
           if (call.done) return;
           // A stream starts with a header, which repeating the call would only repeat.
           const advanced = progressed || method.methodKind !== "server_streaming";
@@ -149,11 +156,13 @@ export class Pool {
     }
   }
 
-  async *#send(at: number, call: Call, lease: Lease, deadline: number, signal?: AbortSignal): AsyncGenerator<Buffer> {
+  async *#send(at: number, call: Call, lease: Lease, deadline: number, signal?: AbortSignal): AsyncGenerator<Uint8Array> {
     signal?.throwIfAborted();
+    const isShort = call.text !== undefined && this.#shortReads.has(call.text);
+    call.text = undefined;
     const { input, methodKind } = call.method;
     const requests = call.requests().map((request) => Buffer.from(toBinary(input, create(input, request as never))));
-    const metadata = await this.#metadata(deadline, signal);
+    const headers = await this.#headers(deadline, signal);
     signal?.throwIfAborted();
     const [channel, path] = [this.#acquire(at, lease), pathOf(call.method)];
     const cancel = () => lease.sent?.cancel();
@@ -169,12 +178,18 @@ export class Pool {
       }
       lease.markSent();
       if (methodKind === "unary") {
-        const response = await unary(channel, lease, path, requests[0], metadata, deadline);
+        const shared = isShort ? lease.connection?.multiplexer.start(path, requests[0], headers, deadline) : undefined;
+        lease.sent = shared;
+        let response = shared && (await shared.response);
+        if (!response) {
+          signal?.throwIfAborted();
+          response = await unary(channel, lease, path, requests[0], metadataOf(headers), deadline);
+        }
         lease.release();
         yield response;
         return;
       }
-      const stream = lease.track(channel.makeBidiStreamRequest(path, same, same, metadata, { deadline }));
+      const stream = lease.track(channel.makeBidiStreamRequest(path, same, same, metadataOf(headers), { deadline }));
       stream.once("status", () => this.#resultStreams.delete(lease));
       requests.forEach((request) => stream.write(request));
       yield* responses(stream.end());
@@ -194,11 +209,9 @@ export class Pool {
     return fromStatus(failure, call.source?.() ?? call.requests()[0], endpoint);
   }
 
-  async #metadata(deadline: number, signal?: AbortSignal): Promise<Metadata> {
-    const metadata = new Metadata();
-    if (this.profile.bearer) metadata.set("authorization", `Bearer ${await this.profile.bearer(deadline, signal)}`);
-    for (const [key, value] of Object.entries(this.headers())) metadata.set(key, value);
-    return metadata;
+  async #headers(deadline: number, signal?: AbortSignal): Promise<Record<string, string>> {
+    if (!this.profile.bearer) return this.headers();
+    return { authorization: `Bearer ${await this.profile.bearer(deadline, signal)}`, ...this.headers() };
   }
 
   #nextEndpoint(): number {
@@ -246,6 +259,12 @@ export class Pool {
 
 function pathOf({ parent, name }: DescMethod): string {
   return `/${parent.typeName}/${name}`;
+}
+
+function metadataOf(headers: Record<string, string>): Metadata {
+  const metadata = new Metadata();
+  for (const [key, value] of Object.entries(headers)) metadata.set(key, value);
+  return metadata;
 }
 
 function unary(channel: Client, lease: Lease, path: string, request: Buffer, metadata: Metadata, deadline: number): Promise<Buffer> {

@@ -13,7 +13,8 @@ const FOREIGN: Partial<Record<status, [ErrorKind, string]>> = {
   [status.OUT_OF_RANGE]: ["busy", "MESSAGE_TOO_LARGE"],
 };
 
-const STATUS_DETAILS = "grpc-status-details-bin";
+/** The trailer with the google.rpc.Status of a failure. */
+export const STATUS_DETAILS = "grpc-status-details-bin";
 
 /** Whether a failure comes from a server, and not from gRPC or a proxy. */
 export function isFromAnnals(failure: ServiceError): boolean {

@@ -43,6 +43,7 @@ type DatabaseValue = Omit<Init<typeof DatabaseValueSchema>, "$typeName">;
 
 const READS = q.QueryService.method;
 const STREAM_OPTIONS = { rowFormat: 3, chunkBytes: 256 << 10, answerBytes: MESSAGE_BYTES };
+const NO_TOKEN: Uint8Array = new Uint8Array();
 
 /** A read-only view of a database. It can also be an argument of a query, for a source such as `$old`. */
 export class View {
@@ -165,8 +166,8 @@ export class View {
   }
 
   /** @internal */
-  protected unary<Response>(method: DescMethod, request: object): Promise<Response> {
-    return run(this.pool, this.call({ method, requests: () => [request] }), this.options);
+  protected unary<Response>(method: DescMethod, request: object, text?: string): Promise<Response> {
+    return run(this.pool, this.call({ method, requests: () => [request], text }), this.options);
   }
 
   /** @internal Makes the errors of a call advance the session basis. */
@@ -179,10 +180,10 @@ export class View {
   }
 
   /** @internal */
-  protected async unaryRead<R extends q.PullResponse | q.SpeculateResponse>(method: DescMethod, fields: object): Promise<R> {
+  protected async unaryRead<R extends q.PullResponse | q.SpeculateResponse>(method: DescMethod, fields: object, text?: string): Promise<R> {
     const send = async (transaction?: TransactionState) => {
       const [database, startedAt] = [this.#current(transaction), performance.now()];
-      const response = await this.unary<R>(method, { ...fields, database, answerBytes: MESSAGE_BYTES });
+      const response = await this.unary<R>(method, { database, answerBytes: MESSAGE_BYTES, ...fields }, text);
       if (method === READS.speculate) this.note(response.incarnation, response.basisT);
       else this.#noteRead(response, database, startedAt);
       return response;
@@ -223,11 +224,13 @@ export class View {
     if (!basis || this.#value.speculated) return this.#value;
     if (basis === LATEST) return { ...this.#value, readLevel: { level: { case: "linearizable", value: {} } } };
     const readLevel = { level: { case: "atLeastT", value: basis.t } } as const;
-    return { ...this.#value, readLevel, seenIncarnation: basis.incarnation };
+    // V8 is many times faster when a spread comes last. A value that is not speculated has neither of these fields.
+    return { readLevel, seenIncarnation: basis.incarnation, ...this.#value };
   }
 
-  async #entities<T>(method: DescMethod, fields: object, entities: readonly Entity[]): Promise<(T | null)[]> {
-    const { values } = await this.unaryRead<q.PullResponse>(method, { ...fields, entityRefs: entities.map(encode.entityRef) });
+  async #entities<T>(method: DescMethod, fields: { pattern?: string }, entities: readonly Entity[]): Promise<(T | null)[]> {
+    const entityRefs = entities.map(encode.entityRef);
+    const { values } = await this.unaryRead<q.PullResponse>(method, { entityRefs, ...fields }, fields.pattern ?? "[*]");
     return values.map(decode.value) as (T | null)[];
   }
 
@@ -264,12 +267,12 @@ export class View {
    * running between them. A second header means that it had to start the query again, because of a failover or a load
    * balancer that spreads calls. The rest is then read as a stream, which stays with one server.
    */
-  async *#read(kind: string, fields: object, own: boolean): AsyncGenerator<Batch> {
-    const options = { ...STREAM_OPTIONS, resumeToken: new Uint8Array() as Uint8Array };
-    const value = { ...fields, database: this.#current(), options };
+  async *#read(kind: string, fields: { query?: string }, own: boolean): AsyncGenerator<Batch> {
+    const options = { resumeToken: NO_TOKEN, ...STREAM_OPTIONS };
+    const value = { database: this.#current(), options, ...fields };
     const startedAt = performance.now();
     const requests = () => [{ request: { case: kind, value } }];
-    const call = this.call({ method: READS.readChunk, fallback: READS.readChunk, requests, source: () => value });
+    const call = this.call({ method: READS.readChunk, fallback: READS.readChunk, requests, source: () => value, text: fields.query });
     let header: ResultHeader | undefined;
     for await (const response of this.pool.drive<q.ReadChunkResponse | q.ReadResponse>(call, this.options)) {
       const parts: Partial<q.ReadChunkResponse> =
