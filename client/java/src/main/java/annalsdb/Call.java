@@ -28,12 +28,12 @@ import java.util.function.Predicate;
 final class Call<R extends Message> {
     /** Three of the heartbeats of an idle live stream. */
     static final Duration MAX_SILENCE = Duration.ofSeconds(30);
+    static final Metadata.Key<String> AUTHORIZATION =
+        Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
 
     private static final long MIN_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
     private static final long MAX_BACKOFF_NANOS = TimeUnit.SECONDS.toNanos(1);
     private static final String SUSPENDED = "suspended by the client";
-    private static final Metadata.Key<String> AUTHORIZATION =
-        Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
 
     /** The endpoint of the current attempt. */
     int at;
@@ -41,6 +41,8 @@ final class Call<R extends Message> {
     boolean maybeApplied;
     /** The text in the fields of the request, for marking the position of an error. */
     Map<String, String> sources = Map.of();
+    /** The query or pattern of a read, or null. If its latest run was short, the first attempt may be multiplexed. */
+    String text;
     /** Receives the error of each attempt, including the last. */
     Consumer<Failure> onFailure = failure -> {};
     /** Receives the error of each attempt before the next one starts. */
@@ -65,6 +67,7 @@ final class Call<R extends Message> {
         final BlockingQueue<Object> events = new LinkedBlockingQueue<>(); // bounded by request()
         final ClientCall<Message, R> call;
         final IdleResults idle = pool.idleResults(at);
+        final ShortReads.Run run = text == null ? null : pool.shortReads.start(text);
         boolean responded;
         volatile boolean closed;
 
@@ -74,6 +77,7 @@ final class Call<R extends Message> {
 
         @Override
         public void onMessage(R message) {
+            if (run != null) run.add(message);
             events.add(message);
         }
 
@@ -190,7 +194,10 @@ final class Call<R extends Message> {
         var headers = new Metadata();
         headers.merge(trace);
         if (pool.accessKey != null) headers.put(AUTHORIZATION, "Bearer " + pool.accessKey.current());
-        context.run(() -> attempt = new Attempt(pool.newCall(at, descriptor, options.withOption(Lease.KEY, lease))));
+        var marked = options.withOption(Lease.KEY, lease)
+            .withOption(Multiplexer.SHORT, text != null && pool.shortReads.contains(text));
+        context.run(() -> attempt = new Attempt(pool.newCall(at, descriptor, marked)));
+        text = null;
         attempt.call.start(attempt, headers);
         attempt.call.request(3); // a header, a chunk and a trailer
     }

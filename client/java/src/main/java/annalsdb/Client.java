@@ -28,6 +28,7 @@ import java.util.concurrent.ConcurrentHashMap;
  */
 public final class Client implements AutoCloseable {
     final Pool pool;
+    final boolean multiplexes;
     private final Duration timeout;
     private final ReadLevel level;
     private final Session session;
@@ -41,19 +42,28 @@ public final class Client implements AutoCloseable {
     }
 
     Client(Pool pool, Duration timeout) {
-        this(pool, timeout, ReadLevel.SESSION, new Session());
+        this(pool, timeout, ReadLevel.SESSION, new Session(), true);
     }
 
-    private Client(Pool pool, Duration timeout, ReadLevel level, Session session) {
+    private Client(Pool pool, Duration timeout, ReadLevel level, Session session, boolean multiplexes) {
         this.pool = pool;
         this.timeout = timeout;
         this.level = level;
         this.session = session;
+        this.multiplexes = multiplexes;
     }
 
     /** Returns a client whose databases read at a level. It shares the connections, so closing either closes both. */
     public Client withReadLevel(ReadLevel level) {
-        return new Client(pool, timeout, Objects.requireNonNull(level), session);
+        return new Client(pool, timeout, Objects.requireNonNull(level), session, multiplexes);
+    }
+
+    /**
+     * Returns a client that makes every read a separate gRPC call, for a proxy that must see each one. By default, a
+     * busy client sends its short reads on a shared stream. It shares the connections, so closing either closes both.
+     */
+    public Client withoutMultiplexing() {
+        return new Client(pool, timeout, level, session, false);
     }
 
     /** Returns the current state of the named database, without contacting a server. */

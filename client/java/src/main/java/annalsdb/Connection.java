@@ -33,6 +33,7 @@ final class Connection {
 
     final int at;
     final ManagedChannel channel;
+    final Multiplexer multiplexer;
     Lease.Traffic traffic = Lease.Traffic.DEFAULT;
     long usedAt;
     long nextProbeAt;
@@ -88,6 +89,7 @@ final class Connection {
             .defaultLoadBalancingPolicy("round_robin").directExecutor().disableRetry()
             .maxInboundMessageSize(Pool.MAX_MESSAGE_BYTES)
             .keepAliveTime(10, TimeUnit.SECONDS).keepAliveTimeout(5, TimeUnit.SECONDS).build();
+        multiplexer = new Multiplexer(channel);
         usedAt = Connections.now();
     }
 
@@ -106,7 +108,9 @@ final class Connection {
     /** The call counts until it closes, so it must be started. */
     <Q, R> ClientCall<Q, R> newCall(MethodDescriptor<Q, R> method, CallOptions options) {
         calls.incrementAndGet();
-        return new SimpleForwardingClientCall<>(channel.newCall(method, options)) {
+        var call = options.getOption(Multiplexer.SHORT) ? new MultiplexedRead<>(multiplexer, method, options)
+            : channel.newCall(method, options);
+        return new SimpleForwardingClientCall<>(call) {
             @Override
             public void start(Listener<R> listener, Metadata headers) {
                 super.start(new SimpleForwardingClientCallListener<>(listener) {

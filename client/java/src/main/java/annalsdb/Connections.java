@@ -130,6 +130,7 @@ final class Connections {
 
     private void update(Connection connection, long now) {
         var probe = connection.probe;
+        connection.multiplexer.check(now);
         if (connection.hasCalls()) connection.usedAt = usedAt = now;
         if (probe == null) {
             if (connection.hasCalls() && now >= connection.nextProbeAt) probe(connection, now);

@@ -268,8 +268,8 @@ public final class Database implements DatabaseReader {
     public Map<Object, Object> pull(String pattern, Object entity) {
         var request = PullRequest.newBuilder().setDatabase(value()).setPattern(Encoder.text(pattern))
             .addEntityRefs(Encoder.entity(entity)).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
-        var response =
-            call("QueryService/Pull", PullResponse.getDefaultInstance(), Map.of("pattern", pattern)).unary(request);
+        var call = call("QueryService/Pull", PullResponse.getDefaultInstance(), Map.of("pattern", pattern));
+        var response = multiplexable(call, pattern).unary(request);
         finishRead(response.getIncarnation(), response.getBasisT(), response.getTransactionToken());
         return Decoder.entity(response.getValues(0));
     }
@@ -285,7 +285,8 @@ public final class Database implements DatabaseReader {
     public Map<Object, Object> entity(Object entity) {
         var request = EntityRequest.newBuilder().setDatabase(value()).addEntityRefs(Encoder.entity(entity))
             .setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
-        var response = call("QueryService/Entity", EntityResponse.getDefaultInstance(), Map.of()).unary(request);
+        var call = call("QueryService/Entity", EntityResponse.getDefaultInstance(), Map.of());
+        var response = multiplexable(call, "[*]").unary(request);
         finishRead(response.getIncarnation(), response.getBasisT(), response.getTransactionToken());
         var found = Decoder.entity(response.getValues(0));
         if (found.size() == 1) found.remove("db/id"); // the server returns this for any id
@@ -401,6 +402,7 @@ public final class Database implements DatabaseReader {
 
     private Rows read(ReadRequest.Builder request, Map<String, String> sources, boolean observe) {
         var call = call("QueryService/Read", ReadResponse.getDefaultInstance(), sources);
+        if (request.hasQuery()) multiplexable(call, request.getQuery().getQuery());
         var rows = new Rows(call, request, attempt != null);
         if (observe || attempt != null) finishRead(rows.header.getIncarnation(), rows.t(), rows.transactionToken);
         return rows;
@@ -514,6 +516,11 @@ public final class Database implements DatabaseReader {
         call.sources = sources;
         call.onFailure = this::observe;
         return call;
+    }
+
+    private <R extends Message> Call<R> multiplexable(Call<R> read, String text) {
+        if (client.multiplexes) read.text = text;
+        return read;
     }
 
     private Database viewed(View.Builder changed) {

@@ -22,6 +22,7 @@ class Pool {
 
     /** Null for a certificate or no credential. */
     final AccessKey accessKey;
+    final ShortReads shortReads = new ShortReads();
 
     private final Profile profile;
     private final long[] avoidUntil;
