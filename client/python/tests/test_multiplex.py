@@ -5,10 +5,12 @@ import inspect
 import os
 import socket
 import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
+from importlib.metadata import version
 
 import pytest
 
@@ -17,6 +19,19 @@ from annalsdb import _multiplex, _profile
 
 POINT = "[:find ?n . :in $ ?n :where [_ :p/n ?n]]"
 KEYS = list(range(32))
+FORK = """
+import os, sys, annalsdb
+from annalsdb import _multiplex, _pool
+_pool.CROWDED_CALLS, _multiplex._BUSY_READS, _multiplex.END_TIMEOUT_S = 1, 1, 30
+_multiplex.Multiplexer.check = lambda *_: None
+with annalsdb.connect(sys.argv[1]) as client:
+    db = client.database(sys.argv[2])
+    while not (streams := [each for each in _multiplex._blocking_streams.copy() if each.confirmed]):
+        db.entity("db/doc")
+    if not (child := os.fork()):
+        os._exit(0 if streams[0].ended else 1)
+    assert os.waitpid(child, 0)[1] == 0 and db.entity("db/doc")
+"""
 
 
 class Relay:
@@ -171,6 +186,22 @@ def test_closing_the_client_ends_a_read(reader):
             await read
 
     reader.run(check)
+
+
+@pytest.mark.parametrize("reader", [annalsdb.connect_async], indirect=True)
+def test_closing_the_client_leaves_no_task_of_a_stream(reader, monkeypatch):
+    async def check():
+        await reader.pull(1)
+        await reader.client.close()
+        assert all(task.done() for task in reader.shared[0].tasks)
+
+    monkeypatch.setattr("annalsdb._async.END_TIMEOUT_S", 30)
+    reader.run(check)
+
+
+@pytest.mark.skipif(version("grpcio").startswith("1.49."), reason="the fork handler of this gRPC can hang or crash")
+def test_streams_end_before_a_fork(annals_server, annals_db):
+    subprocess.run([sys.executable, "-c", FORK, annals_server.profile, annals_db.name], check=True, timeout=60)
 
 
 def test_a_revoked_key_ends_multiplexed_reads(reader, annals_server, annals_db, monkeypatch):

@@ -28,6 +28,7 @@ from annalsdb._follow import Follow, Transaction
 from annalsdb._forms import declarations
 from annalsdb._freshness import ReadLevel, Seen, checked_level
 from annalsdb._live_async import AsyncLiveSession, AsyncSubscription, drive
+from annalsdb._multiplex import END_TIMEOUT_S
 from annalsdb._nesting import committing
 from annalsdb._pool import Attempts, Pool, record_statuses
 from annalsdb._profile import FilePath
@@ -88,8 +89,11 @@ class AsyncClient:
 
     async def close(self) -> None:
         """Closes the connections and live sessions, and cancels the calls in flight."""
+        tasks = self._pool.stream_tasks()
         for channel in self._pool.close():
             await channel.close()
+        if tasks:
+            await asyncio.wait(tasks, timeout=END_TIMEOUT_S)
 
     def database(self, name: str) -> AsyncDatabase:
         """Returns a handle to a database, without checking that it exists."""

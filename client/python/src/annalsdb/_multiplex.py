@@ -6,6 +6,7 @@ connection, so probes and failover apply to it.
 
 import asyncio
 import math
+import os
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -34,6 +35,8 @@ _MAX_RESPONSE_BYTES = 64 << 10
 # A query that takes the server longer is worth balancing separately.
 _MAX_ELAPSED_US = 2000
 _MAX_SHORT_READS = 1024
+# The longest wait for streams to end, before a fork or when a client is closed.
+END_TIMEOUT_S = 1.0
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 
@@ -189,6 +192,8 @@ class BlockingStream(SharedStream):
         changed = threading.Event()
         super().__init__(authorization, changed)
         self._start(channel, self._requests(changed))
+        self.finished = threading.Event()
+        _blocking_streams.add(self)
         threading.Thread(target=self._receive_all, name="annals-multiplex", daemon=True).start()
 
     def read(self, request: Request) -> bytes | None:
@@ -223,6 +228,24 @@ class BlockingStream(SharedStream):
                     self._receive(response)
         finally:
             self._end()
+            _blocking_streams.discard(self)
+            self.finished.set()
+
+
+_blocking_streams: set[BlockingStream] = set()
+
+
+def _end_before_fork() -> None:
+    """A stream outlives its reads, and gRPC does not support a fork while one of its threads waits for a call."""
+    streams, deadline = _blocking_streams.copy(), time.monotonic() + END_TIMEOUT_S
+    for stream in streams:
+        stream.retire()
+    for stream in streams:
+        stream.finished.wait(max(deadline - time.monotonic(), 0))
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_end_before_fork, after_in_child=_blocking_streams.clear)
 
 
 class AsyncStream(SharedStream):
@@ -232,7 +255,7 @@ class AsyncStream(SharedStream):
         changed, self._loop = asyncio.Event(), asyncio.get_running_loop()
         super().__init__(authorization, changed)
         self._start(channel, None)
-        self._tasks = [self._loop.create_task(each) for each in (self._send_all(changed), self._receive_all())]
+        self.tasks = [self._loop.create_task(each) for each in (self._send_all(changed), self._receive_all())]
 
     async def read(self, request: Request) -> bytes | None:
         def deliver(received: Outcome) -> None:
@@ -311,6 +334,10 @@ class Multiplexer:
         """Cancels the streams. Some versions of grpc.aio do not when their channel is closed."""
         for stream in filter(None, (self.stream, *self._retired)):
             stream.cancel()
+
+    def tasks(self) -> list[asyncio.Task[None]]:
+        """Returns the tasks of the streams."""
+        return [task for each in (self.stream, *self._retired) if isinstance(each, AsyncStream) for task in each.tasks]
 
     def _open(self, authorization: str | None) -> None:
         # If the channel is closed, the separate call reports it.

@@ -122,6 +122,11 @@ class Pool:
             self._closed = True
             return [channel for connections in self._connections.values() for channel in connections.close()]
 
+    def stream_tasks(self) -> list[asyncio.Task[None]]:
+        """Returns the tasks of the shared streams of the current event loop. They end soon after `close`."""
+        connections = self._connections.get(self._current_loop())
+        return [task for each in connections.all for task in each.multiplexer.tasks()] if connections else []
+
     def _add_loop(self, loop: asyncio.AbstractEventLoop | None) -> Connections:
         """A channel of asyncio works only on the event loop that opened it, so those of closed loops are closed."""
         if loop is None:
