@@ -80,6 +80,7 @@ pub mod internal {
     pub use crate::client::connect::reaches_another_host;
     pub use crate::client::padding::Padding;
     pub use crate::client::segments::{abandon_fetches_if, has_reached_majority};
+    #[cfg(feature = "allocator")]
     pub use crate::process::memory::allocator::Allocator;
     pub use crate::process::progress::{Operation, ProgressWatch, Stall};
     pub use crate::server::health::conditions::{CERTIFICATE, Condition, Conditions, hide_conditions};

@@ -1,6 +1,7 @@
 //! The memory that this process occupies, as the kernel counts it against a limit, and the admission of requests
 //! by the memory that they will take.
 
+#[cfg(feature = "allocator")]
 pub(crate) mod allocator;
 mod held;
 mod messages;
@@ -78,6 +79,7 @@ pub fn choose_page_size(limit_bytes: u64) {
 /// thread that freed the memory.
 #[allow(unsafe_code)]
 pub fn release_free() {
+    #[cfg(feature = "allocator")]
     allocator::clear_cache();
     // SAFETY: the function takes no pointers and can be called from any thread at any time.
     unsafe { libmimalloc_sys::mi_collect(true) }
