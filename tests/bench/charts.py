@@ -35,7 +35,7 @@ CHARTS = [
     Chart(
         "oltp.svg",
         "Throughput relative to PostgreSQL, from Go on one node",
-        "Operations/s (p99 in ms), one node",
+        "Operations/s, one node",
         lower_is_better=False,
         label="clients: {}",
     ),

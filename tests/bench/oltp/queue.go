@@ -115,7 +115,7 @@ func (q *queueRun) verify(s system) {
 	if len(q.byWorker) < queueWorkers || share < 50 {
 		log.Fatalf("%s has starved a worker: %d of them handled jobs, and one only %d%% of the mean", s.name, len(q.byWorker), share)
 	}
-	fmt.Printf("| queue/jobs, slowest worker relative to the mean | %d | %s | %d%% |%s\n", queueWorkers, s.name, share, strings.Repeat(" |", 6))
+	fmt.Printf("| queue/jobs, slowest worker relative to the mean | %d | %s | %d%% |%s\n", queueWorkers, s.name, share, strings.Repeat(" |", 7))
 }
 
 func (s annalsSession) enqueue(payloads []string) {
