@@ -77,7 +77,7 @@ export function ReferenceField({ attribute, label, entry, isInvalid, onChange }:
   );
 }
 
-/** The matches of exactly this text, so that none of an earlier one can be chosen. Without a text, there are none. */
+/** The matches of the current input. Those of an earlier input are never returned, so they cannot be chosen. */
 function useTargets(attribute: Attribute, text: string | undefined): { targets: Target[]; note?: string } {
   const { snapshot, schema } = useDatabase();
   const settled = useDebounced(text, DELAY_MS);

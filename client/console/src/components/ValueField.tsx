@@ -25,7 +25,7 @@ const PLACEHOLDERS = new Map(
   }),
 );
 
-/** Uses a text area, because an `input` joins pasted lines. */
+/** Uses a `textarea`, because an `input` joins pasted lines. */
 export function ValueField(props: FieldProps) {
   const { attribute, label, entry, isInvalid, onChange } = props;
   if (attribute.type === "ref") return <ReferenceField {...props} />;

@@ -8,7 +8,7 @@ import { countQuery, type TableView } from "./tableQuery.ts";
 
 const MAX_COUNTED_ROWS = 10_000;
 
-/** Continues a text such as "Rows 1–50". */
+/** Renders the total after a label such as "Rows 1–50". */
 export function RowCount({ view }: { view: TableView }) {
   const { snapshot } = useDatabase();
   const query = countQuery(view);
