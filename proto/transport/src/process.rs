@@ -2,7 +2,7 @@
 //!
 //! [`settings`] combines the configuration file, the environment and flags. [`runtime`] starts tokio runtimes,
 //! [`tasks`] supervises the tasks that a process depends on, `memory` measures its size, `progress` detects stalled
-//! resources, and `run` is the body of a server's `main`.
+//! resources, `repoll` saves wakeups of threads, and `run` is the body of a server's `main`.
 
 #[cfg(any(feature = "ca", feature = "listener"))]
 pub(crate) mod host;
@@ -12,6 +12,7 @@ mod lifecycle;
 pub mod memory;
 #[cfg(feature = "listener")]
 pub(crate) mod progress;
+pub(crate) mod repoll;
 pub mod runtime;
 pub mod settings;
 pub mod tasks;

@@ -25,6 +25,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
 use crate::auth::user_agent;
+use crate::process::repoll::Executor;
 use crate::telemetry::secrets::shown;
 use crate::tls::{BULK_PROTOCOL, TlsIdentity};
 use opening::Opening;
@@ -143,6 +144,7 @@ fn channel(
     options: &ConnectOptions,
 ) -> Channel {
     let settings = Endpoint::from(uri)
+        .executor(Executor)
         .user_agent(user_agent())
         .expect("it is a valid header value")
         .http2_keep_alive_interval(options.keepalive_interval)

@@ -26,7 +26,7 @@ use http::{Extensions, Request, Response, Version};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -42,6 +42,7 @@ use super::registry::{Slot, Usage};
 use crate::auth::identity::Principal;
 use crate::auth::routes::MULTIPLEX_PATH;
 use crate::front_end::Listener;
+use crate::process::repoll::{Executor, Repolled};
 use crate::server::middleware::Middleware;
 use crate::server::middleware::stalled_streams::StreamMonitor;
 use crate::tls::BULK_PROTOCOL;
@@ -123,7 +124,7 @@ async fn establish_and_serve(
     let valid = established.principal.as_ref().filter(|principal| shared.access.renew(principal).is_ok());
     let Some(usage) = slot.establish(valid.map(Arc::as_ref)) else { return };
     let is_bulk = established.is_bulk;
-    let served = Box::pin(serve(established, usage, peer, shared.clone()));
+    let served = Box::pin(Repolled::new(serve(established, usage, peer, shared.clone())));
     match shared.bulk.as_ref().filter(|_| is_bulk) {
         Some(runtime) => drop(AbortOnDropHandle::new(runtime.spawn(served)).await),
         None => served.await,
@@ -266,9 +267,9 @@ async fn old_age(age: Option<Duration>) {
     }
 }
 
-fn http2(shared: &Shared) -> http2::Builder<TokioExecutor> {
+fn http2(shared: &Shared) -> http2::Builder<Executor> {
     let limits = &shared.limits;
-    let mut builder = http2::Builder::new(TokioExecutor::new());
+    let mut builder = http2::Builder::new(Executor);
     builder
         .timer(TokioTimer::new())
         .max_concurrent_streams(limits.streams_per_connection)

@@ -34,6 +34,7 @@ use crate::auth::routes;
 use crate::context::TraceParent;
 use crate::front_end::panicked;
 use crate::process::memory::{RequestMemory, with_room_for};
+use crate::process::repoll::Repolled;
 use crate::server::middleware::direct::{Head, Sender};
 use crate::server::unreadable_request;
 use methods::{Encoded, Methods, Responses, is_carried};
@@ -100,7 +101,8 @@ impl MultiplexService for Multiplexer {
             unsent: VecDeque::new(),
         };
         let (responses, queue) = mpsc::channel(1);
-        let task = AbortOnDropHandle::new(tokio::spawn(session.run(request.into_inner(), responses)));
+        let session = Repolled::new(session.run(request.into_inner(), responses));
+        let task = AbortOnDropHandle::new(tokio::spawn(session));
         let failure = task.into_stream().filter_map(|ended| {
             let ended = ended.unwrap_or_else(|_| Err(Error::new(Code::Internal, "the stream failed")));
             std::future::ready(ended.err().map(|error| Err(to_status(&error))))
