@@ -29,7 +29,11 @@ func openAnnals(s schema) system {
 	}
 	if !slices.Contains(must(client.ListDatabases(ctx)), s.name) {
 		must(client.CreateDatabase(ctx, s.name))
-		must(db.Transact(ctx, annals.EDN(must(definitions.ReadFile("schemas/"+s.name+".edn")))))
+		definition := string(must(definitions.ReadFile("schemas/" + s.name + ".edn")))
+		if *history {
+			definition = strings.ReplaceAll(definition, ":db/noHistory true", "")
+		}
+		must(db.Transact(ctx, annals.EDN(definition)))
 		for _, t := range s.tables {
 			for start := int64(0); start < t.rows; start += loadBatchRows {
 				var forms []any
