@@ -19,7 +19,7 @@ mod probe;
 mod provisional;
 pub(crate) mod recording;
 mod restriction;
-mod search;
+pub(crate) mod search;
 mod statistics;
 mod tally;
 #[cfg(test)]

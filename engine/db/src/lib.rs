@@ -72,6 +72,7 @@ pub mod internal {
     pub use crate::database::filtered_scan::{never_retracts, scan_in_any_order, scan_log};
     pub use crate::database::log_scan::{LogSelection, Transactions, log_size};
     pub use crate::database::recording::{shorten_to_page, unrecorded};
+    pub use crate::database::search::SearchScope;
     pub use crate::schema::references::reference_property;
 
     /// Like [`crate::build::build`], for a database whose unindexed transactions were replayed from the log of `source`.

@@ -137,8 +137,21 @@ fn call(form: &mut Edn) {
             ("q", 0) | ("pull", 1) => query_or_pattern(argument),
             ("get-else" | "missing?", 2) | ("get-some", 2..) | ("fulltext", 1)
                 if !keyword(argument).is_empty() => {}
+            ("fulltext", 1) if names_attributes(argument) => {}
             _ => term(argument),
         }
+    }
+}
+
+/// Whether `form` is a vector of keywords, or a map of keywords to weights.
+fn names_attributes(form: &Edn) -> bool {
+    let is_keyword = |form: &Edn| !keyword(form).is_empty();
+    match &form.node {
+        Node::Vector(items) => items.iter().all(is_keyword),
+        Node::Map(entries) => entries
+            .iter()
+            .all(|(key, weight)| is_keyword(key) && matches!(weight.node, Node::Long(_) | Node::Double(_))),
+        _ => false,
     }
 }
 

@@ -2,16 +2,13 @@
 //!
 //! The result is a function of the visible datoms. The word indexes only find the same candidates faster than a scan.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
-use std::sync::Arc;
+mod ranking;
 
-use rustc_hash::FxHashMap;
+use std::sync::Arc;
 
 use super::Db;
 use crate::Result;
 use crate::attribute_columns::{FactEvent, FactHistory};
-use crate::datoms::codec::damaged;
 use crate::datoms::compact_sort::CompactSort;
 use crate::datoms::id::{AttrId, EntityId, T};
 use crate::datoms::range::{BATCH_ROWS, Batch, Columns, Range};
@@ -19,8 +16,9 @@ use crate::datoms::value::ValueRef;
 use crate::reads::Region;
 use crate::segment::word_tree::{Run, StoredRun, WordTree};
 use crate::text::Search;
-use crate::text::candidates::{Candidate, Candidates, Scored};
-use crate::text::index::{Document, Inverted, fingerprint};
+use crate::text::candidates::{Candidate, Candidates};
+use crate::text::index::{Inverted, fingerprint};
+use ranking::Ranking;
 
 /// Without statistics, one text in this many is assumed to contain a term.
 const TEXTS_PER_MATCH: u64 = 100;
@@ -37,6 +35,15 @@ pub struct Match {
     pub t: T,
     /// The relevance, relative to the best match, which has 1.
     pub score: f64,
+    pub(crate) fingerprint: u64,
+}
+
+/// What a search reads, and what it matches and scores.
+#[derive(Clone, Debug)]
+pub struct SearchScope {
+    /// ascending, with their weights
+    attributes: Vec<(AttrId, f64)>,
+    is_per_entity: bool,
 }
 
 /// Called regularly with the rows that a search has read since the last call, and the bytes that it holds. It ends the
@@ -61,20 +68,7 @@ impl Db {
         with_texts: bool,
         progress: Progress<'_>,
     ) -> Result<Vec<Match>> {
-        // A filter records its own reads through the value that it filters, and can fail on any datom.
-        let reader = Db { recorder: self.recorder.clone().filter(|_| self.is_filtered()), ..self.clone() };
-        if let Some(recorder) = &self.recorder {
-            match search.keys() {
-                Some(keys) => recorder.words(a, &keys),
-                None => recorder.region(Region::of(Some(a))),
-            }
-        }
-        let searcher = Searcher { db: &reader, a, search, progress };
-        let candidates = match self.word_runs(a)? {
-            Some(runs) => searcher.look_up(&runs)?,
-            None => searcher.scan()?,
-        };
-        searcher.rank(&candidates, with_texts)
+        SearchScope::strings(a).search(self, search, with_texts, progress)
     }
 
     /// The datoms of `entities` (ascending) that match `search`, regardless of its limit. Their scores are all 1.
@@ -88,15 +82,7 @@ impl Db {
         entities: &[u64],
         progress: Progress<'_>,
     ) -> Result<Vec<Match>> {
-        let (mut matches, mut bytes) = (Vec::new(), 0);
-        self.each_text(a, entities, &mut |e, text, t, _| {
-            if search.matches(text) {
-                matches.push(Match { e: EntityId(e), text: Some(text.into()), t: T(t), score: 1.0 });
-                bytes += size_of::<Match>() + text.len();
-            }
-            progress(cost(text), bytes)
-        })?;
-        Ok(matches)
+        SearchScope::strings(a).search_among(self, search, entities, progress)
     }
 
     /// Estimates the number of matches, regardless of the limit. Under a restriction, it does not depend on any text.
@@ -104,23 +90,7 @@ impl Db {
     /// # Errors
     /// If the store fails.
     pub fn estimate_matches(&self, a: AttrId, search: &Search) -> Result<u64> {
-        let datoms = self.count(&Range::attr(a))?;
-        let runs = if self.is_restricted() { None } else { self.word_runs(a)? }.unwrap_or_default();
-        let runs: Vec<_> =
-            runs.into_iter().filter(|run| !run.is_past).filter_map(|run| self.stored_run(run)).collect();
-        let indexed: u64 = runs.iter().map(|run| u64::from(run.len())).sum();
-        let mut texts = vec![datoms / TEXTS_PER_MATCH; search.terms.len()];
-        for (term, texts) in search.terms.iter().zip(&mut texts).filter(|(term, _)| term.prefix().is_none()) {
-            *texts = datoms.saturating_sub(indexed) / TEXTS_PER_MATCH;
-            for run in &runs {
-                // A posting takes one to three bytes.
-                run.each_list(Some(term), &mut |_, postings| {
-                    *texts += postings.len().div_ceil(2) as u64;
-                    Ok(())
-                })?;
-            }
-        }
-        Ok(search.estimate(&texts).min(datoms))
+        SearchScope::strings(a).estimate(self, search)
     }
 
     /// True if a `:db/fulltext` attribute is searched by a scan until an index job has indexed its words.
@@ -133,6 +103,30 @@ impl Db {
                 .attribute(attribute.id)
                 .is_some_and(|old| !old.has_word_index() || !base.words().is_some_and(WordTree::is_current))
         })
+    }
+
+    /// Adds to `texts` the estimated number of strings of `a` with each term of `search`. Returns the number of all strings.
+    fn estimate_terms(&self, a: AttrId, search: &Search, texts: &mut [u64]) -> Result<u64> {
+        let datoms = self.count(&Range::attr(a))?;
+        let runs = if self.is_restricted() { None } else { self.word_runs(a)? }.unwrap_or_default();
+        let runs: Vec<_> =
+            runs.into_iter().filter(|run| !run.is_past).filter_map(|run| self.stored_run(run)).collect();
+        let indexed: u64 = runs.iter().map(|run| u64::from(run.len())).sum();
+        for (term, texts) in search.terms.iter().zip(texts) {
+            if term.prefix().is_some() {
+                *texts += datoms / TEXTS_PER_MATCH;
+                continue;
+            }
+            *texts += datoms.saturating_sub(indexed) / TEXTS_PER_MATCH;
+            for run in &runs {
+                // A posting takes one to three bytes.
+                run.each_list(Some(term), &mut |_, postings| {
+                    *texts += postings.len().div_ceil(2) as u64;
+                    Ok(())
+                })?;
+            }
+        }
+        Ok(datoms)
     }
 
     /// The runs that have the strings of `a` up to the root; `None` if it has to be scanned.
@@ -183,10 +177,143 @@ impl Db {
     }
 }
 
+impl SearchScope {
+    /// The maximum number of attributes.
+    pub const MAX_ATTRIBUTES: usize = 1024;
+
+    /// Each string of `a` by itself.
+    #[must_use]
+    pub fn strings(a: AttrId) -> SearchScope {
+        SearchScope { attributes: vec![(a, 1.0)], is_per_entity: false }
+    }
+
+    /// Each entity, with all its strings of `attributes`, which have positive weights. A match has the best of those strings.
+    #[must_use]
+    pub fn entities(mut attributes: Vec<(AttrId, f64)>) -> SearchScope {
+        attributes.compact().sort_by_key(|(a, _)| *a);
+        attributes.dedup_by_key(|(a, _)| *a);
+        SearchScope { attributes, is_per_entity: true }
+    }
+
+    /// Whether a match is an entity.
+    #[must_use]
+    pub fn is_per_entity(&self) -> bool {
+        self.is_per_entity
+    }
+
+    /// See [`Db::search`].
+    ///
+    /// # Errors
+    /// Errors from the store, from filters and from `progress`.
+    pub fn search(
+        &self,
+        db: &Db,
+        search: &Search,
+        with_texts: bool,
+        progress: Progress<'_>,
+    ) -> Result<Vec<Match>> {
+        let mut search = search.clone();
+        search.is_per_entity = self.is_per_entity;
+        // A filter records its own reads through the value that it filters, and can fail on any datom.
+        let reader = Db { recorder: db.recorder.clone().filter(|_| db.is_filtered()), ..db.clone() };
+        let (search, mut all) = (&search, Candidates::default());
+        for (&(a, _), field) in self.attributes.iter().zip(0..) {
+            if let Some(recorder) = &db.recorder {
+                match search.keys() {
+                    Some(keys) => recorder.words(a, &keys),
+                    None => recorder.region(Region::of(Some(a))),
+                }
+            }
+            let held = all.bytes();
+            let searcher =
+                Searcher { db: &reader, a, search, progress: &|rows, bytes| progress(rows, held + bytes) };
+            let found = match db.word_runs(a)? {
+                Some(runs) => searcher.look_up(&runs)?,
+                None => searcher.scan()?,
+            };
+            if field == 0 { all = found } else { all.append(&found, field) }
+        }
+        if self.is_per_entity {
+            all.group_by_entity(search);
+        }
+        Ranking { db: &reader, attributes: &self.attributes, search, candidates: &all, progress }
+            .matches(with_texts)
+    }
+
+    /// See [`Db::search_among`]. The match of an entity has any one of its strings.
+    ///
+    /// # Errors
+    /// As [`SearchScope::search`].
+    pub fn search_among(
+        &self,
+        db: &Db,
+        search: &Search,
+        entities: &[u64],
+        progress: Progress<'_>,
+    ) -> Result<Vec<Match>> {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        let is_needed =
+            |text: &str| if self.is_per_entity { search.has_term(text) } else { search.matches(text) };
+        for (a, _) in &self.attributes {
+            db.each_text(*a, entities, &mut |e, text, t, _| {
+                if is_needed(text) {
+                    let (e, fingerprint) = (EntityId(e), fingerprint(text));
+                    found.push(Match { e, text: Some(text.into()), t: T(t), score: 1.0, fingerprint });
+                    bytes += size_of::<Match>() + text.len();
+                }
+                progress(cost(text), bytes)
+            })?;
+        }
+        if self.is_per_entity {
+            found.compact().sort_by_key(|it| it.e);
+            let is_match =
+                |all: &&[Match]| search.matches_together(all.iter().filter_map(|it| it.text.as_deref()));
+            found = found.chunk_by(|x, y| x.e == y.e).filter(is_match).map(|all| all[0].clone()).collect();
+        }
+        Ok(found)
+    }
+
+    /// See [`Db::estimate_matches`].
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn estimate(&self, db: &Db, search: &Search) -> Result<u64> {
+        let (mut texts, mut datoms) = (vec![0; search.terms.len()], 0);
+        for (a, _) in &self.attributes {
+            datoms += db.estimate_terms(*a, search, &mut texts)?;
+        }
+        Ok(search.estimate(&texts).min(datoms))
+    }
+
+    /// A number with which [`SearchScope::text`] finds the string of a match.
+    #[must_use]
+    pub fn text_key(found: &Match) -> u64 {
+        found.fingerprint
+    }
+
+    /// The string of the match of `e` with this [`SearchScope::text_key`].
+    ///
+    /// # Errors
+    /// Errors from the store and from filters.
+    pub fn text(&self, db: &Db, e: EntityId, key: u64) -> Result<Arc<str>> {
+        let mut found = None;
+        for (a, _) in &self.attributes {
+            db.each_text(*a, &[e.0], &mut |_, text, _, _| {
+                found = found.take().or_else(|| (fingerprint(text) == key).then(|| text.into()));
+                Ok(())
+            })?;
+            if let Some(text) = found {
+                return Ok(text);
+            }
+        }
+        Err(ranking::missing_text())
+    }
+}
+
 /// Receives the entity, text and t of a datom, and whether it is an assertion.
 type TextVisitor<'v> = dyn FnMut(u64, &str, u64, bool) -> Result<()> + 'v;
 
-/// One search in progress.
+/// Finds the candidates in one attribute.
 struct Searcher<'s> {
     db: &'s Db,
     a: AttrId,
@@ -213,7 +340,7 @@ impl Searcher<'_> {
         let mut add = |mut found: Candidates, upto: u64| {
             found.list.retain(|candidate| candidate.document.t <= upto);
             self.drop_hidden(&mut found.list)?;
-            all.append(&found);
+            all.append(&found, 0);
             (self.progress)(0, all.bytes())
         };
         let check = || (self.progress)(0, 0);
@@ -299,87 +426,5 @@ impl Searcher<'_> {
             visible.binary_search(&(it.fact(), it.t, it.added)).is_ok()
         });
         Ok(())
-    }
-
-    /// The matches among the visible `candidates`.
-    fn rank(&self, candidates: &Candidates, with_texts: bool) -> Result<Vec<Match>> {
-        let scored = candidates.scored(self.search, &|| (self.progress)(0, candidates.bytes()))?;
-        let mut matches = match self.search.limit {
-            Some(limit) => self.best(candidates, &scored, limit, with_texts)?,
-            None => self.resolve(candidates, &scored, with_texts)?,
-        };
-        let best = matches.iter().map(|found| found.score).fold(0.0, f64::max);
-        matches.iter_mut().for_each(|found| found.score /= best);
-        Ok(matches)
-    }
-
-    /// The best `limit` matches, by entity. Texts are read in order of score, until enough have matched.
-    fn best(
-        &self,
-        candidates: &Candidates,
-        scored: &[Scored],
-        limit: usize,
-        with_texts: bool,
-    ) -> Result<Vec<Match>> {
-        // Positive floats are ordered like their bits, and the candidates are sorted by entity.
-        let mut rest: BinaryHeap<_> =
-            scored.iter().zip(0_u32..).map(|(it, at)| (it.score.to_bits(), Reverse(at))).collect();
-        let rank = |at: u32| {
-            (scored[at as usize].score, candidates.list[scored[at as usize].at as usize].document.e)
-        };
-        let (mut matches, mut step) = (Vec::new(), limit);
-        while matches.len() < limit && !rest.is_empty() {
-            let mut next: Vec<u32> = Vec::new();
-            // Only the strings decide between equal scores of one entity.
-            while let Some((_, Reverse(at))) = rest.peek().copied()
-                && (next.len() < step || next.last().is_some_and(|last| rank(*last) == rank(at)))
-            {
-                rest.pop();
-                next.push(at);
-            }
-            let has_tie = next.windows(2).any(|pair| rank(pair[0]) == rank(pair[1]));
-            next.compact().sort_unstable();
-            let next = Vec::from_iter(next.iter().map(|at| scored[*at as usize]));
-            matches.extend(self.resolve(candidates, &next, with_texts || has_tie)?);
-            step = step.saturating_mul(2).min(limit.max(BATCH_ROWS));
-        }
-        let order = |x: &Match, y: &Match| (x.e, &x.text, x.t).cmp(&(y.e, &y.text, y.t));
-        matches.compact().sort_by(|x, y| y.score.total_cmp(&x.score).then_with(|| order(x, y)));
-        matches.truncate(limit);
-        matches.compact().sort_by(order);
-        Ok(matches)
-    }
-
-    /// The matches among `scored`, which is sorted by entity. Reads the strings that are needed.
-    fn resolve(&self, candidates: &Candidates, scored: &[Scored], with_texts: bool) -> Result<Vec<Match>> {
-        let document = |it: &Scored| -> &Document { &candidates.list[it.at as usize].document };
-        let (mut matches, mut rest) = (Vec::with_capacity(scored.len()), scored);
-        let mut bytes = candidates.bytes() + scored.len() * size_of::<Match>();
-        while let Some(last) = rest.get(BATCH_ROWS).or(rest.last()) {
-            let part;
-            (part, rest) = rest.split_at(rest.partition_point(|it| document(it).e <= document(last).e));
-            let mut entities = Vec::from_iter(
-                part.iter().filter(|it| with_texts || !it.is_certain).map(|it| document(it).e),
-            );
-            entities.dedup();
-            let mut texts: FxHashMap<(u64, u64), Arc<str>> = FxHashMap::default();
-            self.db.each_text(self.a, &entities, &mut |e, text, _, _| {
-                texts.entry((e, fingerprint(text))).or_insert_with(|| text.into());
-                (self.progress)(0, bytes)
-            })?;
-            for it in part {
-                let (Document { e, t, .. }, text) = (*document(it), texts.get(&document(it).fact()));
-                if text.is_none() && (with_texts || !it.is_certain) {
-                    return Err(damaged("a word index has a string that the database does not have"));
-                }
-                if it.is_certain || text.is_some_and(|text| self.search.matches(text)) {
-                    let text = text.filter(|_| with_texts).cloned();
-                    bytes += text.as_ref().map_or(0, |text| text.len());
-                    matches.push(Match { e: EntityId(e), text, t: T(t), score: it.score });
-                }
-            }
-            (self.progress)(0, bytes)?;
-        }
-        Ok(matches)
     }
 }

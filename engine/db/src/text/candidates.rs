@@ -1,27 +1,21 @@
-//! The documents that contain a wanted term of a search, and their scores.
-//!
-//! The score is BM25, with statistics from the candidates alone. Hidden strings therefore have no influence on it, and
-//! neither has a write that contains none of the terms.
+//! The documents that contain a relevant term of a search.
 
 use std::ops::Range;
 
+use super::Search;
 use super::index::{Document, Inverted, each_posting};
 use super::words::each_word;
-use super::{Outcome, Search};
 use crate::Result;
 use crate::datoms::compact_sort::CompactSort;
 
-/// The parameters of BM25: how quickly repetitions stop counting, and how much the length of a string matters.
-const K1: f64 = 1.2;
-const B: f64 = 0.75;
-/// The collection is assumed to have this many strings without any term, for each text with the rarest term.
-const OTHER_TEXTS: u64 = 10;
-
 /// A document, and where its terms are in [`Candidates::counts`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate {
     pub(crate) document: Document,
-    counts: Range<u32>,
+    /// the position of its attribute among those that are searched
+    pub(crate) field: u16,
+    first_count: u32,
+    terms: u16,
 }
 
 /// The candidates of one search.
@@ -32,15 +26,10 @@ pub(crate) struct Candidates {
     counts: Vec<(u16, u32)>,
 }
 
-/// A candidate that may match.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Scored {
-    /// the position in [`Candidates::list`]
-    pub(crate) at: u32,
-    /// false if a phrase has to be checked in the text
-    pub(crate) is_certain: bool,
-    /// positive, and not yet relative to the best match
-    pub(crate) score: f64,
+impl Candidate {
+    fn new(document: Document, counts: Range<usize>) -> Candidate {
+        Candidate { document, field: 0, first_count: counts.start as u32, terms: counts.len() as u16 }
+    }
 }
 
 impl Candidates {
@@ -77,9 +66,9 @@ impl Candidates {
         let (mut found, mut numbers) = (Candidates::default(), Vec::with_capacity(postings.len()));
         let mut ranges = Vec::with_capacity(postings.len());
         found.counts.reserve(postings.len());
-        let is_wanted = Vec::from_iter(search.terms.iter().map(|term| term.weight > 0.0));
+        let is_relevant = Vec::from_iter(search.terms.iter().map(|term| search.is_relevant(term)));
         for of_document in postings.chunk_by(|x, y| x.0 == y.0) {
-            if !of_document.iter().any(|(_, term, _)| is_wanted[usize::from(*term)]) {
+            if !of_document.iter().any(|(_, term, _)| is_relevant[usize::from(*term)]) {
                 continue;
             }
             let start = found.counts.len();
@@ -90,10 +79,11 @@ impl Candidates {
                 }
             }
             numbers.push(of_document[0].0);
-            ranges.push(start as u32..found.counts.len() as u32);
+            ranges.push(start..found.counts.len());
         }
         let documents = index.documents(&numbers)?.into_iter();
-        found.list = documents.zip(ranges).map(|(document, counts)| Candidate { document, counts }).collect();
+        found.list =
+            documents.zip(ranges).map(|(document, counts)| Candidate::new(document, counts)).collect();
         Ok(found)
     }
 
@@ -108,29 +98,50 @@ impl Candidates {
                 .for_each(|(term, count)| *count += u32::from(term.includes(word)));
             length += 1;
         });
-        if search.terms.iter().zip(&counts).any(|(term, count)| *count > 0 && term.weight > 0.0) {
+        if search.terms.iter().zip(&counts).any(|(term, count)| *count > 0 && search.is_relevant(term)) {
             let (start, document) =
-                (self.counts.len() as u32, Document { length, ..Document::new(e, text, t, added) });
+                (self.counts.len(), Document { length, ..Document::new(e, text, t, added) });
             self.counts.extend((0..).zip(counts).filter(|(_, count)| *count > 0));
-            self.list.push(Candidate { document, counts: start..self.counts.len() as u32 });
+            self.list.push(Candidate::new(document, start..self.counts.len()));
         }
     }
 
-    /// Adds the candidates of `other`, of which some may have been removed.
-    pub(crate) fn append(&mut self, other: &Candidates) {
+    /// Adds the candidates of `other`, of which some may have been removed, as those of `field`.
+    pub(crate) fn append(&mut self, other: &Candidates, field: u16) {
         let start = self.counts.len() as u32;
-        let kept: usize = other.list.iter().map(|candidate| candidate.counts.len()).sum();
+        let kept: usize = other.list.iter().map(|candidate| usize::from(candidate.terms)).sum();
         if kept == other.counts.len() {
             self.counts.extend_from_slice(&other.counts);
-            let moved =
-                |it: &Candidate| Candidate { counts: it.counts.start + start..it.counts.end + start, ..*it };
+            let moved = |it: &Candidate| Candidate { field, first_count: it.first_count + start, ..*it };
             return self.list.extend(other.list.iter().map(moved));
         }
         for candidate in &other.list {
-            let start = self.counts.len() as u32;
-            self.counts.extend(other.counts_of(candidate).iter().copied());
-            self.list.push(Candidate { counts: start..self.counts.len() as u32, ..*candidate });
+            self.list.push(Candidate { field, first_count: self.counts.len() as u32, ..*candidate });
+            self.counts.extend_from_slice(other.counts_of(candidate));
         }
+    }
+
+    /// Brings the strings of each entity together, and removes the entities that have only excluded terms.
+    pub(crate) fn group_by_entity(&mut self, search: &Search) {
+        self.list.compact().sort_by_key(|it| (it.document.e, it.field, it.document.fingerprint));
+        let is_wanted = |(term, _): &(u16, u32)| search.terms[usize::from(*term)].weight > 0.0;
+        let has_wanted = |candidate: &Candidate| self.counts_of(candidate).iter().any(is_wanted);
+        if !self.list.iter().all(has_wanted) {
+            let kept = self.units(search).filter(|strings| strings.iter().any(has_wanted));
+            self.list = kept.flatten().copied().collect();
+        }
+    }
+
+    /// What `search` matches and scores as a whole: single strings, or those of one entity.
+    pub(crate) fn units(&self, search: &Search) -> impl Iterator<Item = &[Candidate]> {
+        self.list.chunk_by(|x, y| search.is_per_entity && x.document.e == y.document.e)
+    }
+
+    /// The unit of the candidate at position `at`.
+    pub(crate) fn unit_of(&self, search: &Search, at: usize) -> &[Candidate] {
+        let is_same = |it: &&Candidate| search.is_per_entity && it.document.e == self.list[at].document.e;
+        let before = self.list[..at].iter().rev().take_while(is_same).count();
+        &self.list[at - before..=at + self.list[at + 1..].iter().take_while(is_same).count()]
     }
 
     /// The memory of the candidates.
@@ -138,55 +149,8 @@ impl Candidates {
         size_of_val(self.list.as_slice()) + size_of_val(self.counts.as_slice())
     }
 
-    /// Scores those that may match, in order. The candidates must be exactly the visible ones.
-    pub(crate) fn scored(&self, search: &Search, check: &dyn Fn() -> Result<()>) -> Result<Vec<Scored>> {
-        let weights = self.term_weights(search);
-        let words: u64 = self.list.iter().map(|candidate| u64::from(candidate.document.length)).sum();
-        let per_word = K1 * B * self.list.len() as f64 / words as f64;
-        let mut scored = Vec::with_capacity(self.list.len());
-        // Most candidates have one term, whose outcome is the same for all of them.
-        let mut of_single_terms = vec![None; search.terms.len()];
-        for (candidate, at) in self.list.iter().zip(0..) {
-            if at % 4096 == 0 {
-                check()?;
-            }
-            let counts = self.counts_of(candidate);
-            let evaluate =
-                || search.outcome(&|term| counts.binary_search_by_key(&term, |(term, _)| *term).is_ok());
-            let outcome = match counts {
-                [(term, _)] => *of_single_terms[usize::from(*term)].get_or_insert_with(evaluate),
-                _ => evaluate(),
-            };
-            if outcome != Outcome::No {
-                let damping = K1 * (1.0 - B) + per_word * f64::from(candidate.document.length);
-                let of = |&(term, count): &(u16, u32)| {
-                    weights[usize::from(term)] * f64::from(count) / (f64::from(count) + damping)
-                };
-                scored.push(Scored {
-                    at,
-                    is_certain: outcome == Outcome::Yes,
-                    score: counts.iter().map(of).sum(),
-                });
-            }
-        }
-        Ok(scored)
-    }
-
-    /// The product of the boost and the inverse document frequency of each term.
-    fn term_weights(&self, search: &Search) -> Vec<f64> {
-        let mut frequencies = vec![0_u64; search.terms.len()];
-        let counts = self.list.iter().flat_map(|candidate| self.counts_of(candidate));
-        counts.for_each(|(term, _)| frequencies[usize::from(*term)] += 1);
-        let terms = || search.terms.iter().zip(&frequencies);
-        let wanted = terms().filter(|(term, texts)| term.weight > 0.0 && **texts > 0);
-        let all = self.list.len() as u64 + OTHER_TEXTS * wanted.map(|(_, texts)| *texts).min().unwrap_or(0);
-        // The logarithm of the standard library differs between platforms.
-        let idf =
-            |texts: u64| libm::log(1.0 + (all.saturating_sub(texts) as f64 + 0.5) / (texts as f64 + 0.5));
-        terms().map(|(term, texts)| term.weight * idf(*texts)).collect()
-    }
-
-    fn counts_of(&self, candidate: &Candidate) -> &[(u16, u32)] {
-        &self.counts[candidate.counts.start as usize..candidate.counts.end as usize]
+    /// The terms of `candidate` with their occurrences, ascending.
+    pub(super) fn counts_of(&self, candidate: &Candidate) -> &[(u16, u32)] {
+        &self.counts[candidate.first_count as usize..][..usize::from(candidate.terms)]
     }
 }

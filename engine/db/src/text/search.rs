@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::words::{each_word, key, stem};
+use super::words::{each_word, is_punctuated, key, stem};
 
 /// A language whose inflections a search ignores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +19,8 @@ pub struct Search {
     pub(crate) terms: Vec<Term>,
     pub(super) root: Node,
     pub(crate) limit: Option<usize>,
+    /// the condition applies to all strings of an entity together
+    pub(crate) is_per_entity: bool,
 }
 
 /// A set of words that counts as one in scores.
@@ -30,6 +32,8 @@ pub(crate) struct Term {
     stem: Option<(String, usize)>,
     /// the sum of the boosts with which it occurs; zero if it is only excluded
     pub(crate) weight: f64,
+    /// for a prefix, the term of the same word without completions
+    pub(super) whole: Option<u16>,
 }
 
 /// The other words that a term stands for.
@@ -43,10 +47,18 @@ pub(super) enum Expansion {
 /// A condition on a string.
 #[derive(Clone, Debug)]
 pub(super) enum Node {
-    /// consecutive words, as indexes of terms; never empty
-    Phrase(Vec<u16>),
+    Phrase(Phrase),
     /// all required clauses or, without any, one that is optional; and none that is excluded
     Group(Vec<(Occurrence, Node)>),
+}
+
+/// Consecutive words of one string.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Phrase {
+    /// indexes of terms; never empty
+    pub(super) terms: Vec<u16>,
+    /// for each, whether it touches the word before it, so that no punctuation may be between them
+    pub(super) attached: Vec<bool>,
 }
 
 /// The role of a clause in its group.
@@ -81,8 +93,19 @@ impl Search {
     /// Whether `text` matches. O(words of the text · words of the search).
     #[must_use]
     pub fn matches(&self, text: &str) -> bool {
-        let found = self.locate(text);
-        self.root.outcome(&|phrase| found.starts(phrase).next().is_some().into()) == Outcome::Yes
+        self.matches_together([text])
+    }
+
+    /// Whether `texts` match as the strings of one entity.
+    pub(crate) fn matches_together<'t>(&self, texts: impl IntoIterator<Item = &'t str>) -> bool {
+        let found = Vec::from_iter(texts.into_iter().map(|text| self.locate(text)));
+        let has = |phrase: &Phrase| found.iter().any(|it| it.starts(phrase).next().is_some()).into();
+        self.root.outcome(&has) == Outcome::Yes
+    }
+
+    /// Whether `text` contains any term, wanted or excluded.
+    pub(crate) fn has_term(&self, text: &str) -> bool {
+        self.locate(text).terms.iter().any(|words| !words.is_empty())
     }
 
     /// The byte ranges of the words and phrases in `text` that are searched for, ascending and without overlaps. The
@@ -94,7 +117,7 @@ impl Search {
         let mut ends = vec![0; found.spans.len()];
         self.root.each_wanted_phrase(&mut |phrase| {
             for first in found.starts(phrase) {
-                ends[first] = ends[first].max(found.spans[first + phrase.len() - 1].end);
+                ends[first] = ends[first].max(found.spans[first + phrase.terms.len() - 1].end);
             }
         });
         let mut ranges: Vec<Range<usize>> = Vec::new();
@@ -109,9 +132,9 @@ impl Search {
 
     /// Whether a string matches, given only which terms it contains.
     pub(crate) fn outcome(&self, contains: &impl Fn(u16) -> bool) -> Outcome {
-        self.root.outcome(&|phrase| match phrase {
+        self.root.outcome(&|phrase| match &phrase.terms[..] {
             [term] => contains(*term).into(),
-            _ => Outcome::from(phrase.iter().all(|term| contains(*term))).min(Outcome::Unknown),
+            terms => Outcome::from(terms.iter().all(|term| contains(*term))).min(Outcome::Unknown),
         })
     }
 
@@ -120,15 +143,20 @@ impl Search {
         self.root.estimate(texts)
     }
 
+    /// Whether a string that contains only `term` can affect the result.
+    pub(crate) fn is_relevant(&self, term: &Term) -> bool {
+        term.weight > 0.0 || self.is_per_entity
+    }
+
     /// The read-set keys of the words without which a string cannot affect the result; `None` if they are unknown.
     pub(crate) fn keys(&self) -> Option<Vec<u64>> {
         let of =
             |term: &Term| (term.expansion == Expansion::None).then(|| key(&term.word, term.stem.is_some()));
-        self.terms.iter().filter(|term| term.weight > 0.0).map(of).collect()
+        self.terms.iter().filter(|term| self.is_relevant(term)).map(of).collect()
     }
 
-    fn locate(&self, text: &str) -> Locations {
-        let mut found = Locations { spans: Vec::new(), terms: vec![Vec::new(); self.terms.len()] };
+    fn locate<'t>(&self, text: &'t str) -> Locations<'t> {
+        let mut found = Locations { text, spans: Vec::new(), terms: vec![Vec::new(); self.terms.len()] };
         each_word(text, &mut |word, span| {
             let matching = self.terms.iter().zip(&mut found.terms).filter(|(term, _)| term.includes(word));
             matching.for_each(|(_, positions)| positions.push(found.spans.len()));
@@ -139,19 +167,24 @@ impl Search {
 }
 
 /// Where the terms of a search occur in a string.
-struct Locations {
+struct Locations<'t> {
+    text: &'t str,
     /// the bytes of each word of the text
     spans: Vec<Range<usize>>,
     /// for each term, the numbers of its words, ascending
     terms: Vec<Vec<usize>>,
 }
 
-impl Locations {
+impl Locations<'_> {
     /// The words at which `phrase` starts.
-    fn starts(&self, phrase: &[u16]) -> impl Iterator<Item = usize> {
-        let is_at = |term: u16, word: usize| self.terms[usize::from(term)].binary_search(&word).is_ok();
-        let starts = self.terms[usize::from(phrase[0])].iter().copied();
-        starts.filter(move |first| phrase[1..].iter().zip(first + 1..).all(|(term, word)| is_at(*term, word)))
+    fn starts(&self, phrase: &Phrase) -> impl Iterator<Item = usize> {
+        let gap = move |word: usize| self.text.get(self.spans[word - 1].end..self.spans[word].start);
+        let is_at = move |at: usize, word: usize| {
+            self.terms[usize::from(phrase.terms[at])].binary_search(&word).is_ok()
+                && !(phrase.attached[at] && gap(word).is_some_and(is_punctuated))
+        };
+        let starts = self.terms[usize::from(phrase.terms[0])].iter().copied();
+        starts.filter(move |first| (1..phrase.terms.len()).all(|at| is_at(at, first + at)))
     }
 }
 
@@ -162,7 +195,7 @@ impl Term {
             let shared = common.last().map_or(0, |((at, c), _)| at + c.len_utf8());
             (stem, shared)
         });
-        Term { word, expansion, stem, weight: 0.0 }
+        Term { word, expansion, stem, weight: 0.0, whole: None }
     }
 
     /// Whether both stand for the same words.
@@ -221,7 +254,7 @@ fn is_within_one_edit(x: &str, y: &str) -> bool {
 }
 
 impl Node {
-    fn outcome(&self, of_phrase: &impl Fn(&[u16]) -> Outcome) -> Outcome {
+    fn outcome(&self, of_phrase: &impl Fn(&Phrase) -> Outcome) -> Outcome {
         let clauses = match self {
             Node::Phrase(phrase) => return of_phrase(phrase),
             Node::Group(clauses) => clauses,
@@ -238,7 +271,7 @@ impl Node {
         all.min(any)
     }
 
-    fn each_wanted_phrase(&self, visit: &mut dyn FnMut(&[u16])) {
+    fn each_wanted_phrase(&self, visit: &mut dyn FnMut(&Phrase)) {
         match self {
             Node::Phrase(phrase) => visit(phrase),
             Node::Group(clauses) => {
@@ -250,7 +283,9 @@ impl Node {
 
     fn estimate(&self, texts: &[u64]) -> u64 {
         match self {
-            Node::Phrase(phrase) => phrase.iter().map(|term| texts[usize::from(*term)]).min().unwrap_or(0),
+            Node::Phrase(phrase) => {
+                phrase.terms.iter().map(|term| texts[usize::from(*term)]).min().unwrap_or(0)
+            }
             Node::Group(clauses) => {
                 let of = |wanted| {
                     let nodes = clauses.iter().filter(move |(occurrence, _)| *occurrence == wanted);

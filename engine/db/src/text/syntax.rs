@@ -7,7 +7,7 @@
 
 use annals_edn::{Code, Error};
 
-use super::search::{Expansion, Language, Node, Occurrence, Search, Term};
+use super::search::{Expansion, Language, Node, Occurrence, Phrase, Search, Term};
 use super::words::each_word;
 use crate::Result;
 
@@ -37,24 +37,16 @@ impl Search {
         Ok(parser.finish(root))
     }
 
-    /// Reads the text of a search box: every word is required, and the last may be incomplete. Words beyond the limit
-    /// of 1,024 are ignored.
+    /// Reads the text of a search box: every word is required, and the last may be incomplete unless something
+    /// follows it. Words beyond the limit of 1,024 are ignored.
     #[must_use]
     pub fn plain(text: &str, language: Option<Language>) -> Search {
         let mut parser = Parser { text, at: 0, terms: Vec::new(), uses: Vec::new(), language };
-        let (mut phrases, mut end, mut words) = (Vec::<Vec<String>>::new(), 0, 0);
-        each_word(text, &mut |word, span| {
-            // Only the words of a script without spaces touch.
-            match phrases.last_mut() {
-                _ if words == MAX_WORDS => return,
-                Some(phrase) if span.start <= end => phrase.push(word.to_owned()),
-                _ => phrases.push(vec![word.to_owned()]),
-            }
-            (end, words) = (span.end, words + 1);
-        });
-        let count = phrases.len();
-        let clauses = phrases.into_iter().zip(1..).filter_map(|(words, number)| {
-            let expansion = if number == count { Expansion::Prefix } else { Expansion::None };
+        let (words, end) = words_of(text, MAX_WORDS);
+        let phrases = Vec::from_iter(words.chunk_by(|_, next| next.is_attached));
+        let clauses = phrases.iter().zip(1..).filter_map(|(words, number)| {
+            let is_incomplete = number == phrases.len() && end == text.len();
+            let expansion = if is_incomplete { Expansion::Prefix } else { Expansion::None };
             Some((Occurrence::Required, parser.phrase(words, expansion, language)?))
         });
         let root = Node::Group(clauses.collect());
@@ -62,11 +54,23 @@ impl Search {
     }
 }
 
-/// At most `most` words of `text`.
-fn words_of(text: &str, most: usize) -> Vec<String> {
-    let mut words = Vec::new();
-    each_word(text, &mut |word, _| words.extend((words.len() < most).then(|| word.to_owned())));
-    words
+/// A word of a search.
+struct Word {
+    text: String,
+    /// it touches the word before it, which is usual in a script without spaces
+    is_attached: bool,
+}
+
+/// At most `most` words of `text`, and the end of the last one.
+fn words_of(text: &str, most: usize) -> (Vec<Word>, usize) {
+    let (mut words, mut end) = (Vec::new(), 0);
+    each_word(text, &mut |word, span| {
+        if words.len() < most {
+            words.push(Word { text: word.to_owned(), is_attached: span.start <= end });
+            end = span.end;
+        }
+    });
+    (words, end)
 }
 
 struct Parser<'a> {
@@ -82,7 +86,7 @@ struct Parser<'a> {
 impl<'a> Parser<'a> {
     fn finish(mut self, root: Node) -> Search {
         self.uses.iter().for_each(|(term, boost)| self.terms[usize::from(*term)].weight += boost);
-        Search { terms: self.terms, root, limit: None }
+        Search { terms: self.terms, root, limit: None, is_per_entity: false }
     }
 
     /// Reads clauses up to a closing parenthesis or the end.
@@ -166,7 +170,7 @@ impl<'a> Parser<'a> {
         if !self.eat('"') {
             return self.word();
         }
-        let words = words_of(self.take_until(|c| c == '"'), MAX_WORDS + 1);
+        let (words, _) = words_of(self.take_until(|c| c == '"'), MAX_WORDS + 1);
         if !self.eat('"') {
             return Err(self.invalid(
                 start,
@@ -181,7 +185,7 @@ impl<'a> Parser<'a> {
                 "require each word, as in +red +fox",
             ));
         }
-        Ok(self.phrase(words, Expansion::None, self.language))
+        Ok(self.phrase(&words, Expansion::None, self.language))
     }
 
     /// Reads a word with its suffix. Punctuation within it makes it a phrase.
@@ -189,7 +193,7 @@ impl<'a> Parser<'a> {
         let start = self.at;
         let ends_word = |c: char| c.is_whitespace() || "()\"^~".contains(c);
         let token = self.take_until(|c| ends_word(c) || "*?[]{}".contains(c));
-        let (words, suffix) = (words_of(token, MAX_WORDS + 1), self.at);
+        let ((words, _), suffix) = (words_of(token, MAX_WORDS + 1), self.at);
         let expansion = match self.rest().chars().next() {
             Some('[' | ']' | '{' | '}') => {
                 return Err(self.unsupported(suffix, "ranges are", "compare the value with < and >"));
@@ -213,7 +217,7 @@ impl<'a> Parser<'a> {
                 return Err(self.invalid(start, "this operator has no word before it", "remove it"));
             }
             Some('~') => Expansion::OneEdit,
-            _ => return Ok(self.phrase(words, Expansion::None, self.language)),
+            _ => return Ok(self.phrase(&words, Expansion::None, self.language)),
         };
         if self.terms.iter().filter(|term| term.expansion != Expansion::None).count() == MAX_EXPANSIONS {
             let error =
@@ -224,7 +228,7 @@ impl<'a> Parser<'a> {
         if expansion == Expansion::OneEdit && !matches!(self.take_until(ends_word), "" | "1") {
             return Err(self.unsupported(suffix, "distances other than one edit are", "write fax~"));
         }
-        Ok(self.phrase(words, expansion, None))
+        Ok(self.phrase(&words, expansion, None))
     }
 
     fn boost(&mut self) -> Result<f64> {
@@ -238,23 +242,28 @@ impl<'a> Parser<'a> {
     }
 
     /// The node for consecutive `words`. The other arguments apply to the last one.
-    fn phrase(
-        &mut self,
-        words: Vec<String>,
-        expansion: Expansion,
-        language: Option<Language>,
-    ) -> Option<Node> {
-        let (count, mut phrase) = (words.len(), Vec::new());
-        for (word, number) in words.into_iter().zip(1..) {
+    fn phrase(&mut self, words: &[Word], expansion: Expansion, language: Option<Language>) -> Option<Node> {
+        let mut phrase = Phrase::default();
+        for (word, number) in words.iter().zip(1..) {
             let (expansion, language) =
-                if number == count { (expansion, language) } else { (Expansion::None, self.language) };
-            let term = Term::new(word, expansion, language);
-            let at = self.terms.iter().position(|known| known.is_same(&term)).unwrap_or(self.terms.len());
-            self.terms.extend((at == self.terms.len()).then_some(term));
-            self.uses.push((at as u16, 1.0));
-            phrase.push(at as u16);
+                if number == words.len() { (expansion, language) } else { (Expansion::None, self.language) };
+            let at = self.term(&word.text, expansion, language);
+            if expansion == Expansion::Prefix {
+                self.terms[usize::from(at)].whole = Some(self.term(&word.text, Expansion::None, language));
+            }
+            self.uses.push((at, 1.0));
+            phrase.terms.push(at);
+            phrase.attached.push(word.is_attached);
         }
-        (count > 0).then_some(Node::Phrase(phrase))
+        (!words.is_empty()).then_some(Node::Phrase(phrase))
+    }
+
+    /// The index of a term, which is added if it is new.
+    fn term(&mut self, word: &str, expansion: Expansion, language: Option<Language>) -> u16 {
+        let term = Term::new(word.to_owned(), expansion, language);
+        let at = self.terms.iter().position(|known| known.is_same(&term)).unwrap_or(self.terms.len());
+        self.terms.extend((at == self.terms.len()).then_some(term));
+        at as u16
     }
 
     fn rest(&self) -> &'a str {

@@ -25,11 +25,16 @@ fn texts_in_many_scripts_have_these_words() {
         ("John's e-mail: ann@example.com, snake_case 3.14", "john|s|e|mail|ann|example|com|snake|case|3|14"),
         ("Café Cafe\u{301} STRAẞE Łódź İstanbul ﬁn ＡＢＣ", "cafe|cafe|strasse|lodz|istanbul|fin|abc"),
         ("Sau\u{34F}\u{308}l", "saul"),
-        ("co\u{AD}operate Acme™ 👍🏽ok ❤\u{FE0F}x", "cooperate|acme|ok|x"),
-        ("ΟΔΌΣ οδός Йод и\u{306}од Ёж", "οδοσ|οδοσ|йод|йод|ёж"),
+        ("co\u{AD}operate Acme™ 👍🏽ok ❤\u{FE0F}x", "cooperate|acme|tm|ok|x"),
+        ("ΟΔΌΣ οδός Йод и\u{306}од Ёж за\u{301}мок", "οδοσ|οδοσ|йод|йод|еж|замок"),
         ("東京タワー、Tokyo東", "東|京|タ|ワ|ー|tokyo|東"),
         ("ｶﾞ カ\u{3099} カ", "ガ|ガ|カ"),
-        ("한국 \u{1112}\u{1161}\u{11AB}", "한|국|한"),
+        (
+            "한가 \u{1112}\u{1161}\u{11AB}",
+            "\u{1112}\u{1161}\u{11AB}|\u{1100}\u{1161}|\u{1112}\u{1161}\u{11AB}",
+        ),
+        ("\u{2F47}本 CO₂ m² 1½ 5㎏ Œuvre Ærø it´s", "日|本|co2|m2|1|1|2|5|kg|oeuvre|aero|it|s"),
+        ("مَرْحَبًا أحمد שָׁלוֹם", "مرحبا|احمد|שלום"),
         ("हिन्दी भाषा। สวัสดี", "हिन्दी|भाषा|ส|ว|\u{E31}|ส|ด|\u{E35}"),
         ("\u{995}\u{9C7}\u{9BE} \u{995}\u{9CB}", "\u{995}\u{9CB}|\u{995}\u{9CB}"),
         ("ทำ ทา", "ท|\u{E4D}|า|ท|า"),
@@ -129,6 +134,19 @@ fn a_plain_search_requires_every_word_and_completes_the_last() {
     assert!(
         Search::plain("fox,red", None).matches("red fox") && !Search::plain("東京", None).matches("京東")
     );
+    for (typed, text, is_match) in [
+        ("ann", "Anna", true),
+        ("ann ", "Anna", false),
+        ("ann ", "Ann", true),
+        ("C++", "cooking", false),
+        ("한구", "한국", true),
+        ("한ㄱ", "한국", true),
+        ("東京", "関東、京都", false),
+        ("東京", "東\n京", true),
+        ("東、京", "関東、京都", true),
+    ] {
+        assert_eq!(Search::plain(typed, None).matches(text), is_match, "{typed:?} in {text:?}");
+    }
     assert!(!Search::plain("?!", None).matches("?!"));
     assert_eq!(
         Search::plain(&(0..5000).map(|n| format!("w{n} ")).collect::<String>(), None).terms.len(),

@@ -1,5 +1,5 @@
 //! Splits a text into normalized words. A word is a run of letters, digits and marks; in a script that is written without
-//! spaces, each character is a word. Case, compatibility forms and the accents of Latin and Greek letters are ignored.
+//! spaces, each character is a word. Case, compatibility forms and the marks that writers often omit are ignored.
 //!
 //! No table comes from the standard library, so the words do not depend on the toolchain.
 
@@ -9,12 +9,12 @@ use std::ops::Range;
 
 use caseless::Caseless;
 use unicode_normalization::UnicodeNormalization;
-use unicode_normalization::char::{canonical_combining_class, compose};
+use unicode_normalization::char::{canonical_combining_class, compose, decompose_canonical};
 
 /// Identifies these rules and their Unicode tables. A stored index with another number is not used.
 pub(crate) const ANALYZER: u64 = u64::from_be_bytes([
     0,
-    1,
+    2,
     unicode_ident::UNICODE_VERSION.0,
     unicode_ident::UNICODE_VERSION.1,
     unicode_normalization::UNICODE_VERSION.0,
@@ -44,6 +44,11 @@ pub(crate) fn each_word(text: &str, visit: &mut dyn FnMut(&str, Range<usize>)) {
         at += 1;
     }
     word.end();
+}
+
+/// Whether the text between two words has anything but white space.
+pub(super) fn is_punctuated(gap: &str) -> bool {
+    gap.chars().any(|c| !matches!(c, '\t'..='\r' | ' ' | '\u{A0}' | '\u{3000}') && !is_invisible(c))
 }
 
 /// The English stem of a word.
@@ -94,23 +99,33 @@ impl Word<'_> {
             self.span.end = span.end;
             return;
         }
-        if !is_letter(base) {
-            return self.end();
-        }
-        let mut has_accents = false;
-        let mut folded = std::mem::take(&mut self.folded);
+        let (mut folded, mut drops_marks) = (std::mem::take(&mut self.folded), false);
         folded.extend(cluster.nfkd().default_case_fold().filter(|c| {
-            let is_mark = is_combining(*c);
-            has_accents = if is_mark { has_accents } else { is_latin_or_greek(*c) };
-            !(is_mark && has_accents) && is_letter(*c)
-        }));
-        let mut is_own_word = false;
-        for c in folded.nfc() {
-            if is_unspaced(c) && !is_combining(c) {
-                self.end();
-                is_own_word = true;
+            if is_combining(*c) {
+                return !drops_marks && is_letter(*c);
             }
-            self.push(without_stroke(c), span.clone());
+            drops_marks = has_optional_marks(*c) || !is_letter(*c);
+            !is_invisible(*c)
+        }));
+        // A symbol that stands for several characters, such as ™ or ½, is not part of the word next to it.
+        let (mut is_own_word, mut letter) = (!is_letter(base) && folded.chars().nth(1).is_some(), base);
+        if is_own_word {
+            self.end();
+        }
+        for c in folded.nfc() {
+            if !is_letter(c) {
+                self.end();
+            } else if !is_combining(c) {
+                if is_unspaced(c) {
+                    self.end();
+                    is_own_word = true;
+                }
+                letter = c;
+                simplify(c, |c| self.push(c, span.clone()));
+            } else if !is_cyrillic(letter) {
+                // A Cyrillic mark that forms no letter shows the stress.
+                self.push(c, span.clone());
+            }
         }
         if is_own_word {
             self.end();
@@ -150,8 +165,13 @@ fn is_invisible(c: char) -> bool {
         || ('\u{E0100}'..='\u{E01EF}').contains(&c)
 }
 
-fn is_latin_or_greek(c: char) -> bool {
-    c < '\u{400}' || ('\u{1E00}'..='\u{1FFF}').contains(&c)
+/// True for Latin, Greek, Hebrew, Arabic and Syriac.
+fn has_optional_marks(c: char) -> bool {
+    matches!(c, ..'\u{400}' | '\u{590}'..='\u{77F}' | '\u{870}'..='\u{8FF}' | '\u{1E00}'..='\u{1FFF}')
+}
+
+fn is_cyrillic(c: char) -> bool {
+    ('\u{400}'..='\u{52F}').contains(&c)
 }
 
 /// True for Thai, Lao, Myanmar, Khmer, Hangul, kana, Han and Yi.
@@ -162,13 +182,20 @@ fn is_unspaced(c: char) -> bool {
         | '\u{20000}'..='\u{3FFFF}')
 }
 
-/// Unicode does not decompose these letters.
-fn without_stroke(c: char) -> char {
-    match c {
-        'đ' => 'd',
-        'ı' => 'i',
-        'ł' => 'l',
-        'ø' => 'o',
-        _ => c,
-    }
+/// Emits the letters that people type in place of `c`. A Hangul syllable is spelled out, so that a half-typed one is a prefix.
+fn simplify(c: char, mut emit: impl FnMut(char)) {
+    let letters = match c {
+        '\u{AC00}'..='\u{D7A3}' => return decompose_canonical(c, emit),
+        'æ' => "ae",
+        'đ' => "d",
+        'ı' => "i",
+        'ł' => "l",
+        'ø' => "o",
+        'œ' => "oe",
+        'ё' | 'ѐ' => "е",
+        'ѝ' => "и",
+        '\u{671}' => "\u{627}",
+        _ => return emit(c),
+    };
+    letters.chars().for_each(emit);
 }

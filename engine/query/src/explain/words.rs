@@ -110,12 +110,16 @@ impl<'a> VariableNames<'a> {
     }
 
     fn bind(&self, bind: &BindStep) -> String {
+        let bound = self.list(&Vec::from_iter(bind.binding.vars()));
+        if let Some(entity) = bind.call.deferred_text() {
+            return format!("read the text {bound} of the match {}", self.of(entity));
+        }
         let verb = match (bind.call.search(), bind.by_entity) {
             (Some(_), true) => "search by entity",
             (Some(_), false) => "search",
             (None, _) => "bind",
         };
-        format!("{verb} {} from {}", self.list(&Vec::from_iter(bind.binding.vars())), self.call(&bind.call))
+        format!("{verb} {bound} from {}", self.call(&bind.call))
     }
 
     /// Describes `step`.

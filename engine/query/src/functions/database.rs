@@ -134,6 +134,9 @@ fn one(
         Function::GetElse => get_else(database(function, operands)?, &args[1], &args[2], &args[3]),
         Function::GetSome => get_some(database(function, operands)?, &args[1], &args[2..]),
         Function::Missing => missing(database(function, operands)?, &args[1], &args[2]),
+        Function::Fulltext if let [_, attributes, entity, key] = args => {
+            search::deferred_text(database(function, operands)?, attributes, entity, key)
+        }
         Function::Fulltext => search::fulltext(database(function, operands)?, &args[1], &args[2], nested),
         Function::TxIds => tx_ids(database(function, operands)?, &args[1], &args[2]),
         Function::TxData => tx_data(database(function, operands)?, &args[1]),

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use annals_db::database::{Match, Progress};
+use annals_db::internal::SearchScope;
 use annals_db::text::{Language, Search};
 use annals_db::{AttrId, CompactSort, Db, EntityId, Value, ValueType};
 use annals_edn::{Code, Error};
@@ -26,15 +27,62 @@ const REPORTS_PER_CHECK: u32 = 16;
 const OPTIONS: &str =
     "write {:search \"red fox\" :limit 10 :syntax :plain :language :english}; only :search is required";
 
-/// The attribute and the search that the arguments of `fulltext` describe.
-pub(crate) fn arguments(db: &Db, attribute: &Datum, search: &Datum) -> Result<(AttrId, Search), Error> {
+/// The weights that an attribute can have.
+const WEIGHTS: std::ops::RangeInclusive<f64> = 0.001..=1000.0;
+
+/// The scope and the search that the arguments of `fulltext` describe.
+pub(crate) fn arguments(db: &Db, attributes: &Datum, search: &Datum) -> Result<(SearchScope, Search), Error> {
+    Ok((scope(db, attributes)?, parse(search)?))
+}
+
+/// Reads one attribute, a collection of attributes, or a map of attributes to weights.
+fn scope(db: &Db, attributes: &Datum) -> Result<SearchScope, Error> {
+    let one = Datum::long(1);
+    let entries: Vec<(Datum, &Datum)> = match attributes {
+        Datum::Map(entries) => entries.iter().map(|(a, weight)| (a.clone(), weight)).collect(),
+        Datum::Set(items) | Datum::Vector(items) => items.iter().map(|a| (a.clone(), &one)).collect(),
+        // A pair can also be the lookup ref of one attribute.
+        Datum::Value(Value::Tuple(items))
+            if items.len() != 2 || identify::attribute(db, attributes).is_err() =>
+        {
+            items.iter().map(|a| (a.clone().into(), &one)).collect()
+        }
+        _ => return Ok(SearchScope::strings(searched(db, attributes)?)),
+    };
+    if entries.len() > SearchScope::MAX_ATTRIBUTES {
+        let message = format!("a search has at most {} attributes", SearchScope::MAX_ATTRIBUTES);
+        let error = Error::new(Code::InvalidArgument, message).with("limit", SearchScope::MAX_ATTRIBUTES);
+        return Err(error.hint("search fewer attributes"));
+    }
+    let weighted = entries.iter().map(|(a, number)| Ok((searched(db, a)?, weight(a, number)?)));
+    Ok(SearchScope::entities(weighted.collect::<Result<_, Error>>()?))
+}
+
+fn searched(db: &Db, attribute: &Datum) -> Result<AttrId, Error> {
     let attribute = identify::attribute(db, attribute)?;
     if let Some(other) = attribute.value_type.filter(|ty| *ty != ValueType::String) {
         let message = format!("cannot search {}, whose type is {}", attribute.ident, other.name());
         let error = Error::new(Code::InvalidArgument, message).with("attribute", &attribute.ident);
         return Err(error.hint("fulltext searches attributes of type string"));
     }
-    Ok((attribute.id, parse(search)?))
+    Ok(attribute.id)
+}
+
+fn weight(attribute: &Datum, number: &Datum) -> Result<f64, Error> {
+    let weight = match number.value() {
+        Some(Value::Long(weight)) => *weight as f64,
+        Some(Value::Double(weight)) => *weight,
+        Some(Value::Float(weight)) => f64::from(*weight),
+        _ => f64::NAN,
+    };
+    WEIGHTS.contains(&weight).then_some(weight).ok_or_else(|| {
+        let message = format!(
+            "the weight of {} must be a number from 0.001 to 1000, not {}",
+            show(attribute),
+            show(number)
+        );
+        Error::new(Code::InvalidArgument, message).hint("write {:book/title 3 :book/summary 1}")
+    })
 }
 
 /// Parses a string, or a map of a string and options.
@@ -104,15 +152,28 @@ pub(crate) fn column(found: &Match, column: usize) -> Option<Value> {
     }
 }
 
-/// `(fulltext $ attribute search)`, as a collection of tuples.
-pub(super) fn fulltext(db: &Db, attribute: &Datum, search: &Datum, nested: &dyn Nested) -> CallResult {
-    let (a, search) = arguments(db, attribute, search)?;
-    let mut matches =
-        checked(|rows, bytes| nested.called(rows, bytes), |progress| db.search(a, &search, true, progress))?;
+/// `(fulltext $ attributes search)`, as a collection of tuples.
+pub(super) fn fulltext(db: &Db, attributes: &Datum, search: &Datum, nested: &dyn Nested) -> CallResult {
+    let (scope, search) = arguments(db, attributes, search)?;
+    let mut matches = checked(
+        |rows, bytes| nested.called(rows, bytes),
+        |progress| scope.search(db, &search, true, progress),
+    )?;
     // The order of a collection can be observed, so it must not depend on the indexes.
     matches.compact().sort_by(|x, y| (x.e, &x.text, x.t).cmp(&(y.e, &y.text, y.t)));
     let tuple = |found| Datum::Value(Value::Tuple((ENTITY..=SCORE).map(|at| column(found, at)).collect()));
     Ok(Datum::vector(matches.iter().map(tuple).collect()))
+}
+
+/// `(fulltext $ attributes entity key)`, which only the planner writes: the string of a match whose text was deferred. A
+/// search that is called row by row defers nothing, so `key` can be that string.
+pub(super) fn deferred_text(db: &Db, attributes: &Datum, entity: &Datum, key: &Datum) -> CallResult {
+    match (identify::entity(db, entity)?, key.value()) {
+        (Some(e), Some(Value::Long(key))) => {
+            Ok(Value::String(scope(db, attributes)?.text(db, e, key.cast_unsigned())?).into())
+        }
+        _ => Ok(key.clone()),
+    }
 }
 
 /// `(fulltext-positions text search)`: the start and the end of each match, in characters, as `subs` takes them.

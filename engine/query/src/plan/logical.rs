@@ -232,6 +232,8 @@ pub(crate) struct Call {
     pub is_sort_key: bool,
     /// for a `ground` of a literal list that fits its binding and has no duplicates: the number of rows
     pub listed_rows: Option<u32>,
+    /// for a search: its text column has only the key with which a later call reads the text
+    pub defers_text: bool,
     /// its index among the calls, in written order
     pub number: u32,
     /// its position in the query text
@@ -388,7 +390,7 @@ impl Call {
         }
     }
 
-    /// The database, the attribute and the search, if this is a call of `fulltext`.
+    /// The database, the attributes and the search, if this is a call of `fulltext`.
     pub(crate) fn search(&self) -> Option<(SourceId, VarId, VarId)> {
         match (self.function, self.args.as_slice()) {
             (Function::Fulltext, [CallArg::Source(db), CallArg::Var(a), CallArg::Var(text)]) => {
@@ -398,9 +400,17 @@ impl Call {
         }
     }
 
+    /// The entity, if this call reads the text that a search has deferred.
+    pub(crate) fn deferred_text(&self) -> Option<VarId> {
+        match (self.function, self.args.as_slice()) {
+            (Function::Fulltext, [_, _, CallArg::Var(entity), _]) => Some(*entity),
+            _ => None,
+        }
+    }
+
     /// The columns of its result that accept any identifier of an entity.
     pub(crate) fn id_columns(&self) -> &'static [usize] {
-        if self.function == Function::Fulltext { &crate::functions::search::IDS } else { &[] }
+        if self.search().is_some() { &crate::functions::search::IDS } else { &[] }
     }
 
     /// Its variables.

@@ -452,7 +452,7 @@ impl<'a> Statistics<'a> {
             let arguments =
                 self.fixed(a).zip(self.fixed(text)).and_then(|(a, text)| search::arguments(db, a, text).ok());
             return Ok(match (count, arguments) {
-                (SearchCount::Matches, Some((a, search))) => db.estimate_matches(a, &search)? as f64,
+                (SearchCount::Matches, Some((scope, search))) => scope.estimate(db, &search)? as f64,
                 (SearchCount::Matches, None) => SOME_ROWS,
                 (SearchCount::Limit, it) => {
                     it.and_then(|(_, search)| search.limit()).map_or(NO_LIMIT, |most| most as f64)

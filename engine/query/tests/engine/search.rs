@@ -52,6 +52,13 @@ fn every_plan_has_the_same_matches_and_scores() {
         ),
         (r#"[?e :doc/group ?g] [(quot 9 ?g) ?x] [(fulltext $ :doc/text "w7") [[?e]]]"#, 6),
         (r#"[(fulltext $ :doc/text "w1") [[?e _ ?tx]]] [?tx :db/txInstant ?x]"#, 6),
+        (r#"[?e :doc/group ?x] [(< ?x 9)] [(fulltext $ [:doc/text :doc/tenant] "+fox -b") [[?e]]]"#, 11),
+        (r#"[?e :doc/group 7] [(fulltext $ [:doc/text :doc/tenant] "+fox +b") [[?e ?x]]]"#, 2),
+        (r#"[(fulltext $ {:doc/text 1 :doc/tenant 2.5} "+w7 a b") [[?e _ _ ?x]]]"#, 6),
+        (
+            r#"[(ground [:doc/text :doc/tenant]) [?a ...]] [(fulltext $ ?a "w7 b") [[?e ?x]]] [?e :doc/group 2]"#,
+            2,
+        ),
     ] {
         let (query, args) = (format!("[:find ?e ?x :where {clauses}]"), arguments(&db, ""));
         assert_eq!(by_every_plan(&query, &prepared(&query, &args), &args).len(), rows, "{query}");
@@ -81,11 +88,32 @@ fn only_the_texts_of_the_result_are_read() {
     let query = r#"[:find ?text ?score :where [(fulltext $ :doc/text "w7 w8 w9") [[?e ?text _ ?score]]] [?e :doc/group 2]]"#;
     let (db, args) = (documents(""), arguments(&documents(""), ""));
     assert_eq!(by_every_plan(query, &prepared(query, &args), &args).len(), 2);
-    assert!(plan(&db, query, "").contains("look up by entity [?e :doc/text ?text]"));
+    assert!(plan(&db, query, "").contains("read the text [?text] of the match ?e"));
     let query =
         r#"[:find ?text :in $ ?search :where [(fulltext $ :doc/text ?search) [[?e ?text]]] [(> ?text "z")]]"#;
-    assert!(plan(&db, query, r#"{:search "w7" :syntax :plain}"#).contains("[?e :doc/text ?text]"));
+    assert!(plan(&db, query, r#"{:search "w7" :syntax :plain}"#).contains("read the text [?text]"));
     assert_eq!(answer(&db, query, r#""(w7""#).expect_err("it is invalid").code(), Code::InvalidArgument);
+}
+
+#[test]
+fn only_the_first_page_is_read_and_highlighted() {
+    let db = documents("");
+    for (clause, attributes, search) in [
+        ("", ":doc/text", r#"{:search "comm" :syntax :plain}"#),
+        ("", "[:doc/text :doc/tenant]", r#"{:search "fox comm" :syntax :plain}"#),
+        ("[(ground [:doc/text :doc/tenant]) [?a ...]]", "?a", r#""common""#),
+    ] {
+        let query = format!(
+            r#"[:find ?e ?score ?positions :in $ ?search
+                :where {clause} [(fulltext $ {attributes} ?search) [[?e ?text _ ?score]]] [?e :doc/tenant "a"]
+                       [(fulltext-positions ?text ?search) ?positions]
+                :order-by ?score :desc :limit 20]"#
+        );
+        let (plan, args) = (plan(&db, &query, search), arguments(&db, search));
+        let steps = ["search [", "order ", "read the text", "fulltext-positions"].map(|step| plan.find(step));
+        assert!(steps[0].is_some() && steps.is_sorted(), "{plan}");
+        assert_eq!(by_every_plan(&query, &prepared(&query, &args), &args).len(), 20);
+    }
 }
 
 #[test]
@@ -94,9 +122,14 @@ fn hidden_texts_change_no_row_score_plan_or_error() {
     let restrict =
         |db: Db| Policies::default().restrict(&db, &db, &policy, &actor(r#"{:t "a"}"#)).expect("it is valid");
     let [plain, other] = ["", "w8 w8 fox foxes secret and many more words"].map(documents).map(restrict);
-    for search in [r#""w8 fox""#, r#""secret""#, r#""fo*""#, r#"{:search "fox~ w2" :limit 3}"#] {
-        let query =
-            format!("[:find ?e ?text ?score :where [(fulltext $ :doc/text {search}) [[?e ?text _ ?score]]]]");
+    let searches =
+        [r#""w8 fox""#, r#""secret""#, r#""fo*""#, r#"{:search "fox~ w2" :limit 3}"#, r#""fox b -w8""#];
+    for (attributes, search) in
+        [":doc/text", "[:doc/text :doc/tenant]"].iter().flat_map(|it| searches.map(|search| (it, search)))
+    {
+        let query = format!(
+            "[:find ?e ?text ?score :where [(fulltext $ {attributes} {search}) [[?e ?text _ ?score]]]]"
+        );
         assert_eq!(outcome(&plain, &query), outcome(&other, &query));
         assert_eq!(plan(&plain, &query, ""), plan(&other, &query, ""));
         let within_little_memory = |db: &Db| {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::excisions::with_word;
 use super::*;
+use crate::database::search::SearchScope;
 use crate::database::{Filter, Match, Restriction};
 use crate::reads::Recorder;
 use crate::split_mix;
@@ -107,9 +108,90 @@ fn by_definition(db: &Db, a: &str, words: &[&str]) -> Vec<Match> {
         text: Some(text(it)),
         t: it.t,
         score: score(it) / best,
+        fingerprint: 0,
     }));
     matches.sort_by(|x, y| (x.e, &x.text, x.t).cmp(&(y.e, &y.text, y.t)));
     matches
+}
+
+/// The entities with `required` and without `excluded`, and their BM25F scores for `required` and `optional`, computed from
+/// the datoms.
+fn entities_by_definition(
+    db: &Db,
+    weights: [(&str, f64); 2],
+    [required, optional, excluded]: [&str; 3],
+) -> Vec<(EntityId, f64)> {
+    let mut strings: Vec<(EntityId, usize, Vec<String>)> = Vec::new();
+    for (field, (a, _)) in weights.iter().enumerate() {
+        for datom in crate::tests::rows(db, &Range::attr(attribute(db, a))) {
+            let Value::String(text) = &datom.v else { unreachable!() };
+            strings.push((datom.e, field, text.split(' ').map(str::to_owned).collect()));
+        }
+    }
+    let count = |words: &[String], word: &str| words.iter().filter(|own| *own == word).count() as f64;
+    let with =
+        |word: &str| BTreeSet::from_iter(strings.iter().filter(|it| count(&it.2, word) > 0.0).map(|it| it.0));
+    let candidates = &with(required) | &with(optional);
+    let mean = [0, 1].map(|field| {
+        let has_term =
+            |words: &[String]| [required, optional, excluded].iter().any(|word| count(words, word) > 0.0);
+        let relevant =
+            strings.iter().filter(|it| it.1 == field && candidates.contains(&it.0) && has_term(&it.2));
+        relevant.clone().map(|it| it.2.len()).sum::<usize>() as f64 / relevant.count() as f64
+    });
+    let frequencies = [required, optional].map(|word| with(word).len() as f64);
+    let n = candidates.len() as f64 + 10.0 * frequencies.into_iter().filter(|n| *n > 0.0).fold(1e9, f64::min);
+    let score = |e: EntityId| -> f64 {
+        let of = |(word, df): (&str, f64)| {
+            let own = strings.iter().filter(|it| it.0 == e && count(&it.2, word) > 0.0);
+            let tf: f64 = own
+                .map(|(_, field, words)| {
+                    weights[*field].1 * count(words, word) / (0.25 + 0.75 * words.len() as f64 / mean[*field])
+                })
+                .sum();
+            (1.0 + (n - df + 0.5) / (df + 0.5)).ln() * tf / (1.2 + tf)
+        };
+        [required, optional].into_iter().zip(frequencies).map(of).sum()
+    };
+    let matches = &with(required) - &with(excluded);
+    let best = matches.iter().map(|e| score(*e)).fold(0.0, f64::max);
+    matches.into_iter().map(|e| (e, score(e) / best)).collect()
+}
+
+fn entities(db: &Db, weights: [(&str, f64); 2]) -> SearchScope {
+    SearchScope::entities(weights.map(|(a, weight)| (attribute(db, a), weight)).into())
+}
+
+fn check_entities(view: &Db, random: &mut Random, context: &str) {
+    let weights = [("t/one", [1.0, 3.0][random.below(2) as usize]), ("t/many", 0.5)];
+    let (scope, copy) = (entities(view, weights), entities(view, [weights[0], ("t/copy", 0.5)]));
+    let found =
+        |scope: &SearchScope, search: &Search| scope.search(view, search, true, &|_, _| Ok(())).unwrap();
+    let words = *WORDS[random.below(7) as usize..].first_chunk().unwrap();
+    let [required, optional, excluded] = words;
+    let got = found(&scope, &Search::parse(&format!("+{required} {optional} -{excluded}"), None).unwrap());
+    let expected = entities_by_definition(view, weights, words);
+    let is_same = |(x, y): (&Match, &(EntityId, f64))| x.e == y.0 && (x.score - y.1).abs() < 1e-12;
+    assert!(
+        got.len() == expected.len() && got.iter().zip(&expected).all(is_same),
+        "{context} {got:?} {expected:?}"
+    );
+
+    let search = Search::parse(SEARCHES[random.below(9) as usize], None).unwrap();
+    let mut all = found(&scope, &search);
+    assert_eq!(all, found(&copy, &search), "{context} {search:?}");
+    let tested =
+        scope.search_among(view, &search, &Vec::from_iter((0..30).map(entity)), &|_, _| Ok(())).unwrap();
+    assert!(tested.iter().map(|it| it.e).eq(all.iter().map(|it| it.e)), "{context} {search:?}");
+    assert!(
+        all.iter().all(|it| scope.text(view, it.e, SearchScope::text_key(it)).ok() == it.text),
+        "{context}"
+    );
+    let limit = random.below(6) as usize;
+    all.sort_by(|x, y| y.score.total_cmp(&x.score));
+    all.truncate(limit);
+    all.sort_by_key(|it| it.e);
+    assert_eq!(found(&scope, &search.with_limit(limit)), all, "{context}");
 }
 
 /// Hides odd entities, or as a filter the strings of even length.
@@ -206,7 +288,9 @@ fn searches_equal_their_definition_in_every_view() {
                 &format!("[[:db/add {} :t/one {:?}]]", entity(random.below(30)), random.text()),
             );
             for db in [&db, &branch, &before, &speculation] {
-                check_view(&random_view(db, &mut random), &mut random, &format!("seed {seed}, step {step}"));
+                let (view, context) = (random_view(db, &mut random), format!("seed {seed}, step {step}"));
+                check_view(&view, &mut random, &context);
+                check_entities(&view, &mut random, &context);
             }
         }
     }
@@ -219,20 +303,39 @@ fn searches_equal_their_definition_in_every_view() {
 #[test]
 fn a_transaction_that_changes_a_search_is_in_its_read_set() {
     let (mut random, mut db, mut unaffected) = (Random(1), empty(Options::default()), 0);
-    for _ in 0..300 {
+    for round in 0..600 {
         let (recorder, language) =
             (Arc::new(Recorder::new(usize::MAX)), (random.below(2) == 0).then_some(Language::English));
         let search = Search::parse(SEARCHES[random.below(9) as usize], language).unwrap();
-        let before = found(&db.recorded(recorder.clone()), "t/one", &search);
+        let scope = match round % 2 {
+            0 => SearchScope::strings(attribute(&db, "t/one")),
+            _ => entities(&db, [("t/one", 1.0), ("t/many", 1.0)]),
+        };
+        let found = |db: &Db| scope.search(db, &search, true, &|_, _| Ok(())).unwrap();
+        let before = found(&db.recorded(recorder.clone()));
         let reads = recorder.finish().0;
-        db = commit(&db, &format!("[[:db/add {} :t/one {:?}]]", entity(random.below(30)), random.text()));
+        let a = if random.below(10) == 0 { "many" } else { "one" };
+        db = commit(&db, &format!("[[:db/add {} :t/{a} {:?}]]", entity(random.below(30)), random.text()));
         let datoms = &db.log(db.basis(), T(db.basis().0 + 1), 1).unwrap()[0].datoms;
         if !datoms.iter().any(|datom| reads.contains(&datom.as_ref())) {
-            assert_eq!(found(&db, "t/one", &search), before);
+            assert_eq!(found(&db), before);
             unaffected += 1;
         }
     }
     assert!(unaffected > 20, "{unaffected}");
+}
+
+#[test]
+fn a_whole_word_ranks_above_its_completions() {
+    let texts = ["anna anna anna", "anne", "ann and a great many more words than any other text has"];
+    let forms = (0..).zip(texts).map(|(n, text)| format!("[:db/add {} :t/one {text:?}]", entity(n)));
+    let db = commit(&empty(Options::default()), &format!("[{}]", String::from_iter(forms)));
+    for db in [indexed(&db, SMALL, &Arc::default()).0, db] {
+        for search in [Search::plain("Ann", None), Search::parse("ann*", None).unwrap()] {
+            let scores = Vec::from_iter(found(&db, "t/one", &search).iter().map(|it| it.score));
+            assert!(scores[1] < scores[0] && scores[0] < scores[2], "{scores:?}");
+        }
+    }
 }
 
 /// `count` strings, each with a word of its own.

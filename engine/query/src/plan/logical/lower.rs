@@ -417,7 +417,7 @@ impl Lowering<'_> {
         };
         let args = call.args.iter().map(arg).collect();
         let (function, number, at, origin) = (call.function, call.number, call.at.0, self.origin);
-        Call { function, args, is_sort_key: false, listed_rows: None, number, at, origin }
+        Call { function, args, is_sort_key: false, listed_rows: None, defers_text: false, number, at, origin }
     }
 
     /// For a fixed prefix, adds a variable for the end of its range of strings, so that scans can be bounded.

@@ -44,7 +44,7 @@ pub(super) fn rewrite(logic: &mut LogicalPlan, query: &Query, databases: &[Optio
     let mut rewriter =
         Rewriter { logic, query, constrained, histories, fixed, optimistic, in_composites, bounds_budget };
     rewriter.apply(Optimization::ConstantFolding, Rewriter::fold_constants);
-    rewriter.apply(Optimization::SearchTexts, |it| it.separate_texts(databases));
+    rewriter.apply(Optimization::SearchTexts, Rewriter::defer_texts);
     rewriter.apply(Optimization::LiteralLists, Rewriter::analyze_lists);
     rewriter.apply_to_each(Optimization::ComparisonSpellings, Rewriter::normalize_comparisons);
     rewriter.apply_to_each(Optimization::DisjunctionFactoring, Rewriter::factor_disjunctions);
@@ -228,7 +228,16 @@ fn test(function: Function, x: VarId, y: VarId, origin: ClauseId) -> Node {
 
 /// A call that a rewrite adds. It never reports an error, so it needs no number or position.
 fn added_call(function: Function, args: Vec<CallArg>, origin: ClauseId) -> Call {
-    Call { function, args, is_sort_key: false, listed_rows: None, number: 0, at: Span::NONE, origin }
+    Call {
+        function,
+        args,
+        is_sort_key: false,
+        listed_rows: None,
+        defers_text: false,
+        number: 0,
+        at: Span::NONE,
+        origin,
+    }
 }
 
 /// Every variable of `nodes`.

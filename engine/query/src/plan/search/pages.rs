@@ -27,8 +27,8 @@ const MARGIN: (f64, f64) = (1.1, 4.0);
 const FILTERED_MARGIN: f64 = 1.6;
 /// A page plan may use at least this multiple of its first batch.
 const PATIENCE: usize = 4;
-/// If the estimates say that a page has more than the first fraction of all versions, the second is assumed.
-const FEW_VERSIONS_SHARE: f64 = 0.25;
+/// If the estimates say that a page has more than the first fraction of all versions or matches, the second is assumed.
+const FEW_ROWS_SHARE: f64 = 0.25;
 const SKEWED_SHARE: f64 = 0.05;
 
 /// How a page plan orders its rows.
@@ -134,15 +134,20 @@ impl Search<'_, '_> {
                 complete,
             )?);
         }
-        let may_be_more = |versions: &&PageSearch| plans.is_empty() || versions.share > FEW_VERSIONS_SHARE;
-        let Some(versions) = versions.filter(may_be_more) else { return Ok(fastest(plans)) };
-        // A few entities have far more versions than the average, and an order step costs little for the others.
+        // A few entities have far more versions than the average, and a prefix can have any number of matches. An order step
+        // costs little if there are few after all.
+        let is_search = |node: &Node| matches!(node, Node::Bind(call, _) if call.search().is_some());
+        let has_search = input.nodes.len() > 1 && input.nodes.iter().any(is_search);
+        let uncertain = (versions.map(|search| (search, Optimization::LatestVersions)))
+            .or(searches.first().filter(|_| has_search).map(|search| (search, Optimization::SearchTexts)))
+            .filter(|(search, _)| plans.is_empty() || search.share > FEW_ROWS_SHARE);
+        let Some((search, optimization)) = uncertain else { return Ok(fastest(plans)) };
         let skewed =
-            PageSearch { method: PageMethod::Order, share: versions.share.min(SKEWED_SHARE), ..*versions };
+            PageSearch { method: PageMethod::Order, share: search.share.min(SKEWED_SHARE), ..*search };
         let found = self.page_plan(input, skewed, f64::INFINITY)?;
-        let mut found = Optimization::LatestVersions.attempt(|| found);
+        let mut found = optimization.attempt(|| found);
         if let Some(JoinOrder { page: Some((_, page)), total, .. }) = &mut found {
-            let wanted = versions.order.rows.unwrap_or(0) as f64;
+            let wanted = search.order.rows.unwrap_or(0) as f64;
             page.first = page.first.max((wanted * MARGIN.0 + MARGIN.1) as usize);
             page.most = page.most.max(page.first.saturating_mul(PATIENCE));
             *total = complete;

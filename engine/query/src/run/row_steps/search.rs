@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use annals_db::database::Match;
-use annals_db::{Column, Db, EntityId, ValueType};
+use annals_db::internal::SearchScope;
+use annals_db::{Column, Db, EntityId, Value, ValueType};
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
@@ -70,6 +71,7 @@ struct SearchJoin<'e, 'a> {
     run: Execution<'e, 'a>,
     db: &'e Db,
     by_entity: bool,
+    defers_text: bool,
     /// the variable of each column of a match, if it is used
     columns: [Option<VarId>; 4],
     /// those that are already bound, and the others
@@ -111,6 +113,7 @@ impl<'e, 'a> SearchJoin<'e, 'a> {
                 run,
                 db,
                 by_entity: step.by_entity,
+                defers_text: step.call.defers_text,
                 columns,
                 keys,
                 outs,
@@ -126,30 +129,34 @@ impl<'e, 'a> SearchJoin<'e, 'a> {
         if let Some(table) = self.known.get(arguments) {
             return Ok(Some(table.clone()));
         }
-        let (run, db, columns) = (self.run, self.db, self.columns);
-        let Ok((a, search)) = search::arguments(db, &arguments[0], &arguments[1]) else { return Ok(None) };
+        let (run, db, columns, defers_text) = (self.run, self.db, self.columns, self.defers_text);
+        let Ok((scope, search)) = search::arguments(db, &arguments[0], &arguments[1]) else {
+            return Ok(None);
+        };
         let check = |rows, bytes| {
             run.budget.read(rows);
             run.budget.check().and_then(|()| run.budget.check_bytes(bytes))
         };
         let mut table = |matches: Vec<Match>| {
-            let rows = rows(&matches, columns, frame.cols.len());
+            let rows = rows(&matches, columns, defers_text, frame.cols.len());
             self.known_bytes += 2 * rows.bytes();
             JoinTable::new(run, rows, self.keys.clone())
         };
-        // Scores and limits depend on all matches.
-        if let Some(e) =
-            columns[ENTITY].filter(|_| self.by_entity && search.limit().is_none() && columns[SCORE].is_none())
-        {
+        // Scores and limits depend on all matches, and so does the choice among the strings of an entity.
+        let is_scored = search.limit().is_some()
+            || columns[if scope.is_per_entity() { TEXT } else { SCORE }..].iter().any(Option::is_some);
+        if let Some(e) = columns[ENTITY].filter(|_| self.by_entity && !is_scored) {
             let entities = entities(frame, e)?;
             return Ok(Some(
-                table(search::checked(check, |progress| db.search_among(a, &search, &entities, progress))?)?
-                    .into(),
+                table(search::checked(check, |progress| {
+                    scope.search_among(db, &search, &entities, progress)
+                })?)?
+                .into(),
             ));
         }
         let mut whole = || {
             table(search::checked(check, |progress| {
-                db.search(a, &search, columns[TEXT].is_some(), progress)
+                scope.search(db, &search, columns[TEXT].is_some() && !defers_text, progress)
             })?)
         };
         if let Some(step) = self.shared_as {
@@ -174,15 +181,20 @@ fn entities(frame: &DataFrame, var: VarId) -> Result<Vec<u64>, Error> {
 }
 
 /// A frame of `matches`, with the columns that have a variable.
-fn rows(matches: &[Match], vars: [Option<VarId>; 4], width: usize) -> DataFrame {
-    use ValueType::{Double, Ref, String};
+fn rows(matches: &[Match], vars: [Option<VarId>; 4], defers_text: bool, width: usize) -> DataFrame {
+    use ValueType::{Double, Long, Ref, String};
     let mut rows = DataFrame { rows: matches.len(), ..DataFrame::empty(width) };
-    for (at, (var, ty)) in vars.into_iter().zip([Ref, String, Ref, Double]).enumerate() {
+    for (at, (var, ty)) in
+        vars.into_iter().zip([Ref, if defers_text { Long } else { String }, Ref, Double]).enumerate()
+    {
         let Some(var) = var else { continue };
         let mut column = Column::of(ty);
         matches
             .iter()
-            .filter_map(|found| search::column(found, at))
+            .filter_map(|found| match ty {
+                Long => Some(Value::Long(SearchScope::text_key(found).cast_signed())),
+                _ => search::column(found, at),
+            })
             .for_each(|value| column.push(value.as_ref()));
         rows.set(var, FrameColumn::Data(column.into()));
     }

@@ -315,6 +315,7 @@ impl Lowering<'_> {
             args: vec![CallArg::Source(place.source), CallArg::Var(var)],
             is_sort_key: false,
             listed_rows: None,
+            defers_text: false,
             number: LAST_CALL - self.calls,
             at,
             origin: ClauseId::NONE,
