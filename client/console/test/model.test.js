@@ -11,6 +11,8 @@ const load = async (path) => (await runnerImport(new URL(`../src/${path}.ts`, im
 const { netChanges } = await load("model/changes");
 const { isSingleForm, offsetOfByte, outline } = await load("model/edn");
 const { parseInput } = await load("model/input");
+const { pageQuery, viewOf } = await load("screens/data/tableQuery");
+const { link, Route } = await load("state/route");
 const { ticksOf } = await load("screens/query/series");
 
 function generator(seed) {
@@ -74,6 +76,18 @@ test("an outline has the shape and the inputs of a query", () => {
   assert.deepEqual(outline("[:find #_[?a ?b] ?e :in $ #_ ?old ?new]"), { shape: "relation", inputs: ["?new"] });
   assert.deepEqual(outline("[:find ?e :in $ ?unfinished"), { shape: "relation", inputs: [] });
   assert.equal(offsetOfByte("é😀x", 6), 3);
+});
+
+test("a table searches its strings together, keeps a final space, and ignores blank text", () => {
+  const types = Object.entries({ name: "string", age: "long", city: "string" });
+  const attributes = types.map(([name, type]) => ({ ident: `c/${name}`, name, type }));
+  const schema = { namespaces: new Map([["c", attributes]]), byIdent: new Map() };
+  const query = (search) => pageQuery(viewOf(new Route(link("data", { search })), "c", [], schema));
+  for (const typed of ["ann gr", "ann graz "]) {
+    const clause = `[(fulltext $ [:c/name :c/city] {:search "${typed}" :syntax :plain}) [[?e]]]`;
+    assert.ok(query(typed).includes(clause), query(typed));
+  }
+  assert.equal(query(" \t "), query(undefined));
 });
 
 test("the marks of an axis span the values and zero", () => {

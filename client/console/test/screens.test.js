@@ -248,6 +248,8 @@ test("a table has the entities with any of its attributes, and filters, sorts an
 
   for (const [parameters, count] of [
     [{ search: "note 11" }, 6],
+    [{ search: "note 11 " }, 1],
+    [{ search: " " }, 50],
     [{ search: '"( +' }, 0],
     [{ filter: "note/text contains TE 11" }, 6],
     [{ filter: ["note/text unset", "note/rank unset"] }, 20],

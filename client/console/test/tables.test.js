@@ -4,7 +4,6 @@ import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { test } from "node:test";
 import {
-  addFilter,
   assertAccessible,
   attribute,
   button,
@@ -47,19 +46,27 @@ test("a customer is found and gets an order, which is downloaded and reverted, w
   await page.getByText("Rows 1–50 of 123").waitFor();
   await page.getByLabel("Search words").fill("harbour kiosk");
   await page.getByText("Rows 1–2 of 2").waitFor();
-  await addFilter(page, "city", "Porto");
+  await page.getByLabel("Search words").fill("harbour kiosk porto");
   await eventually(
     async () => (await cells(page, "Rows")).map((row) => row.slice(1, 4)),
     [["Harbour Kiosk", "201", "Porto"]],
   );
+  await page.getByLabel("Search words").fill("kiosk 11");
+  await page.getByText("Rows 1–11 of 11").waitFor();
+  await page.getByLabel("Search words").press("Space");
+  await eventually(() => column(page, "Rows", 1), ["Kiosk 11"]);
 
   await link(page, "orders").click();
   await button(page, "Add row").click();
   await page.getByLabel("id", { exact: true }).fill("201");
   await page.getByLabel("placed").fill("2025-04-01 09:30");
   await page.getByLabel("total").fill("48.50");
+  const options = page.getByRole("listbox", { name: "Matches" }).getByRole("option");
   await page.getByRole("combobox").fill("harbour");
-  await page.getByRole("option", { name: /Porto/ }).click();
+  await eventually(() => options.count(), 2);
+  await page.getByRole("combobox").fill("harbour por");
+  await eventually(() => options.count(), 1);
+  await options.click();
   await button(page, "Preview").click();
   await commit(page);
   const city = "[:find ?city . :where [?o :orders/id 201] [?o :orders/customer ?c] [?c :customer/city ?city]]";

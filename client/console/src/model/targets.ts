@@ -6,6 +6,7 @@ import { parseInput } from "./input.ts";
 import { firstNameOf, labelAttributes, loadLabels } from "./labels.ts";
 import { loadRelations } from "./relations.ts";
 import { type Attribute, namespaceOf, type Schema } from "./schema.ts";
+import { searchClause } from "./search.ts";
 import { field, type Id, idOf, idValue, isNumeric, plain, toEdn, type Value } from "./value.ts";
 
 export interface Target {
@@ -50,11 +51,12 @@ export async function resolveEntry(reader: Reader, schema: Schema, attribute: At
 /** The best matches first. */
 export async function findTargets(reader: Reader, schema: Schema, attribute: Attribute, typed: string) {
   const namespaces = await targetNamespaces(reader, schema, attribute);
-  const ids = (await findMatches(reader, schema, namespaces, typed.trim())).map(({ id }) => id);
   const details = namespaces
     .flatMap((namespace) => schema.namespaces.get(namespace) ?? [])
     .filter(({ isMany, type }) => !isMany && (type === "string" || type === "long"))
     .slice(0, MAX_DETAILS);
+  const named = (await findMatches(reader, schema, namespaces, typed.trim())).map(({ id }) => id);
+  const ids = named.length > 0 ? named : await findByWords(reader, details, typed);
   const [labels, entities] = await Promise.all([
     loadLabels(reader, schema, ids),
     reader.pull(`[:db/id ${details.map(({ ident }) => `:${ident}`).join(" ")}]`, ids.map(idValue)),
@@ -134,6 +136,15 @@ async function findNamed(reader: Reader, schema: Schema, namespaces: string[], t
     :order-by (min ?excess) ?e :limit ${MAX_TARGETS}]`;
   const rows = await reader.query<[Value, number][]>(query, [text]);
   return rows.map(([e, excess]) => ({ id: idOf(e), isExact: excess === 0 }));
+}
+
+/** The entities that have all of several words among these attributes, such as a name and a city. */
+async function findByWords(reader: Reader, attributes: Attribute[], typed: string): Promise<Id[]> {
+  const strings = attributes.filter(({ type }) => type === "string");
+  if (strings.length === 0 || !/\S\s+\S/.test(typed)) return [];
+  const where = searchClause(strings, typed, "?e _ _ ?score");
+  const query = `[:find ?e ?score :where ${where} :order-by ?score :desc ?e :limit ${MAX_TARGETS}]`;
+  return (await reader.query<[Value, Value][]>(query)).map(([e]) => idOf(e));
 }
 
 /** Binds ?name to the label that an attribute gives to ?e. A numeric key matches only as a whole. */

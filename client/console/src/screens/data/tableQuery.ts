@@ -2,6 +2,7 @@
 import { parseInput } from "../../model/input.ts";
 import { labelAttributes } from "../../model/labels.ts";
 import type { Attribute, Schema } from "../../model/schema.ts";
+import { searchClause } from "../../model/search.ts";
 import { toEdn } from "../../model/value.ts";
 import type { Route } from "../../state/route.ts";
 
@@ -26,6 +27,7 @@ export interface TableView {
   columns: Attribute[];
   firstColumn: number;
   filters: Filter[];
+  /** As typed, because a final space ends the last word. Empty if it is blank. */
   search: string;
   sort?: { attribute: Attribute; isDescending: boolean };
   offset: number;
@@ -73,6 +75,7 @@ export function viewOf(route: Route, namespace: string, hidden: string[], schema
   const visible = [...ordered].filter(({ ident }) => !hidden.includes(ident));
   const wanted = route.count("column") ?? 0;
   const firstColumn = wanted < visible.length ? wanted : 0;
+  const search = route.get("search") ?? "";
   return {
     namespace,
     attributes,
@@ -80,7 +83,7 @@ export function viewOf(route: Route, namespace: string, hidden: string[], schema
     columns: visible.slice(firstColumn, firstColumn + MAX_COLUMNS),
     firstColumn,
     filters,
-    search: route.get("search")?.trim() ?? "",
+    search: search.trim() ? search : "",
     sort: sorted && !sorted.isMany ? { attribute: sorted, isDescending: route.get("order") === "desc" } : undefined,
     offset: route.count("offset") ?? 0,
   };
@@ -141,13 +144,7 @@ function query({ sort }: TableView, pattern: string[], where: string[], window: 
 
 function conditions({ attributes, filters, search, sort }: TableView): { required: string[]; excluded: string[] } {
   const required = filters.flatMap(clauses);
-  if (search) {
-    const options = `{:search ${toEdn(search)} :syntax :plain}`;
-    required.push(
-      `[(ground [${idents(searchable(attributes))}]) [?text ...]]`,
-      `[(fulltext $ ?text ${options}) [[?e]]]`,
-    );
-  }
+  if (search) required.push(searchClause(searchable(attributes), search, "?e"));
   if (sort) required.push(`[?e :${sort.attribute.ident} ?sort]`);
   const unset = filters.filter(({ operator }) => operator === "unset");
   return { required, excluded: unset.map(({ attribute }) => `(not [?e :${attribute.ident}])`) };
