@@ -16,7 +16,7 @@ import annalsdb  # type: ignore[import-not-found, unused-ignore]
 import grpc
 import psycopg  # type: ignore[import-not-found, unused-ignore]
 import tantivy  # type: ignore[import-not-found, unused-ignore]
-from corpus import VECTOR, WORK, Document, Search
+from corpus import BOTH, PREFIX, VECTOR, WEIGHTS, WORK, Article, Document, Search
 
 CATEGORY = "c7"
 TOP = """[:find ?e ?text ?score :in $ ?words
@@ -28,6 +28,14 @@ JOIN = """[:find ?e ?text ?year ?score :in $ ?words ?category
                   [?e :doc/category ?category] [?e :doc/year ?year]
            :order-by ?score :desc :limit 10]"""
 COUNT = "[:find (count ?e) . :in $ ?words :where [(fulltext $ :doc/text ?words) [[?e _ _ _]]]]"
+WEIGHTED = "{" + " ".join(f":doc/{name} {weight}" for name, weight in WEIGHTS.items()) + "}"
+TOP_ARTICLES = f"""[:find ?e ?title ?score :in $ ?words ?syntax
+                    :where [(hash-map :search ?words :syntax ?syntax :limit 10) ?search]
+                           [(fulltext $ {WEIGHTED} ?search) [[?e _ _ ?score]]] [?e :doc/title ?title]
+                    :order-by ?score :desc :limit 10]"""
+COUNT_ARTICLES = f"""[:find (count ?e) . :in $ ?words ?syntax
+                      :where [(hash-map :search ?words :syntax ?syntax) ?search]
+                             [(fulltext $ {WEIGHTED} ?search) [[?e]]]]"""
 NEAREST = """[:find (pull ?e [:doc/id]) ?d :in $ ?target
               :where [?e :doc/embedding ?v] [(l2 ?v ?target) ?d] :order-by ?d :limit 10]"""
 OF_TENANT = "[{:db/ident :doc/of-tenant? :db/fn {:params [?e ?tenant] :where [[?e :doc/tenant ?tenant]]}}]"
@@ -99,6 +107,21 @@ class Annals:
         return [entity["doc/id"] for entity, _ in self.db.query(NEAREST, target).all()]
 
 
+class AnnalsFields(Annals):
+    def load_articles(self, articles: list[Article]) -> None:
+        attributes = [annalsdb.attribute(f"doc/{name}", str) | {"db/fulltext": True} for name in WEIGHTS]
+        self.fill(attributes, [f"doc/{name}" for name in Article._fields], articles)
+
+    def inputs(self, search: Search) -> tuple[str, str]:
+        return (" ".join(search.words), "plain") if search.kind == PREFIX else (search.written(), "lucene")
+
+    def top(self, search: Search, view: Any = None) -> Any:
+        return (view or self.db).query(TOP_ARTICLES, *self.inputs(search)).all()
+
+    def count(self, search: Search) -> int:
+        return int(self.db.query(COUNT_ARTICLES, *self.inputs(search)).one(default=0))
+
+
 class Fts5:
     def __init__(self, data: Path) -> None:
         self.db = sqlite3.connect(data / "docs.db")
@@ -107,11 +130,14 @@ class Fts5:
     def close(self) -> None:
         self.db.close()
 
+    def fill(self, columns: list[str], indexed: list[str], rows: list[Any]) -> None:
+        self.db.execute(f"create table docs (id integer primary key, {', '.join(columns)})")
+        self.db.executemany(f"insert into docs values (?{', ?' * len(columns)})", rows)
+        self.db.execute(f"create virtual table fts using fts5 ({', '.join(indexed)}, content=docs, content_rowid=id)")
+        self.db.executescript("insert into fts (fts) values ('rebuild'), ('optimize')")
+
     def load(self, documents: list[Document]) -> None:
-        self.db.execute("create table docs (id integer primary key, body, category, year, tenant)")
-        self.db.executemany("insert into docs values (?, ?, ?, ?, ?)", documents)
-        self.db.executescript("""create virtual table fts using fts5 (body, content=docs, content_rowid=id);
-            insert into fts (fts) values ('rebuild'), ('optimize')""")
+        self.fill(["body", "category", "year", "tenant"], ["body"], documents)
 
     def top(self, search: Search) -> Any:
         query = "select rowid, body from fts where fts match ? order by rank limit 10"
@@ -124,6 +150,16 @@ class Fts5:
 
     def count(self, search: Search) -> int:
         return len(self.db.execute("select rowid from fts where fts match ?", [search.written(" OR ")]).fetchall())
+
+
+class Fts5Fields(Fts5):
+    def load_articles(self, articles: list[Article]) -> None:
+        self.fill([*WEIGHTS], [*WEIGHTS], articles)
+        self.db.executescript(f"insert into fts (fts, rank) values ('rank', 'bm25{tuple(WEIGHTS.values())}')")
+
+    def top(self, search: Search) -> Any:
+        query = "select rowid, title, rank from fts where fts match ? order by rank limit 10"
+        return self.db.execute(query, [search.written(" OR ")]).fetchall()
 
 
 class Tantivy:
@@ -155,6 +191,11 @@ class Tantivy:
         return int(result.count)
 
 
+def tsvector(column: str) -> str:
+    # With this punctuation, the parser would see tags, paths and host names where the other systems see words.
+    return f"to_tsvector('simple', translate({column}, '<>/.-', '     '))"
+
+
 class Postgres:
     path = os.environ["PATH"]
 
@@ -182,13 +223,13 @@ class Postgres:
             self.db.execute(statement)
 
     def load(self, documents: list[Document]) -> None:
-        # With this punctuation, the parser would see tags, paths and host names where the other systems see words.
-        self.db.execute("""create table docs (id bigint primary key, body text, category text, year bigint, tenant text,
-            words tsvector generated always as (to_tsvector('simple', translate(body, '<>/.-', '     '))) stored)""")
+        self.db.execute(f"""create table docs (id bigint primary key, body text, category text, year bigint,
+            tenant text, words tsvector generated always as ({tsvector("body")}) stored)""")
         self.fill(["int8", "text", "text", "int8", "text"], documents, "create index on docs using gin (words)")
 
     def select(self, query: str, search: Search) -> Any:
-        words = (" <-> " if search.kind == "phrase" else " | ").join(search.words)
+        operator = {"phrase": " <-> ", BOTH: " & "}.get(search.kind, " | ")
+        words = operator.join(search.words) + (":*" if search.kind == PREFIX else "")
         return self.db.execute(query, {"q": words, "category": CATEGORY}).fetchall()
 
     def top(self, search: Search) -> Any:
@@ -202,6 +243,24 @@ class Postgres:
 
     def count(self, search: Search) -> int:
         return int(self.select("select count(*) from docs where words @@ %(q)s::tsquery", search)[0][0])
+
+
+class PostgresFields(Postgres):
+    # The weights of the labels D to A, which cannot exceed 1.
+    weights = ", ".join(str(weight / max(WEIGHTS.values())) for weight in (0, *reversed(WEIGHTS.values())))
+
+    def load_articles(self, articles: list[Article]) -> None:
+        labelled = (f"setweight({tsvector(name)}, '{label}')" for name, label in zip(WEIGHTS, "ABC", strict=True))
+        # The deleted word leaves a gap, so that a phrase cannot span two columns.
+        words = "ts_delete(" + " || '#:1'::tsvector || ".join(labelled) + ", '#')"
+        self.db.execute(f"""create table docs (id bigint primary key, title text, author text, body text,
+            words tsvector generated always as ({words}) stored)""")
+        self.fill(["int8", "text", "text", "text"], articles, "create index on docs using gin (words)")
+
+    def top(self, search: Search) -> Any:
+        query = f"""select id, title, ts_rank('{{{self.weights}}}', words, %(q)s::tsquery) as score from docs
+            where words @@ %(q)s order by score desc limit 10"""
+        return self.select(query, search)
 
 
 class Pgvector(Postgres):

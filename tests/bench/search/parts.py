@@ -16,11 +16,11 @@ from itertools import cycle, islice
 from multiprocessing import get_context
 from pathlib import Path
 from statistics import geometric_mean, median
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import annalsdb  # type: ignore[import-not-found, unused-ignore]
-from corpus import SAMPLES, TEXTS, VECTORS, prepared, vectors
-from engines import Annals, Fts5, Pgvector, Postgres, Tantivy, run_index_job
+from corpus import SAMPLES, TEXTS, VECTORS, Search, articles, prepared, texts_and_searches, vectors
+from engines import Annals, AnnalsFields, Fts5, Fts5Fields, Pgvector, Postgres, PostgresFields, Tantivy, run_index_job
 
 T = TypeVar("T")
 ENGINES: dict[str, Any] = dict(annals=Annals, fts5=Fts5, postgres=Postgres, tantivy=Tantivy, pgvector=Pgvector)
@@ -28,6 +28,20 @@ SYSTEMS = os.environ["SYSTEMS"].split(",")
 EDIT_SECONDS, EDITS_PER_SECOND, SECONDS_BETWEEN_JOBS = 20, 100, 3
 READ_BYTES = "annals_segment_read_bytes_total"
 progress = partial(print, file=sys.stderr)
+
+
+class DataSet(NamedTuple):
+    name: str
+    engines: dict[str, Any]
+    rows: Callable[[], object]
+    loader: str  # The method of an engine that takes the rows.
+
+
+OF_TEXTS = DataSet(f"{TEXTS}-texts", ENGINES, lambda: prepared()[0], "load")
+OF_ARTICLES = DataSet(
+    f"{TEXTS}-articles", dict(annals=AnnalsFields, fts5=Fts5Fields, postgres=PostgresFields), articles, "load_articles"
+)
+OF_VECTORS = DataSet(f"{VECTORS}-vectors", ENGINES, partial(vectors, VECTORS, 3), "load_vectors")
 
 
 def table(title: str, columns: dict[str, dict[str, float]]) -> None:
@@ -59,40 +73,48 @@ def latency(call: Callable[[T], object], inputs: list[T]) -> float:
     return median(ms for _, ms in timed(call, cycle(warmed(call, inputs, 2)), 1.5))
 
 
-def loaded(home: Path, system: str, of_vectors: bool = False) -> tuple[Path, float]:
+def loaded(home: Path, system: str, data_set: DataSet = OF_TEXTS) -> tuple[Path, float]:
     """Loads a system unless an earlier run has. Returns its directory, and the seconds that loading took."""
-    data = home / (f"{system}-{VECTORS}-vectors" if of_vectors else f"{system}-{TEXTS}-texts")
+    data = home / f"{system}-{data_set.name}"
     stamp = data.with_suffix(".seconds")
     if not (data.exists() and stamp.exists()):
         progress(f"  loading {data.name}")
         stamp.unlink(missing_ok=True)
         shutil.rmtree(data, ignore_errors=True)
         data.mkdir()
-        rows = vectors(VECTORS, 3) if of_vectors else prepared()[0]
-        with closing(ENGINES[system](data)) as engine:
+        rows = data_set.rows()
+        with closing(data_set.engines[system](data)) as engine:
             start = time.perf_counter()
-            (engine.load_vectors if of_vectors else engine.load)(rows)
+            getattr(engine, data_set.loader)(rows)
             stamp.write_text(str(time.perf_counter() - start))
     progress(f"  measuring {system}")
     return data, float(stamp.read_text())
 
 
-def top(home: Path, systems: list[str]) -> None:
-    searches, columns, counts = prepared()[1], {}, {}
+def compare(home: Path, systems: list[str], data_set: DataSet, searches: dict[str, list[Search]], title: str) -> None:
+    columns, counts = {}, {}
     checked = [search for found in searches.values() for search in found[:3]]
     for system in systems:
-        data, seconds = loaded(home, system)
-        with closing(ENGINES[system](data)) as engine:
+        data, seconds = loaded(home, system, data_set)
+        with closing(data_set.engines[system](data)) as engine:
             medians = {kind: latency(engine.top, found) for kind, found in searches.items()}
             columns[system] = medians | {"geometric mean": geometric_mean(medians.values()), "loading, s": seconds}
             counts[system] = [engine.count(search) for search in checked]
             if system == "annals" and engine.metric("annals_cache_evictions_total"):
                 print("The data does not fit in the cache of Annals. Raise cache.memory in SETTINGS.\n")
-    table(f"Ten best of {TEXTS:,} texts, median ms", columns)
+    table(f"Ten best of {TEXTS:,} {title}, median ms", columns)
     for system in systems if "fts5" in systems else ():
         for search, count, expected in zip(checked, counts[system], counts["fts5"], strict=True):
             if abs(count - expected) > max(1, 0.02 * expected):
                 print(f"MISMATCH: `{search.written()}` has {count} matches in {system}, and {expected} in fts5.\n")
+
+
+def top(home: Path, systems: list[str]) -> None:
+    compare(home, systems, OF_TEXTS, prepared()[1], "texts")
+
+
+def fields(home: Path, systems: list[str]) -> None:
+    compare(home, systems, OF_ARTICLES, texts_and_searches()[1], "entities with three attributes")
 
 
 def join(home: Path, systems: list[str]) -> None:
@@ -182,7 +204,7 @@ def cold(home: Path, _: list[str]) -> None:
 def nearest(home: Path, systems: list[str]) -> None:
     targets, columns, answers = vectors(50, 4), {}, []
     for system in systems:
-        data, seconds = loaded(home, system, of_vectors=True)
+        data, seconds = loaded(home, system, OF_VECTORS)
         with closing(ENGINES[system](data)) as engine:
             columns[system] = {"median ms": latency(engine.nearest, targets), "loading, s": seconds}
             answers.append([set(engine.nearest(target)) for target in targets[:10]])
@@ -194,6 +216,7 @@ def nearest(home: Path, systems: list[str]) -> None:
 def main() -> None:
     parts: dict[str, tuple[Callable[[Path, list[str]], None], str]] = {
         "top": (top, "annals fts5 postgres tantivy"),
+        "fields": (fields, "annals fts5 postgres"),
         "join": (join, "annals fts5 postgres"),
         "views": (views, "annals"),
         "cold": (cold, "annals"),
