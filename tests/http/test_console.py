@@ -23,6 +23,12 @@ def test_the_link_of_the_banner_has_the_key(server):
     assert server.web.with_key(key).get("/v1/whoami").status == 200
 
 
+def test_the_banner_has_no_link_to_a_console_that_is_off(start):
+    for mode in ("--memory", "--peers=2"):
+        banner = start(mode, "--set=web.console=false").banner
+        assert "/v1/docs" in banner and "/console/" not in banner
+
+
 def test_the_files_need_no_credential_and_are_compressed_and_cached(server):
     web = server.web.with_key(None)
     assert web.get("/console").headers["location"] == "console/"

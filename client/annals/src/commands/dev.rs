@@ -52,6 +52,8 @@ pub struct Ready {
     pub endpoints: Vec<String>,
     /// The URLs of their web listeners.
     pub urls: Vec<String>,
+    /// Whether the first of them serves the console.
+    pub has_console: bool,
     /// The admin pair as a bearer credential.
     pub key: String,
     /// How long the start took.
@@ -158,6 +160,14 @@ impl Running {
         }
     }
 
+    /// Whether the first web listener serves the console.
+    fn has_console(&self) -> bool {
+        match self {
+            Running::Here(parts) => parts.has_console,
+            Running::Children(children) => children.has_console,
+        }
+    }
+
     /// Waits until the servers exit unexpectedly.
     async fn failed(&mut self) -> Error {
         match self {
@@ -203,5 +213,6 @@ async fn finish_start(
     if options.sample {
         sample::load(&layout.client(endpoints.clone(), transactors)?).await?;
     }
-    Ok(Ready { profile_file, endpoints, urls, key: web.bearer(), elapsed: started.elapsed() })
+    let has_console = running.has_console();
+    Ok(Ready { profile_file, endpoints, urls, has_console, key: web.bearer(), elapsed: started.elapsed() })
 }

@@ -18,16 +18,19 @@ pub fn banner(arguments: &DevArguments, ready: &Ready) -> String {
         false => arguments.data.display().to_string(),
     };
     let url = ready.urls.first().map_or("", String::as_str);
+    let console_line = match ready.has_console {
+        true => format!("  console   {}\n", console(url, needs_key.then_some(ready.key.as_str()))),
+        false => String::new(),
+    };
     format!(
         "annals is ready after {:.2} s\n\n  endpoint  {}\n  data      {kept}\n  profile   {}\n  web       {}\n  \
-         API page  {url}/v1/docs\n  console   {}\n\n\
+         API page  {url}/v1/docs\n{console_line}\n\
          Try these commands in another terminal, from this directory:\n\n{}  {}\n\n\
          Press Ctrl-C to stop.\n",
         ready.elapsed.as_secs_f64(),
         ready.endpoints.join(", "),
         ready.profile_file.display(),
         ready.urls.join(", "),
-        console(url, needs_key.then_some(ready.key.as_str())),
         commands(&ready.profile_file, arguments.sample),
         curl(url, needs_key.then_some(ready.key.as_str()), arguments.sample),
     )

@@ -4,6 +4,7 @@
 //! restarted manually. A child reports readiness on standard output, and stops when its standard input closes, so that
 //! it never outlives its parent.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::process::Stdio;
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub struct Children {
     peers: Vec<Process>,
     /// The URLs of the web listeners, once they are ready.
     pub urls: Vec<String>,
+    /// Whether the first of them serves the console.
+    pub has_console: bool,
 }
 
 /// Starts the transactors, then the peer servers, without waiting for readiness. Each kind gets half of the memory
@@ -53,6 +56,7 @@ pub fn start(
     let addresses: Vec<String> = members.iter().map(|member| member.address.clone()).collect();
     let peers = config::peers(layout, options.peers, &options.listen, &addresses)?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let has_console = Cell::new(false);
     let spawn = |members: Vec<Member>, kind: Kind, threads: usize| -> Result<Vec<Process>, Error> {
         let share_bytes = overrides.budget_bytes / 2 / members.len() as u64;
         let spawn = |(index, member): (usize, Member)| {
@@ -62,7 +66,13 @@ pub fn start(
             // Validating here reports a mistake to the user instead of the child's log.
             let command = match kind {
                 Kind::Transactor => annals_transactor::config::Config::of(&settings).map(|_| "transactor")?,
-                _ => annals_peer_server::ServerConfig::of(&settings).map(|_| "peer-server")?,
+                _ => {
+                    let config = annals_peer_server::ServerConfig::of(&settings)?;
+                    if index == 0 {
+                        has_console.set(config.web_console);
+                    }
+                    "peer-server"
+                }
             };
             Process::spawn(layout, member, command, &flags, threads)
         };
@@ -70,7 +80,8 @@ pub fn start(
     };
     // All transactors are busy at the same time, so they share the cores.
     let transactors = spawn(members, Kind::Transactor, (cores / addresses.len().max(1)).max(1))?;
-    Ok(Children { transactors, peers: spawn(peers, Kind::PeerServer, cores)?, urls: Vec::new() })
+    let peers = spawn(peers, Kind::PeerServer, cores)?;
+    Ok(Children { transactors, peers, urls: Vec::new(), has_console: has_console.get() })
 }
 
 impl Children {

@@ -20,6 +20,8 @@ use super::{Options, config};
 pub struct Parts {
     transactor: Node<DbEngine>,
     server: PeerServer,
+    /// Whether the web listener serves the console.
+    pub has_console: bool,
     _last_spans: LastSpans,
 }
 
@@ -45,6 +47,7 @@ pub async fn start(
     let (settings, _) =
         overrides.apply(Kind::PeerServer, &peer.config, budget, web.flags(0, &peer.config)?)?;
     let mut complete = annals_peer_server::ServerConfig::of(&settings)?;
+    let has_console = complete.web_console;
     let peer = &mut complete.core;
     // This process logs to the user's terminal, which should not show audit records by default.
     for audit in [&mut transactor.audit, &mut peer.audit] {
@@ -61,7 +64,7 @@ pub async fn start(
     let transactions = transactor.local_transactions(&TlsIdentity::load(peer.tls_files())?)?;
     let server = PeerServer::start_configured(complete).await?;
     server.commit_through(transactions);
-    Ok(Parts { transactor, server, _last_spans })
+    Ok(Parts { transactor, server, has_console, _last_spans })
 }
 
 impl Parts {
