@@ -126,3 +126,20 @@ def test_a_large_id_names_the_same_entity(values):
     assert int(e["#long"]) > 2**53
     assert values.transact([["db/add", e, "v/a0", "near"]])["tempids"] == {}
     assert values.read("pull", pattern="[:db/id :v/a0]", entity=e) == {"db/id": e, "v/a0": "near"}
+
+
+def test_a_list_of_numbers_is_a_vector(server):
+    schema = [attribute("v/one", "bytes"), attribute("v/many", "bytes", cardinality="db.cardinality/many")]
+    notes, east, north = Database.create(server.web, schema), "AACAPwAAAAA=", "AAAAAAAAgD8="
+    e = notes.transact([{"db/id": "e", "v/one": [1, 0.0], "v/many": [[1, 0], [0, 1]]}])["tempids"]["e"]
+    found = notes.read("pull", pattern="[*]", entity=e)
+    assert (found["v/one"], set(found["v/many"])) == (east, {east, north})
+    notes.transact([["db/add", e, "v/one", [0, 1]], ["db/retract", e, "v/many", [0, 1]], {"db/id": e, "v/many": []}])
+    assert notes.read("pull", pattern="[:v/one :v/many]", entity=e) == {"v/one": north, "v/many": [east]}
+    for value, code, cause in [
+        ([1, None], "WRONG_TYPE_FOR_ATTRIBUTE", "not a number"),
+        ([1e39], "VALUE_OUT_OF_RANGE", "not finite"),
+        ([], "WRONG_TYPE_FOR_ATTRIBUTE", "got []"),
+    ]:
+        error = problem(notes.post("transact", data=[{"v/one": value}]), 400, code)
+        assert ":v/one" in error["detail"] and cause in error["detail"] and "list of numbers" in error["hint"]

@@ -71,6 +71,14 @@ def test_nulls_that_have_no_place_are_reported(server, tmp_path):
     assert all(note in notes for note in [b'"a" has no values', b'"b" has nulls', b'"c" has no values']), notes
 
 
+def test_a_list_of_floats_becomes_a_vector(server, tmp_path):
+    file, database = tmp_path / "item.parquet", server.create_database()
+    duckdb.sql(f"COPY (SELECT [1, 0]::FLOAT[] AS v) TO '{file}'")
+    server.annals("import", database, file, "--type", "v=bytes", "--yes")
+    found = server.annals("query", database, "[:find (pull ?e [:item/v]) . :where [?e :item/v]]")
+    assert " ".join(found.split()) == '{:item/v #bytes "AACAPwAAAAA="}'
+
+
 def test_a_variant_is_rejected(server, tmp_path):
     duckdb.sql(f"COPY (SELECT 1::VARIANT AS v) TO '{tmp_path}/item.parquet'")
     done = server.run("import", server.create_database(), tmp_path / "item.parquet", "--dry-run")

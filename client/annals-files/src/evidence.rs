@@ -144,12 +144,15 @@ pub(crate) struct Lists {
     lengths_differ: bool,
     /// Some list has a null or a repeated value, so it is not a set.
     has_repeats: bool,
+    /// Some list contains a list.
+    pub is_nested: bool,
 }
 
 impl Lists {
     fn take(&mut self, items: &[Option<Datum>]) {
         self.lengths_differ |= self.longest > 0 && self.longest != items.len();
         self.longest = self.longest.max(items.len());
+        self.is_nested |= items.iter().flatten().any(|item| matches!(item, Datum::Many(_)));
         let is_slot = |item: &Datum| match item {
             Datum::Cell(text) | Datum::Text(text) => text.len() <= MAX_SLOT_BYTES,
             other => !matches!(other, Datum::Many(_) | Datum::Record(_)),
@@ -161,6 +164,11 @@ impl Lists {
         } else {
             self.has_misfit = true;
         }
+    }
+
+    /// True if the lists are too long for tuples and have one length, as embeddings do.
+    pub fn are_long_and_uniform(&self) -> bool {
+        self.longest > *TUPLE_SLOTS.end() && !self.lengths_differ
     }
 
     /// True if all `values` of the column are in lists that fit a tuple and are not sets: they have repeats, or they
@@ -234,6 +242,11 @@ impl Column {
     /// True if the values are nested objects, in JSON or in cells.
     pub(crate) fn has_objects(&self) -> bool {
         self.records > 0 || self.first_plain.as_ref().is_some_and(|seen| seen.text.contains('{'))
+    }
+
+    /// True if the column has lists, and its values are mostly numbers.
+    pub(crate) fn has_number_lists(&self) -> bool {
+        self.lists.longest > 0 && self.longs + self.doubles > self.texts + self.bools + self.records
     }
 
     /// True if the values are numbers only where points separate thousands, and none shows a decimal comma.

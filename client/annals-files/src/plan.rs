@@ -14,6 +14,7 @@ mod keys;
 mod links;
 mod plain;
 mod types;
+mod vectors;
 
 use std::collections::{HashMap, HashSet};
 use std::num::NonZero;

@@ -15,6 +15,7 @@
 //! Records are parsed on a separate thread ([`prepare`]) and sent in one transaction stream ([`send`]). A file whose
 //! records refer to each other by local names is sent in [`stages`]. Rejected records are counted ([`rejections`]) and
 //! written to a file for correction ([`rejects_file`]). Gzip and Parquet files are converted first ([`unpack`]).
+//! Lists of numbers for bytes attributes become [`vectors`].
 //!
 //! A large import that only adds entities is not sent, but loaded in [`bulk`]; [`path`] decides that.
 //!
@@ -46,3 +47,4 @@ pub mod sql;
 pub mod stages;
 pub mod survey;
 pub mod unpack;
+pub mod vectors;

@@ -35,6 +35,11 @@ pub use prost::Message;
 pub use rows::{Cell, Rows};
 pub use services::{method_names, service_names};
 
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::value::vector::{convert_vectors, vector};
+}
+
 // Names from earlier releases.
 #[doc(hidden)]
 pub use error_location as place;

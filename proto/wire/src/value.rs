@@ -8,6 +8,7 @@
 
 pub(crate) mod decimal;
 pub(crate) mod untyped;
+pub(crate) mod vector;
 
 use std::str::FromStr;
 use std::sync::Arc;

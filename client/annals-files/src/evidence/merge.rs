@@ -74,6 +74,7 @@ impl Lists {
         self.in_tuples += later.in_tuples;
         self.has_misfit |= later.has_misfit;
         self.has_repeats |= later.has_repeats;
+        self.is_nested |= later.is_nested;
     }
 }
 

@@ -10,7 +10,7 @@ use super::composite::Composite;
 use super::fields::{Choices, Described, Field, Fields};
 use super::keys;
 use super::links::Link;
-use super::types::{Found, Typing, Usual};
+use super::types::{Found, Typing, Usual, type_flag};
 use crate::evidence::{Column, Columns};
 use crate::names::{Header, is_called};
 use crate::record::{ALIAS, ID};
@@ -159,7 +159,7 @@ impl<'a> PlanBuilder<'a> {
         let attribute = known.clone().unwrap_or_else(|| Attribute {
             ident: assigned.ident.clone(),
             value_type: found.value_type.clone(),
-            many: header.many || (column.many && !matches!(found.value_type, Type::Tuple(_))),
+            many: is_many(&header, column, &found.value_type),
             unique: if is_identity { Some(Unique::Identity) } else { header.unique },
             component: header.component
                 || (header.value_type.is_none() && found.value_type == Type::Ref && column.has_objects()),
@@ -168,9 +168,7 @@ impl<'a> PlanBuilder<'a> {
         if is_identity && attribute.unique != Some(Unique::Identity) {
             return Err(not_an_identity(&attribute.ident));
         }
-        let is_set = attribute.many && !matches!(attribute.value_type, Type::Tuple(_));
-        let list_note = (is_set && column.lists.longest > 1 && !is_exported)
-            .then(|| "lists are stored as sets: order and repeated values are not kept".to_owned());
+        let list_note = list_note(&header, column, &attribute, known.is_none()).filter(|_| !is_exported);
         let note = found.note.into_iter().chain(list_note).reduce(|one, other| format!("{one}; {other}"));
         if known.is_none() {
             self.declared.push(attribute.declaration_for(assigned.records_column.then_some(name)));
@@ -246,6 +244,34 @@ fn read(
     match wanted.filter(|wanted| **wanted != Type::Any) {
         Some(wanted) => typing.read_as(wanted),
         None => typing.infer(is_key),
+    }
+}
+
+/// Whether the new attribute of a column has cardinality many.
+fn is_many(header: &Header<'_>, column: &Column, value_type: &Type) -> bool {
+    match value_type {
+        Type::Tuple(_) => header.many,
+        // A list of numbers is one vector, even if the name of its column says `double:many`.
+        Type::Bytes if column.has_number_lists() => {
+            column.lists.is_nested || (header.many && header.value_type == Some(Type::Bytes))
+        }
+        _ => header.many || column.many,
+    }
+}
+
+/// What the lists of a column lose in `attribute`, and how to keep those that look like vectors.
+fn list_note(header: &Header<'_>, column: &Column, attribute: &Attribute, is_new: bool) -> Option<String> {
+    const SETS: &str = "lists are stored as sets: order and repeated values are not kept";
+    match attribute.value_type {
+        Type::Bytes if column.has_number_lists() => {
+            Some("lists of numbers are stored as vectors of 32-bit floats".to_owned())
+        }
+        Type::Tuple(_) => None,
+        _ if !attribute.many || column.lists.longest < 2 => None,
+        _ if is_new && column.has_number_lists() && column.lists.are_long_and_uniform() => {
+            Some(format!("{SETS}; {} stores each list as a vector", type_flag(header.name, "bytes")))
+        }
+        _ => Some(SETS.to_owned()),
     }
 }
 

@@ -8,6 +8,7 @@ use annals_edn::{Code, Edn, Error, Keyword, is_name};
 use super::Plan;
 use super::fields::{Field, Fields};
 use super::links::LINK_HINT;
+use super::vectors;
 use crate::record::{Datum, ID, NAME_TAG, Record, is_alias, is_declaration, plain_text};
 use crate::schema::{Attribute, Type, Unique};
 use crate::{Source, json};
@@ -69,11 +70,17 @@ impl Plan {
     /// A cell of a cardinality-many column holds one value, or several as a JSON array.
     fn several(&self, field: &Field, datum: &Datum) -> Result<Vec<Edn>, Error> {
         let is_tuple = matches!(field.attribute.value_type, Type::Tuple(_));
+        let is_bytes = field.attribute.value_type == Type::Bytes;
         let listed = match datum {
             Datum::Cell(text) if text.trim_start().starts_with('[') => json::value(text),
+            // A Parquet list of lists arrives as a string.
+            Datum::Text(text) if is_bytes && text.starts_with('[') => json::value(text),
             _ => None,
         };
         match listed.as_ref().unwrap_or(datum) {
+            list @ Datum::Many(items) if is_bytes && vectors::is_vector(items) => {
+                Ok(vec![self.single(field, list)?])
+            }
             // A single tuple looks like several values, unless those are lists too.
             Datum::Many(items)
                 if !is_tuple || items.iter().flatten().all(|item| matches!(item, Datum::Many(_))) =>
@@ -89,6 +96,9 @@ impl Plan {
         let Attribute { ident, value_type, unique, .. } = field.target.as_ref().unwrap_or(&field.attribute);
         let value = match (value_type, datum) {
             (Type::Ref, _) => self.reference(field, datum)?,
+            (Type::Bytes, _) => {
+                vectors::read(ident, datum)?.or_else(|| value_type.read(datum, field.spelling))
+            }
             // Padding does not make a different key.
             (Type::String, Datum::Cell(text)) if unique.is_some() || self.is_in_composite(ident) => {
                 Some(Edn::string(text.trim()))

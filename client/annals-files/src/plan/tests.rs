@@ -273,3 +273,58 @@ fn a_key_must_be_a_column() {
     let (message, hint) = refusal("a,b\nx,y\n", &choices);
     assert!(message.contains("code") && hint.contains("a, b"));
 }
+
+/// The entity of a file with one record, or its error, for two bytes attributes.
+fn with_vectors(name: &str, text: &str) -> String {
+    let known = schema(&[
+        "{:db/ident :a/one :db/valueType :db.type/bytes :db/cardinality :db.cardinality/one}",
+        "{:db/ident :a/many :db/valueType :db.type/bytes :db/cardinality :db.cardinality/many}",
+    ]);
+    planned(name, text.as_bytes(), &known, &Choices::default()).unwrap().1.remove(0)
+}
+
+#[test]
+fn lists_of_numbers_for_bytes_are_vectors() {
+    let vector = "#bytes \"AACAPwAAAAA=\"";
+    for (name, text, expected) in [
+        ("a.ndjson", r#"{"one": [1, 0.0]}"#, "{:a/one V}"),
+        ("a.ndjson", r#"{"one": [1.00000000000000000001, 0]}"#, "{:a/one V}"),
+        ("a.ndjson", r#"{"many": [1, 0]}"#, "{:a/many (V)}"),
+        ("a.ndjson", r#"{"many": [[1, 0], "AAEC"]}"#, "{:a/many (V #bytes \"AAEC\")}"),
+        ("a.ndjson", r#"{"many:string": "[[1.0,0.0]]"}"#, "{:a/many (V)}"),
+        ("a.ndjson", r#"{"one": "1234", "many": []}"#, "{:a/one #bytes \"1234\" :a/many ()}"),
+        ("a.csv", "one,many\n\"[1, 0]\",\"[[1,0],[1,0]]\"\n", "{:a/one V :a/many (V V)}"),
+    ] {
+        assert_eq!(with_vectors(name, text), expected.replace('V', vector), "{text}");
+    }
+}
+
+#[test]
+fn an_invalid_vector_names_its_attribute_and_element() {
+    for (name, text, expected) in [
+        ("a.ndjson", r#"{"one": [1, null]}"#, ":a/one: element 2 is nil, which is not a number"),
+        ("a.ndjson", r#"{"many": [1, null]}"#, ":a/many: element 2 is nil"),
+        ("a.ndjson", r#"{"one": [1, "2"]}"#, "element 2 is \"2\", which is not a number"),
+        ("a.ndjson", r#"{"one": [[1, 2]]}"#, "element 1 is a list"),
+        ("a.ndjson", r#"{"one": [1e39]}"#, "not finite as a 32-bit float"),
+        ("a.ndjson", r#"{"n": 1, "one": []}"#, ":a/one takes one value"),
+        ("a.csv", "n,one\n1,\"[0.5,NaN]\"\n", "element 2 is ##NaN, which is not finite"),
+    ] {
+        let found = with_vectors(name, text);
+        assert!(found.contains(expected), "{text}: {found}");
+    }
+}
+
+#[test]
+fn a_new_column_of_long_lists_names_the_flag_for_vectors() {
+    let column = |text: &str, choices: &Choices| {
+        planned("a.ndjson", text.as_bytes(), &schema(&[]), choices).unwrap().0.columns.remove(0)
+    };
+    let long = r#"{"v:double:many": [0.5, 1, 2, 3, 4, 5, 6, 7, 8]}"#;
+    let note = column(long, &Choices::default()).note.unwrap();
+    assert!(note.contains("--type v=bytes stores each list as a vector"), "{note}");
+    let choices = Choices { types: vec![("v".into(), crate::Type::Bytes)], ..Choices::default() };
+    for (text, is_many) in [(long, false), (r#"{"v": [[1, 2]]}"#, true), (r#"{"v": ["AAEC"]}"#, true)] {
+        assert_eq!(column(text, &choices).attribute.unwrap().many, is_many, "{text}");
+    }
+}

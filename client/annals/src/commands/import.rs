@@ -29,6 +29,7 @@ use crate::import::rejects_file::command;
 use crate::import::send::{Sender, Tally};
 use crate::import::stages::{Names, Stage};
 use crate::import::survey::Survey;
+use crate::import::vectors::Vectors;
 use crate::import::{aliases, dated, location, namespace, runs, sql};
 use crate::interrupt::on_interrupt;
 use crate::output::progress::Progress;
@@ -121,9 +122,10 @@ async fn examine(
     let (database, reading) = (&arguments.database, arguments.reading());
     client.sync(database, None, DEFAULT_TIMEOUT).await?;
     let known = schema::known(client, database).await?;
+    let mut schema = known.clone();
+    schema.declare(undeclared);
     if file.source.format != Format::Edn {
-        let (choices, mut schema) = (runs::choices(client, arguments, file).await?, known.clone());
-        schema.declare(undeclared);
+        let choices = runs::choices(client, arguments, file).await?;
         let plan = plan(arguments, file, &schema, &choices)
             .map_err(|error| prefixed(file.path.display(), &error))?;
         let description = describe(file, &plan);
@@ -135,6 +137,8 @@ async fn examine(
         file.follow(plan, &reading);
     }
     let mut survey = Survey::of(client, database, file, &known).await?;
+    schema.declare(&survey.undeclared);
+    file.vectors = Vectors::of(&schema);
     if arguments.namespace.is_none()
         && let Err(error) = namespace::check(client, arguments, file, &known, &survey).await
         && !runs::is_unfinished(client, database, file).await?

@@ -20,6 +20,7 @@ use super::schema_records::SchemaRecords;
 use super::stages::{KeyMembers, Stage, name_of};
 use super::survey::Effect;
 use super::unpack::unpack;
+use super::vectors::Vectors;
 use crate::args::ImportArguments;
 use crate::failure::prefixed;
 use crate::output::progress::Progress;
@@ -58,6 +59,8 @@ pub struct ImportFile {
     pub linked_keys: HashSet<Keyword>,
     /// The members of the unique composites, if the file has local names.
     pub key_members: KeyMembers,
+    /// The attributes whose lists in EDN records are vectors, once they are known.
+    pub vectors: Vectors,
     /// The digest of its bytes, and of the columns that its directories add.
     content: [u8; 32],
     /// The digest of its bytes and of the options that interpret them.
@@ -95,6 +98,7 @@ impl ImportFile {
             schema: SchemaRecords::default(),
             linked_keys: HashSet::new(),
             key_members: KeyMembers::default(),
+            vectors: Vectors::default(),
             content,
             digest: content,
         })
@@ -122,7 +126,7 @@ impl ImportFile {
         let of_keys = self.plan.as_ref().filter(|_| keys_only).and_then(Converter::of_keys);
         let converter = of_keys.or_else(|| self.plan.as_ref().map(Converter::new));
         let records = converter.as_ref().map_or_else(|| self.source.records(), |it| it.records(&self.source));
-        Entities { source: &self.source, records, converter }
+        Entities { source: &self.source, records, converter, vectors: &self.vectors }
     }
 
     /// Calls `visit` in order with each record that is a valid entity map. See [`ImportFile::entities`] for `keys_only`.
@@ -258,6 +262,7 @@ pub struct Entities<'a> {
     records: Records<'a>,
     /// EDN needs none.
     converter: Option<Converter<'a>>,
+    vectors: &'a Vectors,
 }
 
 impl Entities<'_> {
@@ -266,10 +271,19 @@ impl Entities<'_> {
     /// # Errors
     /// The record cannot be parsed, or is not an entity map.
     pub fn read(&mut self, at: usize) -> Result<Option<Edn>, Error> {
-        match &self.converter {
-            None => Ok(plan::map_in(self.source.piece(at))?.filter(|form| form.get(ALIAS).is_none())),
-            Some(converter) => self.records.read(at)?.map_or(Ok(None), |record| converter.entity(&record)),
+        Ok(self.read_converted(at)?.map(|(form, _)| form))
+    }
+
+    /// The same, and whether the map differs from the text of the record.
+    fn read_converted(&mut self, at: usize) -> Result<Option<(Edn, bool)>, Error> {
+        if let Some(converter) = &self.converter {
+            let form = self.records.read(at)?.map_or(Ok(None), |record| converter.entity(&record))?;
+            return Ok(form.map(|form| (form, true)));
         }
+        let form = plan::map_in(self.source.piece(at))?.filter(|form| form.get(ALIAS).is_none());
+        let Some(mut form) = form else { return Ok(None) };
+        let has_vectors = self.vectors.convert(&mut form)?;
+        Ok(Some((form, has_vectors)))
     }
 }
 
@@ -297,12 +311,12 @@ impl Lines<'_> {
     /// The record cannot be parsed, or is not an entity map.
     pub fn read(&mut self, at: usize) -> Result<Option<Line>, Error> {
         let piece = self.file.source.piece(at);
-        let Some(form) = self.entities.read(at)? else { return Ok(None) };
+        let Some((form, is_converted)) = self.entities.read_converted(at)? else { return Ok(None) };
         if self.file.plan.is_some() && form.as_map().is_some_and(<[_]>::is_empty) {
             self.empty.push(at);
             return Ok(None);
         }
-        if self.file.plan.is_none() && matches!(self.stage, Stage::Whole) {
+        if !is_converted && matches!(self.stage, Stage::Whole) {
             // Send the original text, so that error spans refer to it.
             let text = piece[..form.span.end as usize].to_string();
             return Ok(Some(Line::new(at, &form, text, self.unique)));

@@ -23,6 +23,7 @@ use annals_edn::reader::parse_uuid;
 use annals_edn::{Code, Edn, Error, Keyword, Node};
 
 use crate::value::untyped::Literal;
+use crate::value::vector::convert_vectors;
 use crate::value::without_schema;
 use tempids::Tempids;
 
@@ -46,7 +47,8 @@ impl<'a> Untyped<'a> {
     }
 
     /// Sets whether a string or a number that has a type is converted to that of its attribute too. One that cannot be
-    /// converted stays as it is, so it matches nothing and cannot be written.
+    /// converted stays as it is, so it matches nothing and cannot be written. In transaction data, a list of numbers
+    /// for a bytes attribute also becomes a vector of 32-bit floats.
     #[must_use]
     pub fn converting(self, converts: bool) -> Untyped<'a> {
         Untyped { converts, ..self }
@@ -178,7 +180,10 @@ impl<'a> Untyped<'a> {
         let Some((attribute, values)) = rest.split_first_mut() else { return Ok(()) };
         Untyped::of(self.db).in_entity(attribute, true)?;
         let attribute = self.attribute(attribute);
-        values.iter_mut().try_for_each(|value| self.in_one_value(attribute, value))
+        values.iter_mut().try_for_each(|value| {
+            self.in_vectors(attribute, value)?;
+            self.in_one_value(attribute, value)
+        })
     }
 
     fn in_entity_map(self, entries: &mut [(Edn, Edn)]) -> Result<(), Error> {
@@ -202,6 +207,7 @@ impl<'a> Untyped<'a> {
 
     /// As in the engine, a list is multiple values if the attribute has cardinality many, and a set always is.
     fn in_entry_value(self, attribute: Option<&Attribute>, form: &mut Edn) -> Result<(), Error> {
+        self.in_vectors(attribute, form)?;
         let is_many = attribute.is_some_and(|attribute| attribute.cardinality == Cardinality::Many);
         let is_ref = attribute.is_some_and(Attribute::is_ref);
         match &mut form.node {
@@ -225,6 +231,17 @@ impl<'a> Untyped<'a> {
             }
             Node::Set(items) => items.iter_mut().try_for_each(|item| self.in_entry_item(attribute, item)),
             _ => self.in_entry_item(attribute, form),
+        }
+    }
+
+    /// Converts the lists of numbers that transaction data has for a bytes attribute.
+    fn in_vectors(self, attribute: Option<&Attribute>, form: &mut Edn) -> Result<(), Error> {
+        let is_bytes = |attribute: &&Attribute| attribute.value_type == Some(ValueType::Bytes);
+        match attribute.filter(is_bytes) {
+            Some(attribute) if self.converts && self.tempids.is_some() => {
+                convert_vectors(&attribute.ident, form).map(drop)
+            }
+            _ => Ok(()),
         }
     }
 

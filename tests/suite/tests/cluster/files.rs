@@ -1,6 +1,7 @@
 //! `annals import` and `annals export` with files as users and spreadsheets save them.
 
 mod tables;
+mod vectors;
 
 use annals_suite::harness::{Folder, assert_exit, errors, ok};
 

@@ -55,7 +55,7 @@ impl Places {
     pub fn locate(&self, error: Error) -> Error {
         let field = self.field(&error);
         // An input that fails while the query runs has no field.
-        let hint = self.json_hint(field.as_deref().unwrap_or("inputs"), error.code());
+        let hint = self.json_hint(field.as_deref().unwrap_or("inputs"), &error);
         let error = hint.into_iter().fold(error, Error::hint);
         let Some(field) = field else { return error };
         let Some(span) = self.in_body(&field, position(&error)) else {
@@ -65,9 +65,13 @@ impl Places {
     }
 
     /// The hint for a value in JSON, in place of one that describes EDN.
-    fn json_hint(&self, field: &str, code: Code) -> Option<&'static str> {
+    fn json_hint(&self, field: &str, error: &Error) -> Option<&'static str> {
         let origin = self.origin(field.split('[').next()?).filter(|origin| !origin.is_edn)?;
-        match (origin.name, code) {
+        let is_bytes = error.detail("expected") == Some("bytes");
+        match (origin.name, error.code()) {
+            ("data", Code::WrongTypeForAttribute) if !origin.span.is_none() && is_bytes => {
+                Some("send bytes as a string in base64, or a vector as a list of numbers")
+            }
             ("data", Code::WrongTypeForAttribute) if !origin.span.is_none() => Some(
                 "send a value of the attribute's type; an instant is a string such as \"2026-01-31T12:00:00Z\"",
             ),

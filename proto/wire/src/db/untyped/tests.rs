@@ -14,6 +14,7 @@ const SCHEMA: &str = "[
    :db/cardinality :db.cardinality/one}
   {:db/ident :m/pairs :db/valueType :db.type/tuple :db/tupleType :db.type/keyword :db/cardinality :db.cardinality/many}
   {:db/ident :m/doubles :db/valueType :db.type/double :db/cardinality :db.cardinality/many}
+  {:db/ident :m/vectors :db/valueType :db.type/bytes :db/cardinality :db.cardinality/many}
   {:db/ident :m/refs :db/valueType :db.type/ref :db/cardinality :db.cardinality/many}
   {:db/ident :color/red} {:db/ident :blue}]";
 
@@ -206,4 +207,33 @@ fn an_entity_that_is_an_attribute_does_not_decide_the_type_of_a_component() {
     let mut forms = [form(r#"#t "m/long""#), form(&format!(r#"#d "{id}""#)), form(r#"#d "1""#)];
     Untyped::of(&db).in_components(&mut forms, 1, &(2..3)).unwrap();
     assert_eq!(Edn::vector(forms.into()).to_string(), format!("[:m/long {id} 1.0]"));
+}
+
+#[test]
+fn a_list_of_numbers_for_bytes_is_a_vector() {
+    check(&[
+        (r#"{:m/bytes [#d "1" #n 0.0]}"#, r#"{:m/bytes #bytes "AACAPwAAAAA="}"#),
+        ("{:m/ref {:m/bytes [1N 0.0M]}}", r#"{:m/ref {:m/bytes #bytes "AACAPwAAAAA="}}"#),
+        ("[:db/add 1 :m/vectors [#float 1.0 0]]", r#"[:db/add 1 :m/vectors #bytes "AACAPwAAAAA="]"#),
+        ("{:m/vectors [1 0]}", r#"{:m/vectors #bytes "AACAPwAAAAA="}"#),
+        (r#"{:m/vectors [[1 0] #t "AAEC"]}"#, r#"{:m/vectors [#bytes "AACAPwAAAAA=" #bytes "AAEC"]}"#),
+        ("{:m/bytes [] :m/vectors []}", "{:m/bytes [] :m/vectors []}"),
+        ("[:my/function {:m/bytes [1 0]}]", "[:my/function {:m/bytes [1 0]}]"),
+    ]);
+}
+
+#[test]
+fn an_invalid_vector_names_its_attribute_and_element() {
+    let db = db();
+    for (element, code, cause) in [
+        ("nil", Code::WrongTypeForAttribute, "nil, which is not a number"),
+        (r#"#t "2""#, Code::WrongTypeForAttribute, r#""2", which is not a number"#),
+        (r#"#d "1e39""#, Code::ValueOutOfRange, "not finite as a 32-bit float"),
+        ("##NaN", Code::ValueOutOfRange, "not finite as a 32-bit float"),
+    ] {
+        let error = resolved(&db, &format!("{{:m/bytes [1 {element}]}}")).expect_err(element);
+        let message = error.message();
+        assert_eq!(error.code(), code, "{element}");
+        assert!(message.contains(":m/bytes: element 2 is") && message.ends_with(cause), "{message}");
+    }
 }
