@@ -35,7 +35,7 @@ def test_the_manual_shows_what_curl_prints(server):
     pairs = list(examples((ROOT / "docs/http.md").read_text()))
     assert len(pairs) >= 10
     check(pairs, server.web)
-    assert server.web.request("DELETE", "/v1/databases/shop").status == 200
+    assert server.web.request("DELETE", "/v1/databases/books").status == 200
 
 
 def test_the_readme_shows_what_curl_prints(server):

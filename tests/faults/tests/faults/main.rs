@@ -40,7 +40,7 @@ fn a_server_without_threads_says_so() {
 #[test]
 fn the_tables_of_faults_name_tests_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let text = std::fs::read_to_string(root.join("docs/faults.md")).expect("the page is there");
+    let text = include_str!("../../README.md");
     let all =
         ["proto", "tests/faults/tests", "tests/suite", "transactor"].map(|folder| files(root.join(folder)));
     let sources =
@@ -63,9 +63,9 @@ fn the_tables_of_faults_name_tests_that_exist() {
 
 #[test]
 fn every_partial_fault_is_documented() {
-    let text = include_str!("../../../../docs/faults.md");
+    let text = include_str!("../../README.md");
     for case in partial::table::cases(0, 0) {
         let (fault, _) = case.name.split_once('.').expect("a fault and a target");
-        assert!(text.contains(&format!("`{fault}`")), "docs/faults.md does not describe {fault}");
+        assert!(text.contains(&format!("`{fault}`")), "tests/faults/README.md does not describe {fault}");
     }
 }

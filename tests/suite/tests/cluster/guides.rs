@@ -1,10 +1,10 @@
-//! Runs the examples in the manual. Each fenced `console` block runs in a shell against a new `annals dev --sample`,
+//! Runs the examples in the manual. Each fenced `console` block runs in a shell against `annals dev --sample`,
 //! and its output is compared with the page, where `…` matches anything. `ANNALS_REGENERATE=1` writes the output into
 //! the pages.
 //!
 //! In a block, `$ ` starts a command, which continues while a single quote is open, after a backslash, and to the end
-//! of a here-document. The following lines are its output, including errors. The commands of one page share a directory
-//! and a server.
+//! of a here-document. The following lines are its output, including errors. All pages share one directory and one
+//! server, so that a reader can follow them in order.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,17 +14,26 @@ use annals_suite::harness::{Folder, annals, skip_test};
 #[test]
 fn the_guides_show_what_is_printed() {
     let mut wrong = String::new();
+    let folder = Folder::serving(&["--memory", "--sample"]);
+    std::os::unix::fs::symlink(docs().join("../examples"), folder.file("examples"))
+        .expect("the directory is new");
+    // The database of the example in the README.
+    assert_eq!(output_of("annals db create notes", &folder), "");
+    // In the order of the README. The tests of the HTTP API run its page.
     let guides = [
         "tutorial.md",
-        "query.md",
-        "command-line.md",
-        "import-export.md",
-        "transactions.md",
-        "functions.md",
-        "schema-changes.md",
         "from-sql.md",
-        "search.md",
+        "query.md",
+        "query-functions.md",
         "history.md",
+        "query-performance.md",
+        "search.md",
+        "transactions.md",
+        "schema-changes.md",
+        "functions.md",
+        "live-queries.md",
+        "import-export.md",
+        "command-line.md",
     ];
     for guide in guides {
         let file = docs().join(guide);
@@ -33,7 +42,7 @@ fn the_guides_show_what_is_printed() {
             skip_test("install sqlite3");
             continue;
         }
-        let (printed, differences) = typed(&text, guide);
+        let (printed, differences) = typed(&text, guide, &folder);
         if std::env::var_os("ANNALS_REGENERATE").is_some() {
             std::fs::write(&file, printed).expect("the guide is writable");
         } else {
@@ -48,10 +57,7 @@ fn docs() -> PathBuf {
 }
 
 /// The guide with what its commands print now, and how that differs from what it shows.
-fn typed(guide: &str, name: &str) -> (String, String) {
-    let folder = Folder::serving(&["--memory", "--sample"]);
-    std::os::unix::fs::symlink(docs().join("../examples"), folder.file("examples"))
-        .expect("the directory is new");
+fn typed(guide: &str, name: &str, folder: &Folder) -> (String, String) {
     let (mut text, mut differences) = (String::new(), String::new());
     let mut lines = guide.lines().peekable();
     let mut inside = false;
@@ -73,7 +79,7 @@ fn typed(guide: &str, name: &str) -> (String, String) {
             shown.push_str(line);
             shown.push('\n');
         }
-        let printed = output_of(&command, &folder);
+        let printed = output_of(&command, folder);
         if matches(&shown, &printed) {
             text.push_str(&shown);
         } else {

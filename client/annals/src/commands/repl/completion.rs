@@ -128,10 +128,13 @@ mod tests {
     fn the_function_list_matches_the_manual() {
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         let page = std::fs::read_to_string(package.join("../../docs/query-functions.md")).unwrap();
-        let rows = page.lines().skip_while(|line| !line.starts_with("| function |"));
-        let names: BTreeSet<&str> = rows
-            .flat_map(|line| line.split('`').skip(1).step_by(2))
-            .filter(|name| !name.starts_with(':'))
+        let headings = ["| Function |", "| Aggregate |", "| Alias |"];
+        let tables =
+            page.split("\n\n").filter(|table| headings.iter().any(|first| table.starts_with(*first)));
+        let first_cells = tables.flat_map(str::lines).filter_map(|row| row.split('|').nth(1));
+        let names: BTreeSet<&str> = first_cells
+            .flat_map(|cell| cell.split('`').skip(1).step_by(2))
+            .filter_map(|signature| signature.trim_start_matches('(').split([' ', ')']).next())
             .collect();
         let expected: String = names.iter().map(|name| format!("{name}\n")).collect();
         if std::env::var_os("ANNALS_REGENERATE").is_some() {
