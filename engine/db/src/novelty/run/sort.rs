@@ -55,8 +55,8 @@ impl SortedRun {
         Extent { index, events: keyed.len(), t_min, t_max, keys: Arc::new(keys) }.run(events, rows)
     }
 
-    /// Merges two runs whose events are consecutive in the arena. Of the longer run, it reads only the blocks that
-    /// get new rows, because each event is a cache miss.
+    /// Merges two runs whose events are consecutive in the arena. It reads few events of the longer run, because each
+    /// is a cache miss.
     pub(crate) fn merged(events: &Events, x: &SortedRun, y: &SortedRun) -> SortedRun {
         let (large, small) = if x.len() >= y.len() { (x, y) } else { (y, x) };
         let extent = Extent {
@@ -67,12 +67,6 @@ impl SortedRun {
             keys: Arc::new(merged_keys(events, large, small)),
         };
         extent.run(events, Rows::merged(events, large, small))
-    }
-
-    /// Loads the events of a block into the CPU cache. These cache misses overlap, unlike those of a search.
-    fn prefetch(&self, events: &Events, block: usize) {
-        let positions = self.positions[block * BLOCK..].iter().take(BLOCK);
-        black_box(positions.fold(0, |bits, at| bits ^ events[*at as usize].e));
     }
 }
 
@@ -126,24 +120,18 @@ impl Rows {
         let length = large.len() + small.len();
         let mut rows = Rows { positions: Vec::with_capacity(length), marks: Vec::with_capacity(length) };
         let of_large = |row: usize| &events[large.positions[row] as usize];
-        let (mut from, mut repeats) = (0, Vec::new());
-        let (mut prefetched, mean_gap) = (None, BLOCK.min(length / small.len().max(1)));
+        let (mut from, mut repeats, mean_gap) = (0, Vec::new(), length / small.len().max(1));
         for (row, (&at, &mark)) in small.positions.iter().zip(&small.marks).enumerate() {
             if row % BLOCK == 0 && small.len() > UNFENCED {
-                small.prefetch(events, row / BLOCK);
+                // The cache misses of independent reads overlap.
+                black_box(
+                    small.positions[row..]
+                        .iter()
+                        .take(BLOCK)
+                        .fold(0, |bits, at| bits ^ events[*at as usize].e),
+                );
             }
             let event = &events[at as usize];
-            if from / BLOCK < large.fences.len() {
-                let key = fence(large.index, event);
-                let block = gallop(from / BLOCK + 1..large.fences.len(), |it| large.fences[it] < key) - 1;
-                if block * BLOCK > from {
-                    rows.extend(large, from..block * BLOCK);
-                    from = block * BLOCK;
-                }
-                if prefetched.replace(block) != Some(block) {
-                    large.prefetch(events, block);
-                }
-            }
             let is_before = |row| whole_order(large.index, of_large(row), event) == Ordering::Less;
             if from < large.len() && is_before(from) {
                 let to = gallop_by(mean_gap, from + 1..large.len(), is_before);
