@@ -91,13 +91,6 @@ impl Api {
     /// # Errors
     /// An error in the database value, a key or an entity identifier; `MESSAGE_TOO_LARGE`.
     pub async fn entity(&self, caller: &Caller, request: v1::EntityRequest) -> Result<v1::EntityResponse> {
-        if self.workers.favors_inline("entity", request.encoded_len()) {
-            let (job, attempt) = self.entity_on(Thread::Inline, caller, request.clone()).await?;
-            let attempt = attempt.run().await;
-            if !job.is_abandoned() {
-                return attempt;
-            }
-        }
         self.prepare_entity(caller, request).await?.run().await
     }
 
@@ -108,22 +101,16 @@ impl Api {
     pub async fn prepare_entity<'a>(
         &'a self,
         caller: &'a Caller,
-        request: v1::EntityRequest,
-    ) -> Result<Prepared<'a, v1::EntityResponse>> {
-        Ok(self.entity_on(Thread::Worker, caller, request).await?.1)
-    }
-
-    async fn entity_on<'a>(
-        &'a self,
-        thread: Thread,
-        caller: &'a Caller,
         mut request: v1::EntityRequest,
-    ) -> Result<(Job, Prepared<'a, v1::EntityResponse>)> {
+    ) -> Result<Prepared<'a, v1::EntityResponse>> {
         let hint = "request fewer entities at once, or list the keys that you need";
         let (database, limits) =
             (request.database.take(), (request.timeout_ms, limit(request.answer_bytes), hint));
         let work = move |db: &Db, job: &Job, token| entities(db, &request, job, token);
-        self.prepare_unary(caller, ("entity", String::new(), thread), database, limits, work).await
+        Ok(self
+            .prepare_unary(caller, ("entity", String::new(), Thread::Worker), database, limits, work)
+            .await?
+            .1)
     }
 
     /// Counts the datoms of a database value, in total and by attribute.

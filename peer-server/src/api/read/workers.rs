@@ -128,8 +128,7 @@ impl Workers {
         self.call_on(Thread::Worker, job, deadline, work).await
     }
 
-    /// Whether to attempt a request of `bytes` on [`Thread::Inline`]. `text` is its query or pull pattern, or else
-    /// its operation.
+    /// Whether to attempt a request of `bytes` with this query or pull pattern on [`Thread::Inline`].
     pub(super) fn favors_inline(&self, text: &str, bytes: usize) -> bool {
         self.0.scores.favor_inline(text, bytes)
     }
@@ -214,8 +213,7 @@ impl Workers {
         }
         // Work that is cancelled may end early without an error.
         let ended = ended.and_then(|value| job.reason().cloned().map_or(Ok(value), Err));
-        let text = if job.work.text.is_empty() { job.work.operation } else { &job.work.text };
-        self.0.scores.record(text, ended.is_ok().then(|| begun.elapsed()));
+        self.0.scores.record(&job.work.text, ended.is_ok().then(|| begun.elapsed()));
         if job.is_abandoned() {
             return ended;
         }
