@@ -6,6 +6,8 @@ mod ranking;
 
 use std::sync::Arc;
 
+use rustc_hash::FxHashMap;
+
 use super::Db;
 use crate::Result;
 use crate::attribute_columns::{FactEvent, FactHistory};
@@ -285,28 +287,32 @@ impl SearchScope {
         Ok(search.estimate(&texts).min(datoms))
     }
 
-    /// A number with which [`SearchScope::text`] finds the string of a match.
+    /// A number with which [`SearchScope::texts`] finds the string of a match.
     #[must_use]
     pub fn text_key(found: &Match) -> u64 {
         found.fingerprint
     }
 
-    /// The string of the match of `e` with this [`SearchScope::text_key`].
+    /// The strings of `matches`, each of which is an entity and a [`SearchScope::text_key`]. O(strings of these entities).
     ///
     /// # Errors
-    /// Errors from the store and from filters.
-    pub fn text(&self, db: &Db, e: EntityId, key: u64) -> Result<Arc<str>> {
-        let mut found = None;
+    /// As [`SearchScope::search`].
+    pub fn texts(&self, db: &Db, matches: &[(u64, u64)], progress: Progress<'_>) -> Result<Vec<Arc<str>>> {
+        let mut texts: FxHashMap<_, Option<Arc<str>>> = matches.iter().map(|fact| (*fact, None)).collect();
+        let mut bytes = 0;
         for (a, _) in &self.attributes {
-            db.each_text(*a, &[e.0], &mut |_, text, _, _| {
-                found = found.take().or_else(|| (fingerprint(text) == key).then(|| text.into()));
-                Ok(())
+            let mut entities =
+                Vec::from_iter(texts.iter().filter(|(_, text)| text.is_none()).map(|((e, _), _)| *e));
+            entities.compact().sort_unstable();
+            entities.dedup();
+            db.each_text(*a, &entities, &mut |e, text, _, _| {
+                if let Some(missing @ None) = texts.get_mut(&(e, fingerprint(text))) {
+                    (*missing, bytes) = (Some(text.into()), bytes + text.len());
+                }
+                progress(1, bytes)
             })?;
-            if let Some(text) = found {
-                return Ok(text);
-            }
         }
-        Err(ranking::missing_text())
+        matches.iter().map(|fact| texts[fact].clone().ok_or_else(ranking::missing_text)).collect()
     }
 }
 

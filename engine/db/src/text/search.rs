@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use rustc_hash::FxHashSet;
+
 use super::words::{each_word, is_punctuated, key, stem};
 
 /// A language whose inflections a search ignores.
@@ -55,6 +57,8 @@ pub(super) enum Node {
 /// Consecutive words of one string.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Phrase {
+    /// distinguishes it within its search
+    pub(super) number: usize,
     /// indexes of terms; never empty
     pub(super) terms: Vec<u16>,
     /// for each, whether it touches the word before it, so that no punctuation may be between them
@@ -93,14 +97,19 @@ impl Search {
     /// Whether `text` matches. O(words of the text · words of the search).
     #[must_use]
     pub fn matches(&self, text: &str) -> bool {
-        self.matches_together([text])
+        let found = self.locate(text);
+        self.root.outcome(&|phrase| found.starts(phrase).next().is_some().into()) == Outcome::Yes
     }
 
     /// Whether `texts` match as the strings of one entity.
     pub(crate) fn matches_together<'t>(&self, texts: impl IntoIterator<Item = &'t str>) -> bool {
-        let found = Vec::from_iter(texts.into_iter().map(|text| self.locate(text)));
-        let has = |phrase: &Phrase| found.iter().any(|it| it.starts(phrase).next().is_some()).into();
-        self.root.outcome(&has) == Outcome::Yes
+        let mut present = FxHashSet::default();
+        for found in texts.into_iter().map(|text| self.locate(text)) {
+            self.root.each_phrase(true, &mut |phrase| {
+                present.extend(found.starts(phrase).next().map(|_| phrase.number))
+            });
+        }
+        self.root.outcome(&|phrase| present.contains(&phrase.number).into()) == Outcome::Yes
     }
 
     /// Whether `text` contains any term, wanted or excluded.
@@ -115,7 +124,7 @@ impl Search {
         let found = self.locate(text);
         // For each word, the end of the longest phrase that starts at it.
         let mut ends = vec![0; found.spans.len()];
-        self.root.each_wanted_phrase(&mut |phrase| {
+        self.root.each_phrase(false, &mut |phrase| {
             for first in found.starts(phrase) {
                 ends[first] = ends[first].max(found.spans[first + phrase.terms.len() - 1].end);
             }
@@ -271,12 +280,14 @@ impl Node {
         all.min(any)
     }
 
-    fn each_wanted_phrase(&self, visit: &mut dyn FnMut(&Phrase)) {
+    fn each_phrase(&self, with_excluded: bool, visit: &mut dyn FnMut(&Phrase)) {
         match self {
             Node::Phrase(phrase) => visit(phrase),
             Node::Group(clauses) => {
-                let wanted = clauses.iter().filter(|(occurrence, _)| *occurrence != Occurrence::Excluded);
-                wanted.for_each(|(_, node)| node.each_wanted_phrase(visit));
+                let wanted = clauses
+                    .iter()
+                    .filter(|(occurrence, _)| with_excluded || *occurrence != Occurrence::Excluded);
+                wanted.for_each(|(_, node)| node.each_phrase(with_excluded, visit));
             }
         }
     }

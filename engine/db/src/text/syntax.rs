@@ -243,7 +243,7 @@ impl<'a> Parser<'a> {
 
     /// The node for consecutive `words`. The other arguments apply to the last one.
     fn phrase(&mut self, words: &[Word], expansion: Expansion, language: Option<Language>) -> Option<Node> {
-        let mut phrase = Phrase::default();
+        let mut phrase = Phrase { number: self.uses.len(), ..Phrase::default() };
         for (word, number) in words.iter().zip(1..) {
             let (expansion, language) =
                 if number == words.len() { (expansion, language) } else { (Expansion::None, self.language) };

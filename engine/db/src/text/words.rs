@@ -91,6 +91,15 @@ impl Word<'_> {
         }
     }
 
+    /// Whether `symbol` belongs to this word, as in CO₂ and km². Other symbols, such as ½ or a footnote, are words of their own.
+    fn is_continued_by(&self, symbol: char) -> bool {
+        match symbol {
+            '₀'..='₉' => true,
+            '²' | '³' => self.text.len() <= 2 && self.text.bytes().all(|byte| byte.is_ascii_alphabetic()),
+            _ => false,
+        }
+    }
+
     /// Adds a character with the marks that follow it.
     fn push_cluster(&mut self, cluster: &str, span: Range<usize>) {
         let Some(base) = cluster.chars().next() else { return };
@@ -98,6 +107,9 @@ impl Word<'_> {
             // A mark starts a cluster only after ASCII, where it is an accent.
             self.span.end = span.end;
             return;
+        }
+        if matches!(base, '™' | '℠') {
+            return self.end();
         }
         let (mut folded, mut drops_marks) = (std::mem::take(&mut self.folded), false);
         folded.extend(cluster.nfkd().default_case_fold().filter(|c| {
@@ -107,8 +119,7 @@ impl Word<'_> {
             drops_marks = has_optional_marks(*c) || !is_letter(*c);
             !is_invisible(*c)
         }));
-        // A symbol that stands for several characters, such as ™ or ½, is not part of the word next to it.
-        let (mut is_own_word, mut letter) = (!is_letter(base) && folded.chars().nth(1).is_some(), base);
+        let (mut is_own_word, mut letter) = (!is_letter(base) && !self.is_continued_by(base), base);
         if is_own_word {
             self.end();
         }

@@ -135,7 +135,7 @@ fn one(
         Function::GetSome => get_some(database(function, operands)?, &args[1], &args[2..]),
         Function::Missing => missing(database(function, operands)?, &args[1], &args[2]),
         Function::Fulltext if let [_, attributes, entity, key] = args => {
-            search::deferred_text(database(function, operands)?, attributes, entity, key)
+            search::deferred_text(database(function, operands)?, [attributes, entity, key], nested)
         }
         Function::Fulltext => search::fulltext(database(function, operands)?, &args[1], &args[2], nested),
         Function::TxIds => tx_ids(database(function, operands)?, &args[1], &args[2]),

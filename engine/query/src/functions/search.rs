@@ -36,7 +36,7 @@ pub(crate) fn arguments(db: &Db, attributes: &Datum, search: &Datum) -> Result<(
 }
 
 /// Reads one attribute, a collection of attributes, or a map of attributes to weights.
-fn scope(db: &Db, attributes: &Datum) -> Result<SearchScope, Error> {
+pub(crate) fn scope(db: &Db, attributes: &Datum) -> Result<SearchScope, Error> {
     let one = Datum::long(1);
     let entries: Vec<(Datum, &Datum)> = match attributes {
         Datum::Map(entries) => entries.iter().map(|(a, weight)| (a.clone(), weight)).collect(),
@@ -166,14 +166,19 @@ pub(super) fn fulltext(db: &Db, attributes: &Datum, search: &Datum, nested: &dyn
 }
 
 /// `(fulltext $ attributes entity key)`, which only the planner writes: the string of a match whose text was deferred. A
-/// search that is called row by row defers nothing, so `key` can be that string.
-pub(super) fn deferred_text(db: &Db, attributes: &Datum, entity: &Datum, key: &Datum) -> CallResult {
-    match (identify::entity(db, entity)?, key.value()) {
-        (Some(e), Some(Value::Long(key))) => {
-            Ok(Value::String(scope(db, attributes)?.text(db, e, key.cast_unsigned())?).into())
-        }
-        _ => Ok(key.clone()),
-    }
+/// search need not defer it, so `key` can be that string.
+pub(super) fn deferred_text(
+    db: &Db,
+    [attributes, entity, key]: [&Datum; 3],
+    nested: &dyn Nested,
+) -> CallResult {
+    let (Some(e), Some(Value::Long(key))) = (identify::entity(db, entity)?, key.value()) else {
+        return Ok(key.clone());
+    };
+    let (scope, matches) = (scope(db, attributes)?, [(e.0, key.cast_unsigned())]);
+    let mut texts =
+        checked(|rows, bytes| nested.called(rows, bytes), |progress| scope.texts(db, &matches, progress))?;
+    Ok(texts.pop().map(Value::String).into())
 }
 
 /// `(fulltext-positions text search)`: the start and the end of each match, in characters, as `subs` takes them.

@@ -117,6 +117,19 @@ fn only_the_first_page_is_read_and_highlighted() {
 }
 
 #[test]
+fn the_texts_of_one_entity_are_read_in_linear_time() {
+    let schema = "[{:db/ident :doc/tags :db/valueType :db.type/string :db/cardinality :db.cardinality/many}]";
+    let tags = String::from_iter((0..5000).map(|n| format!("\"tag {n}\" ")));
+    let db = commit(&Db::empty(Incarnation(5), Options::default()), schema);
+    let args = arguments(&commit(&db, &format!("[{{:doc/tags [{tags}]}}]")), "");
+    for (search, rows) in [("tag", 5000), ("7 8", 2)] {
+        let query = format!("[:find ?tag :where [(fulltext $ :doc/tags {search:?}) [[_ ?tag]]]]");
+        assert_eq!(by_every_plan(&query, &prepared(&query, &args), &args).len(), rows);
+        assert!(counted(&prepared(&query, &args), &args).datoms <= 2 * 5000);
+    }
+}
+
+#[test]
 fn hidden_texts_change_no_row_score_plan_or_error() {
     let policy = read_all("(app/own? ?e ?claim/t)").expect("it is valid");
     let restrict =

@@ -35,13 +35,23 @@ pub(super) trait Resumable: Message + Clone {
         database.view.get_or_insert_default();
         database.read_level.take_if(|level| !matches!(level.level, Some(v1::read_level::Level::ExactlyT(_))));
         database.seen_incarnation.clear();
-        hash(&[Self::KIND.as_bytes(), &plain.encode_to_vec()])
+        plain.digest()
     }
 
     /// Whether a token belongs to this request. Earlier versions hashed absent and empty views differently.
     fn has(&self, token: &Token, identity: u64) -> bool {
-        token.request == identity
-            || token.request == hash(&[Self::KIND.as_bytes(), &self.plain().encode_to_vec()])
+        token.request == identity || token.request == self.plain().digest()
+    }
+
+    /// A search must not be resumed on a server with other words or scores, where its rows have other positions.
+    fn digest(&self) -> u64 {
+        const SEARCH: &[u8] = b"fulltext";
+        const SEARCH_VERSION: &[u8] = b"2";
+        let (kind, request) = (Self::KIND.as_bytes(), self.encode_to_vec());
+        match request.windows(SEARCH.len()).any(|bytes| bytes == SEARCH) {
+            true => hash(&[kind, &request, SEARCH_VERSION]),
+            false => hash(&[kind, &request]),
+        }
     }
 
     fn plain(&self) -> Self {

@@ -183,10 +183,9 @@ fn check_entities(view: &Db, random: &mut Random, context: &str) {
     let tested =
         scope.search_among(view, &search, &Vec::from_iter((0..30).map(entity)), &|_, _| Ok(())).unwrap();
     assert!(tested.iter().map(|it| it.e).eq(all.iter().map(|it| it.e)), "{context} {search:?}");
-    assert!(
-        all.iter().all(|it| scope.text(view, it.e, SearchScope::text_key(it)).ok() == it.text),
-        "{context}"
-    );
+    let keys = Vec::from_iter(all.iter().map(|it| (it.e.0, SearchScope::text_key(it))));
+    let texts = scope.texts(view, &keys, &|_, _| Ok(())).unwrap();
+    assert!(texts.iter().eq(all.iter().flat_map(|it| &it.text)), "{context}");
     let limit = random.below(6) as usize;
     all.sort_by(|x, y| y.score.total_cmp(&x.score));
     all.truncate(limit);

@@ -290,7 +290,8 @@ impl Reads {
 
 fn mentions(form: &Edn, name: &Keyword) -> bool {
     let parts = form.as_seq().or(form.as_set()).unwrap_or_default();
-    form.as_keyword() == Some(name) || parts.iter().any(|part| mentions(part, name))
+    let keys = form.as_map().unwrap_or_default().iter().map(|(key, _)| key);
+    form.as_keyword() == Some(name) || parts.iter().chain(keys).any(|part| mentions(part, name))
 }
 
 fn includes(attributes: &[Option<AttrId>], a: AttrId) -> bool {

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use annals_db::database::Match;
 use annals_db::internal::SearchScope;
-use annals_db::{Column, Db, EntityId, Value, ValueType};
+use annals_db::{Column, Db, EntityId, Value, ValueRef, ValueType};
 use annals_edn::Error;
 use rustc_hash::FxHashMap;
 
 use crate::batches::frame::{DataFrame, FrameColumn};
 use crate::functions::no_transactions;
 use crate::functions::search::{self, ENTITY, SCORE, TEXT, TX};
+use crate::plan::logical::CallArg;
 use crate::plan::steps::BindStep;
 use crate::run::context::Execution;
 use crate::run::join::JoinTable;
@@ -19,15 +20,23 @@ use crate::syntax::ast::Binding;
 use crate::values::datum::Datum;
 use crate::values::variable::{VarId, VarSet};
 
+/// Reading a deferred text reads all strings of its entity. With more matches in one entity, no text is deferred.
+const MAX_DEFERRED_PER_ENTITY: usize = 16;
+
 /// Applies step number `id` to `frame`, keeping the order of its rows. `call_each` takes the rows that a join cannot
 /// handle: those with invalid or failed values, and all if the binding is not a relation of distinct variables.
 pub(super) fn apply(
     run: Execution<'_, '_>,
     (id, step): (usize, &BindStep),
-    frame: DataFrame,
+    mut frame: DataFrame,
     keep: &VarSet,
     call_each: &dyn Fn(DataFrame) -> Result<DataFrame, Error>,
 ) -> Result<DataFrame, Error> {
+    if let Some((var, texts)) = deferred_texts(run, step, &frame)? {
+        frame.set(var, FrameColumn::Data(texts.into()));
+        frame.keep(keep);
+        return run.budget.check_bytes(frame.bytes()).map(|()| frame);
+    }
     let Some((source, attribute, text)) = step.call.search().filter(|_| frame.rows > 0) else {
         return call_each(frame);
     };
@@ -64,6 +73,42 @@ pub(super) fn apply(
         }
     }
     Ok(all.whole(run.budget)?.unwrap_or_else(|| DataFrame::empty(frame.cols.len())))
+}
+
+/// The column that `step` binds, if it reads deferred texts, and the rows of `frame` can be read together.
+fn deferred_texts(
+    run: Execution<'_, '_>,
+    step: &BindStep,
+    frame: &DataFrame,
+) -> Result<Option<(VarId, Column)>, Error> {
+    let (
+        [CallArg::Source(source), CallArg::Var(attributes), CallArg::Var(e), CallArg::Var(key)],
+        Binding::Scalar(text),
+    ) = (&step.call.args[..], &step.binding)
+    else {
+        return Ok(None);
+    };
+    let number = |var: &VarId, row| Some(frame.col(*var).get_ref(row)?.as_integer()?.cast_unsigned());
+    let matches: Option<Vec<_>> = (0..frame.rows).map(|row| number(e, row).zip(number(key, row))).collect();
+    let (Some(db), Some(attributes), Some(matches)) = (
+        run.context.sources.database(*source),
+        frame.constant(*attributes),
+        matches.filter(|it| !it.is_empty()),
+    ) else {
+        return Ok(None);
+    };
+    let (scope, mut column) = (search::scope(db, attributes)?, Column::of(ValueType::String));
+    let texts = search::checked(charge(run), |progress| scope.texts(db, &matches, progress))?;
+    texts.iter().for_each(|text| column.push(ValueRef::String(text)));
+    Ok(Some((*text, column)))
+}
+
+/// Charges the rows and bytes of a search to the budget.
+fn charge(run: Execution<'_, '_>) -> impl Fn(usize, usize) -> Result<(), Error> + Copy {
+    move |rows, bytes| {
+        run.budget.read(rows);
+        run.budget.check().and_then(|()| run.budget.check_bytes(bytes))
+    }
 }
 
 /// The searches of one batch.
@@ -133,11 +178,8 @@ impl<'e, 'a> SearchJoin<'e, 'a> {
         let Ok((scope, search)) = search::arguments(db, &arguments[0], &arguments[1]) else {
             return Ok(None);
         };
-        let check = |rows, bytes| {
-            run.budget.read(rows);
-            run.budget.check().and_then(|()| run.budget.check_bytes(bytes))
-        };
-        let mut table = |matches: Vec<Match>| {
+        let check = charge(run);
+        let mut table = |matches: Vec<Match>, defers_text: bool| {
             let rows = rows(&matches, columns, defers_text, frame.cols.len());
             self.known_bytes += 2 * rows.bytes();
             JoinTable::new(run, rows, self.keys.clone())
@@ -147,17 +189,19 @@ impl<'e, 'a> SearchJoin<'e, 'a> {
             || columns[if scope.is_per_entity() { TEXT } else { SCORE }..].iter().any(Option::is_some);
         if let Some(e) = columns[ENTITY].filter(|_| self.by_entity && !is_scored) {
             let entities = entities(frame, e)?;
-            return Ok(Some(
-                table(search::checked(check, |progress| {
-                    scope.search_among(db, &search, &entities, progress)
-                })?)?
-                .into(),
-            ));
+            let matches =
+                search::checked(check, |progress| scope.search_among(db, &search, &entities, progress))?;
+            return Ok(Some(table(matches, false)?.into()));
         }
+        let find =
+            |with_texts| search::checked(check, |progress| scope.search(db, &search, with_texts, progress));
         let mut whole = || {
-            table(search::checked(check, |progress| {
-                scope.search(db, &search, columns[TEXT].is_some() && !defers_text, progress)
-            })?)
+            let matches = find(columns[TEXT].is_some() && !defers_text)?;
+            let is_crowded = |matches: &[Match]| matches.len() > MAX_DEFERRED_PER_ENTITY;
+            match defers_text && matches.chunk_by(|x, y| x.e == y.e).any(is_crowded) {
+                true => table(find(true)?, false),
+                false => table(matches, defers_text),
+            }
         };
         if let Some(step) = self.shared_as {
             return run.context.tables().searches.get(step, || whole().map(Some));

@@ -15,7 +15,7 @@ use annals_edn::{Edn, Error, Node, Span};
 use rustc_hash::FxHashSet;
 
 use super::flow::{Flow, Form, slot_types};
-use super::rewrite::{Draft, call_clause, edit_clauses, visit};
+use super::rewrite::{Draft, call_clause, edit_clauses, parts, visit};
 use crate::database_hooks::predicate::call::CallQuery;
 use crate::functions::Function;
 use crate::syntax::ast::VarId;
@@ -98,9 +98,9 @@ impl Naming {
         for form in [&mut call.query, &mut call.rules] {
             visit(form, &mut |form| {
                 let is_identifier = identifiers.contains(&form.span);
-                identifiers.extend(
-                    form.as_seq().filter(|_| is_identifier).into_iter().flatten().map(|part| part.span),
-                );
+                if is_identifier {
+                    identifiers.extend(parts(form).iter().map(|part| part.span));
+                }
                 // A former name may belong to another entity by now.
                 if let Node::Keyword(name) = &mut form.node
                     && let Some(chosen) = self.0.get(name)
@@ -226,6 +226,7 @@ fn mentions(datum: &Datum, name: &Keyword) -> bool {
     match datum.value() {
         Some(Value::Keyword(own)) => own == name,
         Some(Value::String(text)) => text.strip_prefix(':') == Some(name.as_str()),
+        _ if let Datum::Map(entries) = datum => entries.iter().any(|(key, _)| mentions(key, name)),
         _ => datum.items().unwrap_or_default().iter().any(|item| mentions(item, name)),
     }
 }

@@ -68,7 +68,7 @@ fn visit_parts_first(form: &mut Edn, change: &mut impl FnMut(&mut Edn)) {
     change(form);
 }
 
-fn parts(form: &mut Edn) -> Vec<&mut Edn> {
+pub(super) fn parts(form: &mut Edn) -> Vec<&mut Edn> {
     match &mut form.node {
         Node::List(items) | Node::Vector(items) | Node::Set(items) => items.iter_mut().collect(),
         Node::Map(entries) => entries.iter_mut().flat_map(|(key, value)| [key, value]).collect(),
