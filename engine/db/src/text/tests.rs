@@ -57,7 +57,7 @@ fn the_words_of_all_characters_change_only_with_the_analyzer() {
     {
         hasher.update(words(&format!("a{c}b {c}")).as_bytes());
     }
-    assert_eq!(format!("{ANALYZER:x} {:.16}", hasher.finalize().to_hex()), "1120012001000 aabc77e24fd95f7e");
+    assert_eq!(format!("{ANALYZER:x} {:.16}", hasher.finalize().to_hex()), "2120012001000 7063bf24f243a3de");
 }
 
 #[test]

@@ -408,6 +408,11 @@ impl Call {
         }
     }
 
+    /// Whether it reads or highlights the text of a match, which is worth postponing.
+    pub(crate) fn reads_text(&self) -> bool {
+        self.deferred_text().is_some() || self.function.name() == "fulltext-positions"
+    }
+
     /// The columns of its result that accept any identifier of an entity.
     pub(crate) fn id_columns(&self) -> &'static [usize] {
         if self.search().is_some() { &crate::functions::search::IDS } else { &[] }

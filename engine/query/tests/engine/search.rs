@@ -110,7 +110,8 @@ fn only_the_first_page_is_read_and_highlighted() {
                 :order-by ?score :desc :limit 20]"#
         );
         let (plan, args) = (plan(&db, &query, search), arguments(&db, search));
-        let steps = ["search [", "order ", "read the text", "fulltext-positions"].map(|step| plan.find(step));
+        let steps =
+            ["search [", "order by", "read the text", "fulltext-positions"].map(|step| plan.find(step));
         assert!(steps[0].is_some() && steps.is_sorted(), "{plan}");
         assert_eq!(by_every_plan(&query, &prepared(&query, &args), &args).len(), 20);
     }

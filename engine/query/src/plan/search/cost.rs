@@ -133,9 +133,7 @@ impl Pricing<'_, '_> {
             Node::Bind(call, binding) if let Some(rows) = self.list_rows(call, binding) => {
                 vec![self.list(rows, binding, bound)?.priced(most)]
             }
-            Node::Bind(call, crate::syntax::ast::Binding::Scalar(_)) if fulltext::reads_text(call) => {
-                plain(1.0, fulltext::TEXT)
-            }
+            Node::Bind(call, _) if call.reads_text() => plain(1.0, fulltext::TEXT),
             Node::Bind(call, binding) if call.function == Function::Fulltext => {
                 self.fulltext(call, binding, bound)?
             }

@@ -538,6 +538,7 @@ impl<'n> OrderSearch<'n> {
 fn is_free(node: &Node) -> bool {
     match node {
         Node::Filter(call) | Node::Bind(call, _) if call.function == Function::Query => false,
+        Node::Bind(call, _) if call.reads_text() => false,
         Node::Filter(_) | Node::Same(..) => true,
         Node::Bind(_, binding) => {
             matches!(binding, Binding::Scalar(_) | Binding::Tuple(_) | Binding::Blank)

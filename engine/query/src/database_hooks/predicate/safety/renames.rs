@@ -226,7 +226,6 @@ fn mentions(datum: &Datum, name: &Keyword) -> bool {
     match datum.value() {
         Some(Value::Keyword(own)) => own == name,
         Some(Value::String(text)) => text.strip_prefix(':') == Some(name.as_str()),
-        _ if let Datum::Map(entries) = datum => entries.iter().any(|(key, _)| mentions(key, name)),
         _ => datum.items().unwrap_or_default().iter().any(|item| mentions(item, name)),
     }
 }

@@ -19,11 +19,6 @@ pub(super) const TEXT: f64 = 2_000.0;
 /// The assumed number of matches of a search that differs from row to row.
 const SOME_MATCHES: f64 = 100.0;
 
-/// Whether `call` reads or highlights the text of one match.
-pub(super) fn reads_text(call: &Call) -> bool {
-    call.deferred_text().is_some() || call.function.name() == "fulltext-positions"
-}
-
 impl Pricing<'_, '_> {
     /// The ways to run a call of `fulltext`.
     pub(super) fn fulltext(
