@@ -69,7 +69,7 @@ def distinct_texts() -> Iterator[str]:
 
 
 def divided(text: str) -> tuple[str, str, str]:
-    """Cuts a text into a title of up to four words, an author of up to two from its end, and the body between."""
+    """Splits a text into a title (at most the first four words), an author (at most the last two) and a body."""
     words = text.split()
     start, end = min(4, (len(words) + 2) // 3), len(words) - min(2, len(words) // 3)
     return " ".join(words[:start]), " ".join(words[end:]), " ".join(words[start:end])

@@ -33,7 +33,7 @@ pub fn is_vector(items: &[Option<Datum>]) -> bool {
     })
 }
 
-/// The items of a text in brackets, which base64 never has. One that is not JSON is split, so that an error can name an
+/// Parses a list in brackets, which cannot be base64. Invalid JSON is split at commas, so that an error can name an
 /// element such as `NaN`.
 fn listed(text: &str) -> Option<Vec<Option<Datum>>> {
     let inner = text.trim().strip_prefix('[')?.strip_suffix(']')?;

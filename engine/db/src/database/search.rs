@@ -183,7 +183,7 @@ impl SearchScope {
     /// The maximum number of attributes.
     pub const MAX_ATTRIBUTES: usize = 1024;
 
-    /// Each string of `a` by itself.
+    /// Matches and scores each string of `a` separately.
     #[must_use]
     pub fn strings(a: AttrId) -> SearchScope {
         SearchScope { attributes: vec![(a, 1.0)], is_per_entity: false }
