@@ -17,6 +17,7 @@ use crate::syntax::check::CheckedQuery;
 use crate::syntax::clause_text;
 use crate::values::variable::{VarId, VarSet};
 
+use show::counted;
 use words::VariableNames;
 
 /// The plan of a query, with measurements if it was run. `Display` formats it as text, and [`Explanation::to_edn`] as
@@ -328,25 +329,25 @@ impl<'a> Explain<'a> {
             let spent = measured.spent.get(self.plan.steps).copied();
             Actual { rows_in, rows_out: measured.rows, spent }
         });
-        let repeats = if self.plan.distinct { "" } else { ", repeats dropped" };
+        let duplicates = if self.plan.distinct { "" } else { ", duplicates removed" };
         let (kind, text) = match streams {
             _ if query.aggregates() => {
                 let is_key = |elem: &&FindElem| !matches!(elem, FindElem::Aggregate { .. });
                 let keys = self.names.all(query.find.elements.iter().filter(is_key).map(FindElem::var));
-                ("aggregate", format!("aggregate by [{}]{repeats}, groups sorted", keys.join(" ")))
+                ("aggregate", format!("aggregate by [{}]{duplicates}, groups sorted", keys.join(" ")))
             }
-            Some(lead) if self.plan.single => ("stream", format!("rows leave in order of {lead} as found")),
+            Some(lead) if self.plan.single => ("stream", format!("stream rows in order of {lead}")),
             Some(lead) => {
-                ("stream", format!("rows leave in order of {lead}, those of one {lead} sorted{repeats}"))
+                ("stream", format!("stream rows in order of {lead}, sorted within each {lead}{duplicates}"))
             }
-            None => ("sort", format!("sort all rows{}{repeats}", self.sorted_by(query))),
+            None => ("sort", format!("sort all rows{}{duplicates}", self.sorted_by(query))),
         };
         let mut result = vec![Operator { kind, text, actual, ..Operator::default() }];
         result.extend(self.fallbacks());
         if query.limit.is_some() || query.offset > 0 {
-            let limit = query.limit.map_or_else(String::new, |limit| format!(" {limit}"));
-            let offset = if query.offset > 0 { format!(" after {}", query.offset) } else { String::new() };
-            let text = format!("at most{limit} rows{offset}");
+            let offset = (query.offset > 0).then(|| format!("skip {}", counted(query.offset, "row")));
+            let limit = query.limit.map(|limit| format!("return at most {}", counted(limit, "row")));
+            let text = offset.into_iter().chain(limit).collect::<Vec<_>>().join(", ");
             result.push(Operator { kind: "limit", text, ..Operator::default() });
         }
         for elem in &query.find.elements {

@@ -32,23 +32,23 @@ impl Explanation {
 
 impl fmt::Display for Explanation {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let repeats = if self.distinct { "no repeats possible" } else { "repeats looked for" };
+        let duplicates = if self.distinct { "no duplicates possible" } else { "duplicates removed" };
         let order = match &self.streams {
-            Some(lead) => format!("in order of {lead} while they are found"),
+            Some(lead) => format!("streamed in order of {lead}"),
             None => "sorted at the end".to_owned(),
         };
-        let (steps, rows, cost) = (counted(self.steps as u64, "step"), about(self.rows), time(self.nanos));
-        writeln!(out, "{steps}, about {rows} rows and {cost} expected; {order}; {repeats}")?;
+        let (steps, rows) = (counted(self.steps, "step"), counted(about(self.rows), "row"));
+        writeln!(out, "{steps}, about {rows} and {} expected; {order}; {duplicates}", time(self.nanos))?;
         if let Some(planned) = &self.planned {
-            let from = if planned.cached { ", the plan was known" } else { "" };
+            let from = if planned.cached { " (cached)" } else { "" };
             writeln!(out, "planned in {}{from}", time(planned.nanos as f64))?;
         }
         if let Some(ran) = &self.ran {
             let (rows, read) = (counted(ran.rows, "row"), counted(ran.datoms, "row"));
-            let (made, segments) = (counted(ran.produced, "row"), counted(ran.segments, "segment"));
+            let (produced, segments) = (counted(ran.produced, "row"), counted(ran.segments, "segment"));
             writeln!(
                 out,
-                "{rows} in {}; {read} read, {made} made; {segments}, {} bytes",
+                "{rows} in {}; {read} read, {produced} produced; {segments}, {} bytes",
                 time(ran.nanos as f64),
                 ran.bytes
             )?;
@@ -56,7 +56,7 @@ impl fmt::Display for Explanation {
         for (step, expected, made) in self.misestimated() {
             writeln!(
                 out,
-                "misestimated: #{step} made {}, about {} were expected",
+                "misestimated: #{step} produced {}, expected about {}",
                 counted(made, "row"),
                 about(expected)
             )?;
@@ -89,7 +89,7 @@ fn add(lines: &mut Vec<PlanLine>, operator: &Operator, depth: usize) {
     let number = operator.step.map_or_else(|| "=>".to_owned(), |step| format!("#{step}"));
     let mut tail = String::new();
     if let Some((rows, nanos)) = operator.expected {
-        let _ = write!(tail, "~{} rows  ~{}", about(rows), time(nanos));
+        let _ = write!(tail, "~{}  ~{}", counted(about(rows), "row"), time(nanos));
     }
     if let Some(actual) = &operator.actual {
         let gap = if tail.is_empty() { "" } else { "  | " };
@@ -122,7 +122,7 @@ fn add(lines: &mut Vec<PlanLine>, operator: &Operator, depth: usize) {
 }
 
 fn took(actual: &Actual) -> String {
-    let mut text = format!("{} -> {} rows", actual.rows_in, actual.rows_out);
+    let mut text = format!("{} -> {}", actual.rows_in, counted(actual.rows_out, "row"));
     let Some(spent) = &actual.spent else { return text };
     let _ = write!(text, "  {}", time(spent.nanos as f64));
     if spent.calls > 1 {
@@ -134,9 +134,11 @@ fn took(actual: &Actual) -> String {
     text
 }
 
-fn counted(n: u64, what: &str) -> String {
-    let plural = if n == 1 { "" } else { "s" };
-    format!("{n} {what}{plural}")
+/// A count with its noun: `1 row`, `2 rows`.
+pub(super) fn counted(count: impl fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    let plural = if count == "1" { "" } else { "s" };
+    format!("{count} {noun}{plural}")
 }
 
 /// Formats an estimated row count.

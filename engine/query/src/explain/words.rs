@@ -6,6 +6,7 @@ use std::ops::Bound;
 use annals_db::Index;
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::show::counted;
 use crate::plan::logical::TableDelta;
 use crate::plan::logical::computed::{Computed, Side};
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Fixed, LogicalPlan};
@@ -144,7 +145,7 @@ impl<'a> VariableNames<'a> {
             }
             StepKind::Rows(rows) => format!("join input {}", rows.input + 1),
             StepKind::Hash(hash) => match hash.keys.is_empty() {
-                true => "hash join on nothing: every row with every other".to_owned(),
+                true => "hash join without keys (cross product)".to_owned(),
                 false => format!("hash join on {}", self.list(&hash.keys)),
             },
             StepKind::Same(x, y) => format!("same {} {}", self.of(*x), self.of(*y)),
@@ -165,7 +166,7 @@ impl<'a> VariableNames<'a> {
                 let except =
                     test.except.map(|(x, y)| format!(", where {} is not {}", self.of(x), self.of(y)));
                 format!(
-                    "{keeps}, on {join}, by the {most} {inner} beside {outer}{}",
+                    "{keeps}, on {join}, by the {most} {inner} compared with {outer}{}",
                     except.unwrap_or_default()
                 )
             }
@@ -174,7 +175,11 @@ impl<'a> VariableNames<'a> {
                 format!("or, from {} to {}", self.list(&union.bound), self.list(&union.outs))
             }
             StepKind::Fixpoint(fix) => {
-                format!("fixpoint of {} rules for {}", fix.program.rules.len(), self.list(&fix.args))
+                format!(
+                    "fixpoint of {} for {}",
+                    counted(fix.program.rules.len(), "rule"),
+                    self.list(&fix.args)
+                )
             }
             StepKind::Closure(closure) => {
                 format!("closure from {} to {}", self.of(closure.from), self.of(closure.to))
@@ -238,10 +243,10 @@ impl<'a> VariableNames<'a> {
         };
         let by_value = matches!(&pattern.a, AttributeTerm::Known(attribute) if attribute.kept_in_avet());
         let of = match (fixed(pattern.e), fixed(pattern.v)) {
-            (Some(e), Some(v)) => format!("{a} of {e}, rows with {v} kept"),
+            (Some(e), Some(v)) => format!("{a} of {e}, filtered by value {v}"),
             (Some(e), None) => format!("{a} of {e}"),
             (None, Some(v)) if by_value => format!("{a} = {v}"),
-            (None, Some(v)) => format!("all of {a}, rows with {v} kept"),
+            (None, Some(v)) => format!("all of {a}, filtered by value {v}"),
             (None, None) => self.bounded(&a, scan),
         };
         let of = match scan.method {

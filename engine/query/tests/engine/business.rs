@@ -229,7 +229,7 @@ fn estimates_that_are_far_out_are_told() {
         let all = (&Position::default(), u64::MAX);
         prepared.analyze(&args, QueryCtx::default(), Timer::new(&|| 0), all).unwrap().to_string()
     };
-    assert!(told("(zero? ?n)").contains("misestimated: #1 made 1 row, about 20000 were expected"));
+    assert!(told("(zero? ?n)").contains("misestimated: #1 produced 1 row, expected about 20000"));
     assert!(!told("(< ?n 300)").contains("misestimated"));
 }
 

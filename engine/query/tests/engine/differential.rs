@@ -349,6 +349,6 @@ fn random_queries_are_answered_as_by_nested_loops() {
 #[test]
 fn application_queries_match_the_naive_evaluator() {
     let operators =
-        ["intersect [", "test edge", "range-join", "order", "backward", "sort-by-entity", "beside"];
+        ["intersect [", "test edge", "range-join", "order", "backward", "sort-by-entity", "compared with"];
     ask_all(setting("ANNALS_ENTITIES", 48) as usize, 8, application::query, &operators);
 }

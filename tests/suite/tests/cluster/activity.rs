@@ -87,7 +87,7 @@ async fn running_queries(folder: &Folder, root: &User, ann: &User, others: &[Use
     assert_eq!(root.rows(&["top"], &keys), [format!("{id} ann shop peer-2 running {ENDLESS}")]);
     assert_eq!(ann.rows(&["top"], &["id"]), [id]);
     let shown = root.cli.ok(&["top", request_id, "--format", "table"]);
-    assert!(shown.contains("principal   ann\n") && shown.contains("every row with every other"), "{shown}");
+    assert!(shown.contains("principal   ann\n") && shown.contains("cross product"), "{shown}");
     assert!(shown.contains("secret\\u001b[2J") && !shown.contains('\x1b'), "{shown}");
     for other in others {
         assert!(other.rows(&["top"], &["id"]).is_empty());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use annals_query::{Operator, Rows};
 
 /// Variants of an operator, by a phrase in its description.
-const VARIANTS: [&str; 4] = ["test edge", "intersect [", "backward", "beside"];
+const VARIANTS: [&str; 4] = ["test edge", "intersect [", "backward", "compared with"];
 
 /// The number of times that each kind of operator, and each variant, has run.
 #[derive(Debug, Default)]
