@@ -102,7 +102,8 @@ pub enum Command {
     /// Check a host's clock, disk, certificates and network for common problems
     ///
     /// Run it on the host of a server or client, with the configuration of that process. The process does not need to
-    /// be running. The exit code is 1 if a problem would prevent the process from working.
+    /// be running. Without --config, it checks the profile, unless the environment configures a server and --profile is
+    /// not specified. The exit code is 1 if a problem would prevent the process from working.
     #[cfg(feature = "dev")]
     Doctor(ProcessSettings),
     /// Back up databases to a directory or bucket
@@ -160,7 +161,7 @@ pub enum Command {
         #[cfg(feature = "dev")]
         #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
         retain: Option<Duration>,
-        /// With --store, give up the databases whose logs are missing, and delete their segments
+        /// With --store, discard the databases whose logs are missing, and delete their segments
         #[cfg(feature = "dev")]
         #[arg(long)]
         delete_unowned: bool,

@@ -118,7 +118,7 @@ async fn dispatch(arguments: Arguments) -> Outcome {
         #[cfg(feature = "dev")]
         Command::Config { command } => config::run(command),
         #[cfg(feature = "dev")]
-        Command::Doctor(settings) => doctor::run(&settings).await,
+        Command::Doctor(settings) => doctor::run(profile, &settings).await,
         #[cfg(feature = "dev")]
         Command::Backup(command) => backup::run(profile, &arguments.store, command).await,
         #[cfg(feature = "dev")]

@@ -25,7 +25,7 @@ pub fn run(command: ConfigCommand) -> Outcome {
             let (kind, settings) = settings(&arguments)?;
             print_warnings(kind, &settings);
             check(kind, &settings)?;
-            line(format_args!("{} is in order", kind.title()))?;
+            line(format_args!("{} is valid", kind.title()))?;
         }
         ConfigCommand::Init { kind } => print(settings::sample(kind_of(kind)))?,
     }
@@ -43,13 +43,15 @@ fn kind_of(kind: ConfigKind) -> Kind {
 fn settings(arguments: &ConfigArguments) -> Result<(Kind, Settings), Error> {
     let kind = match arguments.kind {
         Some(kind) => kind_of(kind),
-        None => guessed(arguments.file.as_deref())?,
+        None => detect_kind(arguments.file.as_deref())?.ok_or_else(|| {
+            unknown_kind().hint("set one of these keys, or specify --for transactor, peer-server or profile")
+        })?,
     };
     Ok((kind, Settings::of_process(kind, arguments.file.as_deref(), &arguments.set)?))
 }
 
 /// Detects the kind of configuration from the first identifying key that the file or the environment sets.
-pub fn guessed(file: Option<&Path>) -> Result<Kind, Error> {
+pub fn detect_kind(file: Option<&Path>) -> Result<Option<Kind>, Error> {
     const OWN: [(&str, Kind); 4] = [
         ("endpoints", Kind::Profile),
         ("transactors", Kind::PeerServer),
@@ -63,14 +65,18 @@ pub fn guessed(file: Option<&Path>) -> Result<Kind, Error> {
     };
     for (key, kind) in OWN {
         if is_set(key)? || std::env::var_os(settings::variable(key)).is_some() {
-            return Ok(kind);
+            return Ok(Some(kind));
         }
     }
-    Err(Error::new(
+    Ok(None)
+}
+
+/// The error for a configuration without an identifying key.
+pub fn unknown_kind() -> Error {
+    Error::new(
         Code::Config,
         "cannot detect the kind of configuration: neither cluster_id nor endpoints is set",
     )
-    .hint("set one of these keys, or specify --for transactor, peer-server or profile"))
 }
 
 /// Parses and validates the configuration as its process would.

@@ -8,12 +8,17 @@ mod examined;
 mod host;
 mod network;
 
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use annals_client::Profile;
+use annals_client::profile::PROFILE_VARIABLE;
+use annals_edn::{Code, Error};
 use annals_transport::Settings;
+use annals_transport::process::settings::Kind;
 
-use super::config::guessed;
+use super::config::{detect_kind, unknown_kind};
 use crate::args::ProcessSettings;
 use crate::commands::Outcome;
 use crate::output::line;
@@ -48,9 +53,9 @@ impl Finding {
     }
 }
 
-pub async fn run(arguments: &ProcessSettings) -> Outcome {
-    let kind = guessed(arguments.config.as_deref())?;
-    let settings = Settings::of_process(kind, arguments.config.as_deref(), &arguments.set)?;
+pub async fn run(profile: Option<&Path>, arguments: &ProcessSettings) -> Outcome {
+    let (kind, file) = select_configuration(arguments.config.as_deref(), profile)?;
+    let settings = Settings::of_process(kind, file.as_deref(), &arguments.set)?;
     let examined = ExaminedProcess::of(kind, &settings)?;
     let mut findings = vec![Finding::ok("configuration", format!("{} is valid", kind.title()))];
     let warnings = settings.warnings(kind).into_iter();
@@ -76,6 +81,27 @@ pub async fn run(arguments: &ProcessSettings) -> Outcome {
     }
     let has_failed = findings.iter().any(|finding| finding.state == State::Failure);
     Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// The kind and the file of the configuration to check. In order of precedence, it is that of `--config`, that of
+/// `--profile`, that of a server in the environment, or the profile that other commands would use.
+fn select_configuration(
+    config: Option<&Path>,
+    profile: Option<&Path>,
+) -> Result<(Kind, Option<PathBuf>), Error> {
+    if let Some(file) = config {
+        let unknown = || unknown_kind().hint("set cluster_id for a server, or endpoints for a client");
+        return Ok((detect_kind(config)?.ok_or_else(unknown)?, Some(file.to_owned())));
+    }
+    let file = Profile::locate(profile);
+    let has_file = std::env::var_os(PROFILE_VARIABLE).is_some() || file.exists();
+    match detect_kind(None)? {
+        _ if profile.is_some() => Ok((Kind::Profile, Some(file))),
+        None | Some(Kind::Profile) if has_file => Ok((Kind::Profile, Some(file))),
+        Some(kind) => Ok((kind, None)),
+        None => Err(Error::new(Code::Config, "there is no configuration to check")
+            .hint("specify --config FILE for a server, or --profile FILE for a client")),
+    }
 }
 
 /// Formats a duration, such as `3.2 ms` or `12 days`.

@@ -32,6 +32,35 @@ async fn a_doctor_finds_nothing_where_nothing_is_wrong_and_names_what_is() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn doctor_checks_the_profile_without_a_configuration_file() {
+    let cluster = Cluster::start(1).await;
+    cluster.profile().save(&cluster.folder.profile_file()).expect("the directory is writable");
+    let named = [("ANNALS_PROFILE", "profile.toml")];
+    for (arguments, variables, kind) in [
+        ("doctor --profile profile.toml", &[][..], "profile of a client"),
+        ("doctor", &named[..], "profile of a client"),
+        ("doctor --profile profile.toml --config peer.toml", &[][..], "configuration of a peer server"),
+    ] {
+        let (code, output) = run(&cluster.folder, arguments, variables);
+        assert_eq!(code, Some(0), "{arguments}: {output}");
+        assert!(output.contains(kind) && output.contains("ok    reach: "), "{arguments}: {output}");
+    }
+    cluster.stop().await;
+}
+
+#[test]
+fn the_hints_of_doctor_name_only_its_own_options() {
+    let folder = Folder::empty();
+    folder.write("empty.toml", "");
+    for (arguments, hint) in [("doctor", "--profile FILE"), ("doctor --config empty.toml", "set cluster_id")]
+    {
+        let (code, output) = run(&folder, arguments, &[]);
+        assert_eq!(code, Some(12), "{arguments}: {output}");
+        assert!(output.contains(hint) && !output.contains("--for"), "{arguments}: {output}");
+    }
+}
+
 #[test]
 fn a_configuration_is_shown_with_its_sources_and_checked() {
     let folder = Folder::empty();
@@ -41,7 +70,7 @@ fn a_configuration_is_shown_with_its_sources_and_checked() {
     folder.write("bad.toml", sample.replace("\nlisten", "\nlisen"));
     let variables = [("ANNALS_ADVERTISE", "a:1"), ("ANNALS_TLS_CERT", "x")];
     for (arguments, exit, parts) in [
-        ("config check t.toml", 0, &["in order", "did you mean ANNALS_TLS__CERT?"][..]),
+        ("config check t.toml", 0, &["is valid", "did you mean ANNALS_TLS__CERT?"][..]),
         (
             "config show t.toml --set raft.heartbeat_ms=100",
             0,
