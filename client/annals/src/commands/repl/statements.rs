@@ -155,7 +155,7 @@ impl Balance {
 fn too_large() -> Error {
     let message = format!("statement exceeds the maximum size of {} MiB", MAX_STATEMENT_BYTES >> 20);
     Error::new(Code::MessageTooLarge, message)
-        .hint("check for a missing quote or bracket, or load the data with 'annals import'")
+        .hint("check for a missing quote or bracket; a transaction is limited to 8 MiB, so split it or use 'annals import'")
 }
 
 fn invalid_utf8(line: usize) -> Error {

@@ -73,7 +73,14 @@ impl Input {
             return Ok(Input::new(Box::new(io::stdin()), "standard input", WINDOW_BYTES));
         }
         let name = file.display().to_string();
-        let source = File::open(file).map_err(|error| unreadable(&name, &error))?;
+        let source = File::open(file).map_err(|error| {
+            let error = unreadable(&name, &error);
+            match name.trim_start().starts_with(['[', '{']) {
+                true => error
+                    .hint("expected a file name, not data; specify '-' and pipe the data to standard input"),
+                false => error,
+            }
+        })?;
         Ok(Input::new(Box::new(source), &name, WINDOW_BYTES))
     }
 
@@ -248,6 +255,13 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn data_in_place_of_a_file_name_has_a_hint() {
+        let hint = |name: &str| Input::open(Path::new(name)).err().unwrap().hint_text().map(str::to_owned);
+        assert!(hint("[{:item/price 9.50M}]").unwrap().contains("standard input"));
+        assert_eq!(hint("missing.edn"), None);
     }
 
     #[test]
