@@ -184,5 +184,5 @@ pub(super) fn outside() -> Error {
 }
 
 fn no_leader() -> Error {
-    Error::new(Code::NotLeader, "no member leads the cluster at the moment").hint("retry in a second")
+    Error::new(Code::NotLeader, "the cluster currently has no leader").hint("retry in a second")
 }

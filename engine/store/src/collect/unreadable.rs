@@ -116,7 +116,7 @@ impl Marks {
         }
         let Some(owner) = owner.filter(|owner| is_self_contained(*owner)) else {
             let message = format!("an unreadable index might refer to any segment: {}", cause.message());
-            return Err(Error::new(Code::NotReady, message).hint("repair or delete the damaged database"));
+            return Err(Error::new(Code::NotReady, message).hint("repair or delete the corrupt database"));
         };
         self.damaged.insert(owner);
         Ok(())
