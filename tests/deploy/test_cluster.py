@@ -129,4 +129,4 @@ def test_an_update_under_load_fails_no_call(cluster: Cluster) -> None:
 def test_backups_are_made_and_verified(cluster: Cluster) -> None:
     objects = render({"backup": {"enabled": True}})
     job = objects.one("CronJob", "annals-backup")["spec"]["jobTemplate"]["spec"]["template"]
-    assert "are right" in cluster.run(job, "annals-backup-1")
+    assert " verified" in cluster.run(job, "annals-backup-1")

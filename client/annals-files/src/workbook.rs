@@ -17,6 +17,7 @@ use calamine::{
 };
 use zip::ZipArchive;
 
+use crate::messages::counted;
 use crate::reading::Reading;
 use crate::sheet::{Sheet, may_be_rounded};
 use crate::spelling::Decimal;
@@ -66,10 +67,9 @@ pub fn read(bytes: &[u8], reading: &Reading) -> Result<Option<Sheet>, Error> {
     table.end_row()?;
     let Table { text, rows, separator, mut notes, merges, has_rounded_numbers, .. } = table;
     if let Some((first, count)) = merges.repeated() {
-        let first = reference(first);
-        notes.push(format!(
-            "copied the values of merged cells into {count} cells that they cover (first: {first})"
-        ));
+        let (first, cells) = (reference(first), counted(count, "cell"));
+        notes
+            .push(format!("copied the values of merged cells into {cells} that they cover (first: {first})"));
     }
     Ok(Some(Sheet { name, others, text, separator, rows, notes, has_rounded_numbers }))
 }
@@ -237,8 +237,9 @@ fn formulas_without_results(book: &mut Xlsx<Cursor<&[u8]>>, name: &str) -> Resul
     }
     Ok(first.map(reference).map(|first| {
         format!(
-            "skipped {count} formulas without a stored result (first: {first}); \
-             save the workbook in a spreadsheet application to calculate them"
+            "skipped {} without a stored result (first: {first}); \
+             save the workbook in a spreadsheet application to calculate formulas",
+            counted(count, "formula")
         )
     }))
 }

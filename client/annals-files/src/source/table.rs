@@ -12,7 +12,7 @@ use annals_edn::Error;
 use super::cells::{BadQuote, Cell, Dialect, MAX_COLUMNS};
 use super::layout::{self, Row};
 use super::lines::Lines;
-use crate::messages::{excerpt, malformed};
+use crate::messages::{counted, excerpt, malformed};
 use crate::names::{Header, is_called};
 use crate::reading::{Quotes, Reading};
 use crate::record::{Datum, Record};
@@ -184,7 +184,10 @@ impl Table {
                 continue;
             }
             let Some(name) = names.get(column) else {
-                let message = format!("the row has a value outside the table's {} columns", self.names.len());
+                let message = format!(
+                    "the row has a value outside the table's {}",
+                    counted(self.names.len(), "column")
+                );
                 return Err(malformed(message).hint(match self.is_sheet {
                     true => "name the column, or remove the value",
                     false => "put quotes around a value that contains the separator",
@@ -247,9 +250,8 @@ impl Table {
                 .hint("--quotes none reads them as separate rows, --quotes double as one row"));
         }
         if let Some(row) = spanning.first() {
-            let count = spanning.len();
-            notes
-                .push(format!("{count} rows have a quoted cell with line breaks, for example {}", span(row)));
+            let rows = counted(spanning.len(), "row");
+            notes.push(format!("a quoted cell has line breaks in {rows}, for example {}", span(row)));
         }
         Ok(())
     }
@@ -353,7 +355,7 @@ fn list_skipped(lines: Lines<'_>, range: Range<usize>, separator: u8, notes: &mu
         (start, count) = (row.end, count + 1);
     }
     if count > LISTED {
-        notes.push(format!("skipped {} more lines above the column names", count - LISTED));
+        notes.push(format!("skipped {} above the column names", counted(count - LISTED, "more line")));
     }
 }
 

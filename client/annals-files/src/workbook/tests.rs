@@ -273,7 +273,7 @@ fn every_cell_of_a_generated_sheet_is_read_or_listed() {
             |at| (source.line(at), records.read(at).unwrap().unwrap().into_iter().map(|(_, v)| v).collect());
         assert_eq!((0..source.len()).map(row).collect::<Vec<(usize, Vec<Datum>)>>(), expected, "seed {seed}");
         let listed =
-            source.notes().iter().any(|note| note.starts_with(&format!("skipped {formulas} formulas")));
+            source.notes().iter().any(|note| note.starts_with(&format!("skipped {formulas} formula")));
         assert_eq!(listed, formulas > 0, "seed {seed}");
     }
 }

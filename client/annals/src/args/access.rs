@@ -70,7 +70,7 @@ pub struct KeyArguments {
     /// The role of the key
     #[arg(long, value_enum, required_unless_present = "like")]
     pub role: Option<GrantRole>,
-    /// For rotation: share the principal, the grants and the claims of this key, and last as long by default
+    /// For rotation: share the principal, the grants and the claims of this key, and by default its lifetime
     #[arg(long, value_name = "KEY", conflicts_with_all = ["role", "claim", "RightsArguments"])]
     pub like: Option<String>,
     /// A duration such as 90d, a date such as 2030-01-31, an RFC 3339 time, or 'never' [default: never]

@@ -126,7 +126,7 @@ pub struct ImportArguments {
     /// The encoding, such as windows-1252 [default: detected]
     #[arg(long, value_name = "NAME")]
     pub encoding: Option<String>,
-    /// The format [default: detected from the name and content]
+    /// The format of a text file; omit it for Parquet files and workbooks [default: detected from the name and content]
     #[arg(long, value_enum)]
     pub format: Option<FileFormat>,
 }

@@ -40,12 +40,12 @@ pub enum ExportFormat {
     Ndjson,
     /// One map per line
     Edn,
-    /// A table with typed columns and entity ids, for SQL tools; it cannot be imported
+    /// A table with typed columns and entity ids, for SQL tools; it has no schema, so it cannot restore the database
     Parquet,
 }
 
 impl ExportFormat {
-    /// The format that `annals import` reads, or `None` for Parquet.
+    /// The format that `annals import` reads back as an export, or `None` for Parquet.
     pub fn importable(self) -> Option<FileFormat> {
         match self {
             ExportFormat::Csv => Some(FileFormat::Csv),

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use annals_client::activity::ServerCall;
 use annals_client::{Client, Code, Error, Kind};
+use annals_files::internal::counted;
 use annals_wire::v1;
 
 use self::listing::{Cell, Column, Listing};
@@ -135,8 +136,8 @@ fn responded(reports: Vec<v1::ServerReport>) -> Reports {
         }
     }
     for report in servers.iter().filter(|report| report.omitted_queries > 0) {
-        let kind = if report.transactor { "transactions" } else { "queries" };
-        note(format_args!("{} omitted its {} newest {kind}", report.id, report.omitted_queries));
+        let kind = if report.transactor { "newest transaction" } else { "newest query" };
+        note(format_args!("{} omitted its {}", report.id, counted(report.omitted_queries, kind)));
     }
     Reports { servers, is_complete: failed.is_empty() }
 }

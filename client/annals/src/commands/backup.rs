@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use annals_client::{Code, Error};
 use annals_db::T;
+use annals_files::internal::counted;
 use annals_store::{Collected, Location, Store};
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
@@ -72,9 +73,9 @@ async fn prune(backup: &str, keep: usize, dry_run: bool) -> Outcome {
             )),
         }
     }
-    let (left, gone) = (HumanBytes(kept_bytes), HumanBytes(removed_bytes));
-    let outcome = if dry_run { "would go" } else { "are gone" };
-    line(format_args!("{removed} segments, {gone}, {outcome}; {left} stay"))?;
+    let (kept, freed) = (HumanBytes(kept_bytes), HumanBytes(removed_bytes));
+    let (remove, keep) = if dry_run { ("would remove", "keep") } else { ("removed", "kept") };
+    line(format_args!("{remove} {} ({freed}) and {keep} {kept}", counted(removed, "segment")))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -113,7 +114,7 @@ pub async fn restore(profile: Option<&Path>, stores: &[String], arguments: Resto
         Some(to) => standalone::restore(&to, store, database, &name, t, &reporter()).await?,
         None => restore::run(&connect(profile)?, store, database, &name, t, &reporter()).await?,
     };
-    line(format_args!("{name} is there, as at t {t}; {} were sent", HumanBytes(bytes)))?;
+    line(format_args!("restored {name} as of t {t}; {} copied", HumanBytes(bytes)))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -127,7 +128,7 @@ pub async fn fork(profile: Option<&Path>, stores: &[String], arguments: ForkArgu
         }
         None => restore::fork(&connect(profile)?, &database, &name).await?,
     };
-    line(format_args!("{name} begins as {database} at t {t}"))?;
+    line(format_args!("forked {database} at t {t} as {name}"))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -169,7 +170,7 @@ fn open_backup(argument: &str) -> Result<Store, Error> {
 pub fn print_copied(Copied { name, t, bytes }: &Copied, to: &Location) -> Result<(), Failure> {
     let mut printed = Ok(());
     around(|| {
-        printed = line(format_args!("{name} up to t {} is in {to}; {} were new", t.0, HumanBytes(*bytes)))
+        printed = line(format_args!("{name} up to t {} is in {to}; {} copied", t.0, HumanBytes(*bytes)))
     });
     Ok(printed?)
 }

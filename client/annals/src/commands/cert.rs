@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use annals_files::internal::counted;
 use annals_transport::auth::identity::Role;
 use annals_transport::{Authority, Identity, TlsFiles};
 
@@ -50,6 +51,6 @@ fn role_of(role: ClientRole) -> Option<Role> {
 }
 
 fn announce(files: &TlsFiles, validity: &CertValidity) -> std::io::Result<()> {
-    note(format_args!("valid for {} days", validity.days));
+    note(format_args!("valid for {}", counted(validity.days, "day")));
     line(format_args!("{}\n{}", files.cert.display(), files.key.display()))
 }

@@ -17,7 +17,7 @@ pub async fn clone(profile: Option<&Path>, arguments: CloneArguments) -> Outcome
     let to = location::destination(&arguments.to)?;
     let new = open_source(profile, &arguments.from)?.copy_all(&to, &reporter()).await?;
     if new.is_empty() {
-        line(format_args!("{to} has all that is in {}", Location::from_argument(&arguments.from)?))?;
+        line(format_args!("{to} is up to date with {}", Location::from_argument(&arguments.from)?))?;
     }
     new.iter().try_for_each(|copied| print_copied(copied, &to))?;
     Ok(ExitCode::SUCCESS)

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_client::{Client, Code};
+use annals_files::internal::counted;
 use annals_wire::v1;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
@@ -24,22 +25,24 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
         ClusterCommand::Add { node, address } => {
             with_spinner(format!("adding node {node} at {address}"), client.add_member(node, &address))
                 .await?;
-            line(format_args!("node {node} is being filled; then: annals cluster promote {node}"))?;
+            line(format_args!(
+                "added node {node} as a learner; to make it a voter, run: annals cluster promote {node}"
+            ))?;
         }
         ClusterCommand::Promote { node, wait } => {
             with_spinner(format!("node {node} is catching up"), client.promote_member(node, wait.timeout))
                 .await?;
-            line(format_args!("node {node} votes"))?;
+            line(format_args!("node {node} is now a voter"))?;
         }
         ClusterCommand::Remove { node } => {
             client.remove_member(node).await?;
-            line(format_args!("node {node} is no member any more; stop its process"))?;
+            line(format_args!("removed node {node} from the cluster; stop its process"))?;
         }
         ClusterCommand::Shrink { last } => shrink(client, last).await?,
         ClusterCommand::Replace { node, address, wait } => {
             let replaced = client.replace_member(node, address.as_deref(), wait.timeout);
             with_spinner(format!("replacing node {node}"), replaced).await?;
-            line(format_args!("node {node} is filled and in its place"))?;
+            line(format_args!("replaced node {node}; it has caught up"))?;
         }
         ClusterCommand::Finalize => {
             let v1::FinalizeUpgradeResponse { cluster_version, changed } = client.finalize_upgrade().await?;
@@ -50,7 +53,7 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
         }
         ClusterCommand::Transfer { node } => {
             client.transfer_leader(node).await?;
-            line(format_args!("node {node} leads"))?;
+            line(format_args!("node {node} is now the leader"))?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -77,10 +80,10 @@ async fn shrink(client: &Client, last: u64) -> Result<(), crate::failure::Failur
                 _ => return Err(error.into()),
             }
         }
-        line(format_args!("node {node} is no member any more"))?;
+        line(format_args!("removed node {node} from the cluster"))?;
     }
     if leaving.is_empty() {
-        line(format_args!("no member has a number above {last}"))?;
+        line(format_args!("no member has a node id above {last}"))?;
     }
     Ok(())
 }
@@ -97,12 +100,12 @@ fn as_text(status: &v1::StatusResponse) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING).set_header(["node", "role", "votes", "behind", "endpoint"]);
     for member in &status.members {
-        let behind = member.log_lag.map_or_else(String::new, |lag| format!("{lag} entries"));
+        let behind = member.log_lag.map_or_else(String::new, |lag| counted(lag, "entry"));
         let role = if member.reachable { role(member) } else { "unreachable" };
         let votes = if member.voter { "yes" } else { "no" };
         table.add_row([&member.id, role, votes, &behind, &member.endpoint]);
     }
-    let changing = if status.changing { "  a member joins or leaves at this moment" } else { "" };
+    let changing = if status.changing { "  membership change in progress" } else { "" };
     let version = status.cluster_version.max(1);
     let (cluster, term, upgrade) = (&status.cluster_id, status.term, upgrade(status));
     let conditions = super::status::conditions(status);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use annals_client::{Client, Edn, Read, With};
 use annals_edn::{Error, Keyword};
+use annals_files::internal::counted;
 use annals_files::{Attribute, Type};
 
 use crate::args::{ExportArguments, FileFormat};
@@ -72,7 +73,8 @@ pub async fn run(client: &Client, arguments: &ExportArguments) -> Outcome {
         note(POLICY_WARNING);
     }
     if !is_output {
-        note(format_args!("exported {} entities as of t {t} to {}", export.count, arguments.file.display()));
+        let entities = counted(export.count, "entity");
+        note(format_args!("exported {entities} as of t {t} to {}", arguments.file.display()));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -90,7 +92,7 @@ async fn export_history(mut reader: Reader<'_>, arguments: &ExportArguments, t: 
     drop(bar);
     warnings.into_iter().chain(has_policy.then(|| POLICY_WARNING.to_owned())).for_each(note);
     if !is_output {
-        note(format_args!("exported {t} transactions to {}", arguments.file.display()));
+        note(format_args!("exported {} to {}", counted(t, "transaction"), arguments.file.display()));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Edn};
 use annals_edn::{Code, Error, Kind};
+use annals_files::internal::counted;
 use annals_files::{Choices, Format, Plan, Schema, precision};
 use indicatif::ProgressBar;
 
@@ -232,7 +233,8 @@ fn dry_run(file: &ImportFile) -> std::io::Result<usize> {
     }
     rejections.skip(lines.into_empty());
     rejections.report_counts(file);
-    line(format_args!("{count} lines can be read, {} cannot; nothing is written", rejections.count()))?;
+    let lines = counted(count, "line");
+    line(format_args!("{lines} can be read, {} cannot; nothing was written", rejections.count()))?;
     Ok(rejections.count())
 }
 
@@ -362,24 +364,23 @@ impl Stages<'_> {
 fn summary(total: &Total, elapsed: Duration) -> String {
     let Total { tally, bad, .. } = total;
     let Tally { created, updated, merged, declared, datoms, .. } = tally;
-    let (lines, seconds) = (created + updated + merged + declared, elapsed.as_secs_f64());
-    let mut text = format!(
-        "{lines} lines, {datoms} datoms in {seconds:.1} s; {created} entities created, {updated} updated"
-    );
+    let (lines, seconds) = (counted(created + updated + merged + declared, "line"), elapsed.as_secs_f64());
+    let (datoms, created) = (counted(datoms, "datom"), counted(created, "entity"));
+    let mut text = format!("{lines}, {datoms} in {seconds:.1} s; {created} created, {updated} updated");
     if *declared > 0 {
-        text.push_str(&format!("; {declared} lines declared attributes"));
+        text.push_str(&format!("; {} declared attributes", counted(declared, "line")));
     }
     if *merged > 0 {
-        text.push_str(&format!("; {merged} lines were merged into an earlier one with the same key"));
+        text.push_str(&format!("; {} merged into an earlier one with the same key", counted(merged, "line")));
     }
     if tally.skipped > 0 {
         text.push_str(&format!(
-            "; {} lines were imported before, --again imports them once more",
-            tally.skipped
+            "; {} already imported (use --again to reimport)",
+            counted(tally.skipped, "line")
         ));
     }
     if *bad > 0 {
-        text.push_str(&format!("; {bad} bad lines"));
+        text.push_str(&format!("; {}", counted(bad, "bad line")));
     }
     text
 }

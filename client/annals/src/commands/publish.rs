@@ -71,5 +71,5 @@ fn link(arguments: &PublishArguments, to: &Location) -> Result<Link, Error> {
 }
 
 fn report(Copied { name, t, bytes }: &Copied, to: &Location) {
-    note(format_args!("{name} up to t {} is in {to}; {} were new", t.0, HumanBytes(*bytes)));
+    note(format_args!("{name} up to t {} is in {to}; {} copied", t.0, HumanBytes(*bytes)));
 }

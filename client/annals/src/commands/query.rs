@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use annals_client::answer::Shape;
 use annals_client::{Client, Results};
 use annals_edn::Error;
+use annals_files::internal::counted;
 
 use crate::args::{Format, QueryArguments, QueryFormat, QueryRequestArguments};
 use crate::commands::transact::input::Input;
@@ -39,8 +40,8 @@ pub async fn run(client: &Client, arguments: &QueryArguments) -> Outcome {
         output::note(hint);
     }
     if let Some(trailer) = results.trailer().filter(|_| arguments.stats) {
-        let (rows, elapsed, t) = (trailer.row_count, trailer.elapsed_us, trailer.basis_t);
-        output::note(format_args!("{rows} rows, {elapsed} us at t {t}"));
+        let (rows, elapsed, t) = (counted(trailer.row_count, "row"), trailer.elapsed_us, trailer.basis_t);
+        output::note(format_args!("{rows}, {elapsed} us at t {t}"));
         if !trailer.stats.is_empty() {
             output::note(output::steps::lines(&annals_edn::read_one(&trailer.stats)?).trim_end());
         }

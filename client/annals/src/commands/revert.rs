@@ -35,7 +35,7 @@ pub async fn run(client: &Client, arguments: &RevertArguments) -> Outcome {
         return Err(failure.into_error().unwrap_or_else(closed).into());
     }
     if arguments.dry_run {
-        note("nothing is written");
+        note("nothing was written");
         return Ok(ExitCode::SUCCESS);
     }
     if !arguments.yes {

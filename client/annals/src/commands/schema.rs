@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use annals_client::Client;
 use annals_edn::{Code, Error, Kind};
+use annals_files::internal::counted;
 use futures_util::{StreamExt, stream};
 
 use crate::args::{SchemaArguments, SchemaCommand};
@@ -91,7 +92,7 @@ async fn diff(wanted: &Wanted, client: &Client, arguments: &SchemaArguments) -> 
     let failures: Vec<_> =
         plans.iter().filter_map(|(name, plan)| Some((name, plan.clone().err()?))).collect();
     if arguments.prefix {
-        note(format_args!("{drifted} of {} databases differ from the file", plans.len()));
+        note(format_args!("the file differs from {drifted} of {}", counted(plans.len(), "database")));
     }
     Ok(report(&failures).unwrap_or(ExitCode::from(u8::from(drifted > 0))))
 }
@@ -112,8 +113,7 @@ async fn apply(wanted: &Wanted, client: &Client, arguments: &SchemaArguments, ye
     }
     let (unchanged, earlier) = (plans.len() - pending.len() - failures.len(), failures.len());
     if !pending.is_empty() && !yes {
-        let target =
-            if arguments.prefix { format!("{} databases", pending.len()) } else { pending[0].clone() };
+        let target = if arguments.prefix { counted(pending.len(), "database") } else { pending[0].clone() };
         confirm(&format!("change the schema of {target}"), "specify --yes to confirm")?;
     }
     failures.extend(apply_all(wanted, client, &pending).await);
@@ -122,11 +122,8 @@ async fn apply(wanted: &Wanted, client: &Client, arguments: &SchemaArguments, ye
         line(if pending.is_empty() { "nothing to apply" } else { "applied" })?;
         return Ok(ExitCode::SUCCESS);
     }
-    let applied = pending.len() + earlier - failures.len();
-    let _ = line(format_args!(
-        "{applied} databases changed, {unchanged} needed no change, {} failed",
-        failures.len()
-    ));
+    let applied = counted(pending.len() + earlier - failures.len(), "database");
+    let _ = line(format_args!("{applied} changed, {unchanged} needed no change, {} failed", failures.len()));
     Ok(report(&failures).unwrap_or(ExitCode::SUCCESS))
 }
 
@@ -142,7 +139,7 @@ async fn apply_all<'a>(
     let outcomes = stream::iter(databases).map(|&database| async move {
         let count = |entities| {
             backfilled.set(backfilled.get() + entities);
-            bar.set_message(format!(", {} entities backfilled", backfilled.get()));
+            bar.set_message(format!(", {} backfilled", counted(backfilled.get(), "entity")));
         };
         let outcome = Migration { client, database, wanted }.apply(count).await;
         bar.inc(1);

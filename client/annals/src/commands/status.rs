@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::process::ExitCode;
 
 use annals_client::{Client, Code};
+use annals_files::internal::counted;
 use annals_wire::v1;
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
@@ -202,7 +203,7 @@ fn databases(all: &[v1::DatabaseProgress], width: usize) -> String {
     };
     match (rest.len(), shown) {
         (0, _) => text,
-        (count, 0) => format!("{count} databases{lagging}"),
+        (count, 0) => counted(count, "database") + &lagging,
         (count, _) => format!("{text} and {count} more{lagging}"),
     }
 }

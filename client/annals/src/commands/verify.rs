@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use annals_client::{Error, Kind};
+use annals_files::internal::counted;
 use annals_store::Location;
 use indicatif::HumanBytes;
 
@@ -28,9 +29,9 @@ pub async fn run(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome 
     }
     let left = result.problems.len();
     // Scripts parse this line.
-    let intact = format!("{} segments, {} are right", result.segments, HumanBytes(result.bytes));
-    let repaired = if found > left { format!(", {} of them mended", found - left) } else { String::new() };
-    line(if found == 0 { intact } else { format!("{intact}; {found} were missing or damaged{repaired}") })?;
+    let intact = format!("{}, {} verified", counted(result.segments, "segment"), HumanBytes(result.bytes));
+    let repaired = if found > left { format!(", {} repaired", found - left) } else { String::new() };
+    line(if found == 0 { intact } else { format!("{intact}; {found} missing or corrupt{repaired}") })?;
     Ok(if left == 0 { ExitCode::SUCCESS } else { ExitCode::from(Kind::Fault.exit_code()) })
 }
 

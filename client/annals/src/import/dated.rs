@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, Report, StreamOptions, TransactStream};
 use annals_edn::{Code, Error};
+use annals_files::internal::counted;
 
 use crate::args::ImportArguments;
 use crate::commands::transact::input::Form;
@@ -36,9 +37,10 @@ pub async fn run(client: &Client, arguments: &ImportArguments, file: &DatedFile)
     }
     let found = check::check(client, database, file).await?;
     let (pending, skipped) = (found.count - found.committed, found.committed);
-    let before = if skipped > 0 { format!("; {skipped} were imported before") } else { String::new() };
+    let before = if skipped > 0 { format!("; {skipped} already imported") } else { String::new() };
+    let total = counted(pending, "transaction");
     if arguments.dry_run {
-        line(format_args!("{}: {pending} transactions can be read{before}; nothing is written", file.name))?;
+        line(format_args!("{}: {total} can be read{before}; nothing was written", file.name))?;
         return Ok(0);
     }
     let mut transactions = file.transactions()?;
@@ -66,7 +68,7 @@ pub async fn run(client: &Client, arguments: &ImportArguments, file: &DatedFile)
     let datoms = sender.finish().await?;
     client.sync(database, None, DEFAULT_TIMEOUT).await?;
     let seconds = started.elapsed().as_secs_f64();
-    line(format_args!("{pending} transactions, {datoms} datoms in {seconds:.1} s{before}"))?;
+    line(format_args!("{total}, {} in {seconds:.1} s{before}", counted(datoms, "datom")))?;
     Ok(datoms)
 }
 
@@ -108,8 +110,9 @@ impl Sender<'_> {
             }
             Outcome::Refused(error) => {
                 note(format_args!(
-                    "{}: stopped after {} transactions; correct the next one, and run the same command to resume",
-                    self.file.name, self.committed
+                    "{}: stopped after {}; correct the next one, and run the same command to resume",
+                    self.file.name,
+                    counted(self.committed, "transaction")
                 ));
                 Err(form.failure(error))
             }

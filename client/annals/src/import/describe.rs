@@ -1,6 +1,7 @@
 //! Formats the plan of an import, which is shown before anything is written.
 
 use annals_files::Plan;
+use annals_files::internal::counted;
 use annals_files::plan::Described;
 use annals_files::schema::Unique;
 use comfy_table::Table;
@@ -14,7 +15,7 @@ const SHEETS: usize = 5;
 
 /// One line about the file, then one line per column.
 pub fn describe(file: &ImportFile, plan: &Plan) -> String {
-    let mut text = format!("{}: {} records", file.path.display(), plan.records);
+    let mut text = format!("{}: {}", file.path.display(), counted(plan.records, "record"));
     match file.source.separator().filter(|_| file.source.sheet().is_none()) {
         Some('\t') => text.push_str(" separated by tabs"),
         Some(separator) => text.push_str(&format!(" separated by '{separator}'")),
@@ -28,11 +29,11 @@ pub fn describe(file: &ImportFile, plan: &Plan) -> String {
         text.push_str("; it is read as an export");
     }
     if file.source.above() > 0 {
-        text.push_str(&format!("; {} lines above the column names are skipped", file.source.above()));
+        text.push_str(&format!("; skipping {} above the column names", counted(file.source.above(), "line")));
     }
     let own = plan.declared.len() - plan.columns.iter().filter(|column| column.is_new).count();
     if own > 0 {
-        text.push_str(&format!("; it declares {own} new attributes"));
+        text.push_str(&format!("; it declares {}", counted(own, "new attribute")));
     }
     if let Some(namespace) = &plan.adopted {
         text.push_str(&format!(
@@ -63,9 +64,9 @@ pub fn notes(file: &ImportFile) -> impl Iterator<Item = String> {
     let mut guarded = source.kept_guards();
     let guards = guarded.next().map(|first| {
         format!(
-            "{} rows have a cell in quotation marks, as Annals writes \"=1+1\" (first: line {}); the marks are \
+            "found {} with a cell in quotation marks, as Annals writes \"=1+1\" (first: line {}); the marks are \
              kept, --remove-guards removes them",
-            1 + guarded.count(),
+            counted(1 + guarded.count(), "row"),
             source.line(first)
         )
     });
@@ -77,14 +78,15 @@ pub fn notes(file: &ImportFile) -> impl Iterator<Item = String> {
 /// One line for the records that update existing entities, and one for those that repeat a key.
 pub fn effects(file: &ImportFile, survey: &Survey) -> impl Iterator<Item = String> {
     let effects = [
-        (Effect::Updates, "update existing entities"),
-        (Effect::Merges, "have the key of an earlier record, and are merged into it"),
+        (Effect::Updates, "will update existing entities"),
+        (Effect::Merges, "will be merged into an earlier record with the same key"),
     ];
     effects.into_iter().filter_map(|(effect, what)| {
         let (first, count) = survey.count(effect)?;
         Some(format!(
-            "{}: {count} records {what} (first: line {})",
+            "{}: {} {what} (first: line {})",
             file.path.display(),
+            counted(count, "record"),
             file.source.line(first)
         ))
     })
@@ -97,9 +99,9 @@ pub fn question(plan: &Plan) -> Option<String> {
     }
     let mut what = match plan.declared.len() {
         0 => String::new(),
-        count => format!("declare {count} attributes and "),
+        count => format!("declare {} and ", counted(count, "attribute")),
     };
-    what.push_str(&format!("import {} records", plan.records));
+    what.push_str(&format!("import {}", counted(plan.records, "record")));
     if let Some(guessed) = &plan.adopted {
         what.push_str(&format!(" as :{guessed}/…, a namespace inferred from the columns"));
     }
@@ -132,7 +134,7 @@ fn row(plan: &Plan, column: &Described) -> [String; 4] {
         value_type.push_str(", many");
     }
     if attribute.unique == Some(Unique::Identity) {
-        value_type.push_str(", identifies");
+        value_type.push_str(", identity");
     }
     let news = if column.is_new { "new" } else { "" };
     let note = match column.note.as_deref().unwrap_or_default() {
@@ -168,12 +170,12 @@ mod tests {
             let source = Source::read(Path::new("a.csv"), text.into(), &Reading::default()).unwrap();
             question(&Plan::make(&source, name, &schema, &Choices::default()).unwrap())
         };
-        let guessed = "import 1 records as :person/…, a namespace inferred from the columns";
+        let guessed = "import 1 record as :person/…, a namespace inferred from the columns";
         assert_eq!(asked("person", "name,age\nAnn,old\n"), None);
         assert_eq!(asked("staff", "name,age\nAnn,old\n").as_deref(), Some(guessed));
         assert_eq!(
             asked("staff", "name,age,city\nAnn,old,Rome\n"),
-            Some(format!("declare 1 attributes and {guessed}"))
+            Some(format!("declare 1 attribute and {guessed}"))
         );
     }
 }

@@ -8,6 +8,7 @@
 
 use annals_client::{Client, DEFAULT_TIMEOUT, TxId};
 use annals_edn::{Code, Error, Keyword, is_name};
+use annals_files::internal::counted;
 use annals_files::plan::{Described, default_namespace};
 use annals_files::{Plan, Schema};
 
@@ -47,7 +48,7 @@ pub async fn check(
     let updates = survey.count(Effect::Updates).filter(|_| survey.updated_by.iter().any(is_implicit));
     let reason = match updates {
         Some((_, count)) if is_guessed || is_stream(&file.path) => {
-            format!("{count} records would update existing entities of :{namespace}/…")
+            format!("{} would update existing entities of :{namespace}/…", counted(count, "record"))
         }
         None if claim == Claim::Other => {
             format!("another sheet or record list was imported into :{namespace}/…")

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use annals_edn::render::render;
 use annals_edn::{Code, Error};
+use annals_files::internal::counted;
 
 use super::file::ImportFile;
 use super::rejects_file::{RejectedRecords, save};
@@ -79,17 +80,20 @@ impl Rejections {
     /// Reports the records that were not reported individually.
     pub fn report_counts(&self, file: &ImportFile) {
         if let Some(first) = self.empty.first() {
-            let (path, count, line) = (file.path.display(), self.empty.len(), file.source.line(*first));
-            note(format_args!(
-                "{path}: skipped {count} records without a value to import (first: line {line})"
-            ));
+            let (path, line) = (file.path.display(), file.source.line(*first));
+            let records = counted(self.empty.len(), "record");
+            note(format_args!("{path}: skipped {records} without a value to import (first: line {line})"));
         }
         for kind in self.kinds.iter().take(KINDS).filter(|kind| kind.count > SHOWN) {
             note(format_args!("… {} lines in total: {}: {}", kind.count, kind.code.as_str(), kind.message));
         }
         if let Some(rest) = self.kinds.get(KINDS..).filter(|rest| !rest.is_empty()) {
             let count: usize = rest.iter().map(|kind| kind.count).sum();
-            note(format_args!("… and {count} lines for {} other reasons", rest.len()));
+            note(format_args!(
+                "… and {} for {}",
+                counted(count, "line"),
+                counted(rest.len(), "other reason")
+            ));
         }
     }
 
@@ -101,8 +105,8 @@ impl Rejections {
         }
         match save(file, &self.records, names) {
             Ok(path) => note(format_args!(
-                "{} rejected records were written to {}; correct them there{}, and import that file:\n  {}",
-                self.count(),
+                "wrote {} to {}; correct that file{}, and import it:\n  {}",
+                counted(self.count(), "rejected record"),
                 path.display(),
                 spelled(file),
                 command(&path)
@@ -115,6 +119,9 @@ impl Rejections {
 /// The number and date formats to use in corrections, if the columns of the file used different ones.
 fn spelled(file: &ImportFile) -> String {
     let Some(plan) = file.plan() else { return String::new() };
-    let ways = [(plan.mixed_numbers, ", numbers like 1234.5"), (plan.mixed_dates, ", dates like 2026-12-31")];
+    let ways = [
+        (plan.mixed_numbers, ", writing numbers like 1234.5"),
+        (plan.mixed_dates, ", writing dates like 2026-12-31"),
+    ];
     ways.into_iter().filter(|(is_mixed, _)| *is_mixed).map(|(_, way)| way).collect()
 }

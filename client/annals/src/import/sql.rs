@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, Read, StreamOptions, TransactStream, TxId};
 use annals_edn::{Code, Edn, Error};
-use annals_sql::{Attribute, Batch, Checksum, Import, Location, Options, Plan, counted};
+use annals_files::internal::counted;
+use annals_sql::{Attribute, Batch, Checksum, Import, Location, Options, Plan};
 use annals_wire::v1;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
@@ -69,7 +70,7 @@ pub async fn run(
     let is_resumed = exists && run.find_range().await?;
     if is_resumed && run.is_committed(run.id("verified")).await? {
         let datoms = if arguments.dry_run { 0 } else { run.check_references(import.plan()).await? };
-        let outcome = if datoms > 0 { "its foreign keys are now enforced" } else { "nothing is written" };
+        let outcome = if datoms > 0 { "its foreign keys are now enforced" } else { "nothing was written" };
         return report(format!("{database} has these rows from an earlier import; {outcome}"))
             .map(|()| datoms);
     }
@@ -83,9 +84,9 @@ pub async fn run(
     };
     note(path::describe(&path));
     if arguments.dry_run {
-        return report("nothing is written".to_owned()).map(|()| 0);
+        return report("nothing was written".to_owned()).map(|()| 0);
     }
-    let (rows, tables) = (counted(import.rows(), "row"), counted(import.plan().tables.len() as u64, "table"));
+    let (rows, tables) = (counted(import.rows(), "row"), counted(import.plan().tables.len(), "table"));
     if !arguments.yes && !is_resumed {
         let create = if exists { String::new() } else { format!("create the database {database} and ") };
         confirm(&format!("{create}import {rows}"), "specify --yes to confirm, or --dry-run to preview")?;
@@ -165,7 +166,7 @@ fn describe(import: &Import) -> String {
         }
     }
     let warnings: String = plan.warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect();
-    let (tables, rows) = (counted(plan.tables.len() as u64, "table"), counted(import.rows(), "row"));
+    let (tables, rows) = (counted(plan.tables.len(), "table"), counted(import.rows(), "row"));
     format!("{}: {tables}, {rows}\n{}{warnings}", import.name(), table.trim_fmt())
 }
 
@@ -387,8 +388,10 @@ impl Run<'_> {
             }
             if found != *expected {
                 let message = format!(
-                    "{} differs from the source: it has {} values where the source has {}, and another checksum",
-                    attribute.ident, found.count, expected.count
+                    "{} differs from the source: it has {} where the source has {}, and a different checksum",
+                    attribute.ident,
+                    counted(found.count, "value"),
+                    expected.count
                 );
                 return Err(Error::new(Code::DataLoss, message)
                     .hint("something has changed the imported entities; import into a database that nothing else writes to"));

@@ -6,6 +6,7 @@ use annals_client::answer::Shape;
 use annals_client::live::RowsChange;
 use annals_client::{Edn, Row};
 use annals_edn::{Code, Error};
+use annals_files::internal::counted;
 use annals_formats::csv;
 use annals_wire::v1;
 
@@ -89,7 +90,7 @@ fn print_table(t: u64, header: &v1::ResultHeader, change: RowsChange, is_first: 
     let (mut out, names) = (stdout(), column_names(header));
     let (removed, added) = (change.removed.len(), change.added.len());
     if is_first {
-        writeln!(out, "t {t}: {added} {}", if added == 1 { "row" } else { "rows" })?;
+        writeln!(out, "t {t}: {}", counted(added, "row"))?;
         table::write(&mut out, &names, change.added)?;
     } else {
         writeln!(out, "t {t}: {removed} removed, {added} added")?;

@@ -3,13 +3,14 @@
 use std::fmt::Write;
 
 use annals_client::Edn;
+use annals_files::internal::counted;
 
 /// One line per step, with nested steps indented. `plan` is the EDN form of an explanation.
 pub fn lines(plan: &Edn) -> String {
     let mut text = String::new();
     if let Some(run) = plan.get("run") {
         let count = |name| run.get(name).map_or_else(|| "0".to_string(), Edn::to_string);
-        let _ = writeln!(text, "{} rows read, {} made", count("datoms"), count("produced"));
+        let _ = writeln!(text, "{} read, {} produced", counted(count("datoms"), "row"), count("produced"));
     }
     for part in ["operators", "result"] {
         all(&mut text, plan.get(part), 0);
@@ -33,7 +34,7 @@ fn line(text: &mut String, operator: &Edn, depth: usize) {
     let _ = write!(text, "{}{step} {what}", "  ".repeat(depth));
     if let Some(actual) = operator.get("actual") {
         let count = |name| actual.get(name).map_or_else(|| "?".to_string(), Edn::to_string);
-        let _ = write!(text, ": {} -> {} rows", count("in"), count("out"));
+        let _ = write!(text, ": {} -> {}", count("in"), counted(count("out"), "row"));
     }
     if !clause.is_empty() && !what.contains(clause) {
         let _ = write!(text, ", from {clause}");
@@ -55,8 +56,8 @@ mod tests {
                                                                        :clause \"[?e :a ?x]\"}]}]}]
                      :result [{:text \"sort\" :actual {:in 1 :out 1}}]}";
         let text = lines(&read_one(plan).unwrap());
-        let expected = "3 rows read, 4 made\n#1 filter (< ?x 2): 3 -> 1 rows, from [(< ?x 2)]\n  #0 scan [?e :a ?x]\n\
-                        => sort: 1 -> 1 rows\n";
+        let expected = "3 rows read, 4 produced\n#1 filter (< ?x 2): 3 -> 1 row, from [(< ?x 2)]\n  #0 scan [?e :a ?x]\n\
+                        => sort: 1 -> 1 row\n";
         assert_eq!(text, expected);
     }
 }

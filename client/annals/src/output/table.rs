@@ -6,6 +6,7 @@ use std::io::Write;
 use annals_client::answer::Shape;
 use annals_client::{Edn, Row};
 use annals_edn::Node;
+use annals_files::internal::counted;
 use annals_wire::v1;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{Cell, ColumnConstraint, ContentArrangement, Table, Width};
@@ -41,8 +42,7 @@ impl Printer for TablePrinter {
 
     fn end(&mut self) -> std::io::Result<()> {
         write_fitted(&mut self.out, &mut self.table, stdout_width())?;
-        let rows = self.table.row_count();
-        writeln!(self.out, "{rows} {}", if rows == 1 { "row" } else { "rows" })?;
+        writeln!(self.out, "{}", counted(self.table.row_count(), "row"))?;
         self.out.flush()
     }
 }

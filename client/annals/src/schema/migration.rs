@@ -65,8 +65,9 @@ impl Migration<'_> {
             pairs.extra().map(|have| format!("- {} {} is only in the database", have.kind(), have.ident));
         let mut plan = Plan { changes: pairs.changes(), extra: extra.collect(), problems: pairs.problems() };
         let unfilled = unfilled(&reader, &pairs).await?;
-        plan.changes
-            .extend(unfilled.iter().map(|name| format!("~ backfill {name}, which some entities lack")));
+        plan.changes.extend(
+            unfilled.iter().map(|name| format!("~ backfill {name}, which is missing from some entities")),
+        );
         plan.problems.extend(blockers::find(&reader, &pairs, &blockers::of_cardinalities(&pairs)).await?);
         if plan.problems.is_empty() && !plan.changes.is_empty() {
             plan.problems = match rehearse(&reader, &pairs, &unfilled).await {

@@ -88,7 +88,7 @@ impl<'a> Assignment<'a> {
             if possible.len() > 1 {
                 let name = &entity.have.ident;
                 let problem = format!(
-                    "{name} may be {} of the file, because its :{RENAMED_FROM} entries do not tell which had that name in \
+                    "{name} may be {} of the file, because its :{RENAMED_FROM} entries do not show which had that name in \
                      this database; first apply the version of the file that renamed it, or rename it with a transaction",
                     possible.join(" or ")
                 );

@@ -239,7 +239,7 @@ async fn a_prune_removes_earlier_databases_of_the_same_name() {
         assert_eq!(files(Path::new(backup).join(part)).len(), count, "{part}");
     }
     let segments = files(Path::new(backup).join("seg")).len();
-    assert!(folder.ok(&["verify", backup]).starts_with(&format!("{segments} segments")));
+    assert!(folder.ok(&["verify", backup]).starts_with(&format!("{segments} segment")));
     assert_eq!(numbers(&folder, backup), "[1]");
 }
 
@@ -281,9 +281,9 @@ async fn a_backup_of_all_databases_has_every_acknowledged_transaction_and_skips_
     assert_exit(&output, 0, "skipping empty: database 'empty' has no transactions");
     let printed = ok(&output);
     let [a, b, items] = printed.lines().collect::<Vec<_>>()[..] else { panic!("{printed}") };
-    assert_eq!(a, format!("a up to t 1 is in {backup}; 0 B were new"));
-    assert!(b.starts_with("b up to t 2 ") && !b.ends_with("; 0 B were new"), "{b}");
-    assert!(items.ends_with("; 0 B were new"), "{items}");
+    assert_eq!(a, format!("a up to t 1 is in {backup}; 0 B copied"));
+    assert!(b.starts_with("b up to t 2 ") && !b.ends_with("; 0 B copied"), "{b}");
+    assert!(items.ends_with("; 0 B copied"), "{items}");
     assert_eq!(files(Path::new(backup).join("roots")).len(), 4);
     folder.ok(&["verify", backup]);
 }

@@ -80,7 +80,7 @@ fn a_spreadsheet_is_imported_and_its_mistakes_are_kept() {
     assert_exit(&refused, 12, ":items/größe");
     let agreed: Vec<_> = [&import[..], &["--yes"]].concat();
     assert!(folder.ok(&agreed).starts_with("2 lines"));
-    assert!(folder.ok(&import).starts_with("2 lines, 1 datoms"));
+    assert!(folder.ok(&import).starts_with("2 lines, 1 datom in"));
     let more = folder.write("more.csv", b"items/code,items/count\na,10\nb,many\n");
     let half = folder.output(&["import", "shop", &more]);
     assert_exit(&half, 12, "more.csv:3: error WRONG_TYPE_FOR_ATTRIBUTE");
@@ -125,16 +125,16 @@ fn the_same_command_doubles_no_rows_when_the_schema_has_changed() {
         words.extend(options);
         folder.output(&words)
     };
-    assert!(ok(&import("staff.csv", &[])).starts_with("1 lines"));
+    assert!(ok(&import("staff.csv", &[])).starts_with("1 line,"));
     // Its columns are called like those of two namespaces then.
-    assert!(ok(&import("pets.csv", &["--namespace", "pet"])).starts_with("1 lines"));
+    assert!(ok(&import("pets.csv", &["--namespace", "pet"])).starts_with("1 line,"));
     assert!(ok(&import("staff.csv", &[])).starts_with("0 lines"));
-    assert!(ok(&import("staff.csv", &["--namespace", "staff"])).starts_with("1 lines"), "it is meant");
+    assert!(ok(&import("staff.csv", &["--namespace", "staff"])).starts_with("1 line,"), "it is meant");
     let many = "[{:db/id :person/city :db/cardinality :db.cardinality/many}]";
     folder.transact("firm", many);
     let refused = import("staff.csv", &[]);
     assert_exit(&refused, 12, "--again");
-    for (option, lines) in [("--again", "1 lines"), ("--batch=1000", "0 lines")] {
+    for (option, lines) in [("--again", "1 line,"), ("--batch=1000", "0 lines")] {
         assert!(ok(&import("staff.csv", &[option])).starts_with(lines), "{option}");
     }
 }
@@ -186,7 +186,7 @@ fn what_was_refused_for_want_of_schema_follows_once() {
         {:db/ident :person/email :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/unique :db.unique/identity}]";
     folder.transact("shop", missing);
     let said = folder.ok(&import);
-    assert!(said.starts_with("2 lines") && said.contains("3 lines were imported before"), "{said}");
+    assert!(said.starts_with("2 lines") && said.contains("3 lines already imported"), "{said}");
     assert_eq!(folder.ok(&["query", "shop", "[:find (count ?o) . :where [?o :order/item]]"]), "5\n");
 }
 
@@ -202,6 +202,6 @@ fn under_a_policy_a_row_may_refer_to_a_hidden_entity() {
     let key = folder.ok(&create.chain([r#"(doc/read? ?e "acme")"#]).collect::<Vec<_>>());
     let file = folder.write("doc.csv", b"tenant,plan\nacme,7\n");
     let ended = folder.with_key(key.trim()).output(&["import", "docs", &file]);
-    assert!(ok(&ended).contains("1 entities created"), "{}", errors(&ended));
+    assert!(ok(&ended).contains("1 entity created"), "{}", errors(&ended));
     assert!(errors(&ended).contains("hidden by your policy"), "{}", errors(&ended));
 }

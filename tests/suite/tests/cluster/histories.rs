@@ -64,7 +64,7 @@ fn a_rejected_transaction_stops_the_import_and_a_corrected_file_resumes_it() {
     file("{:bin/count  2}", "{:bin/count 3}");
     cli.fails("import bins bins.edn", "if you have changed a transaction that was already imported");
     file("{:bin/count 2}", "{:bin/count 3}");
-    assert!(cli.ok("import bins bins.edn").ends_with("2 were imported before\n"));
+    assert!(cli.ok("import bins bins.edn").ends_with("2 already imported\n"));
     assert!(cli.ok("import bins bins.edn").starts_with("0 transactions"));
     assert_eq!(ask(&cli, "bins", counts, "--as-of 2021-01-02"), "[[2] [3]]");
     cli.transact("bins", &dated(4, "{:bin/count 5}"));
@@ -148,7 +148,7 @@ fn a_killed_import_resumes_without_duplicates() {
         (folder.launch("import bins bins.edn"), folder.launch("log bins --follow --limit 2"));
     follower.output.until(":t 2").expect("the import has begun");
     import.kill();
-    assert!(folder.ok("import bins bins.edn").contains("were imported before"));
+    assert!(folder.ok("import bins bins.edn").contains("already imported"));
     let counts =
         ask(&folder, "bins", "[:find [(count ?e) (count-distinct ?n)] :where [?e :bin/count ?n]]", "");
     assert_eq!(counts, format!("[{COUNT} {COUNT}]"));

@@ -113,7 +113,7 @@ async fn refused_batches_go_line_by_line_in_the_order_of_the_file() {
         n => format!("{{:item/n {n}}}\n"),
     };
     let file = folder.write("items.edn", (0..2_000).map(line).collect::<String>());
-    for (run, summary) in [(0, "1998 lines"), (1, "1998 lines were imported before")] {
+    for (run, summary) in [(0, "1998 lines"), (1, "1998 lines already imported")] {
         let ended = folder.run(&arguments(&file, 20), "");
         assert_eq!(ended.status.code(), Some(12), "{}", errors(&ended));
         let said = printed(&ended);
@@ -159,7 +159,7 @@ async fn an_import_is_taken_up_where_it_was_killed() {
     let third = folder.run(&arguments(&file, BATCH), "");
     let said = printed(&third);
     assert!(
-        said.starts_with("0 lines, 0 datoms") && said.contains(&format!("{} lines were", LINES + 1)),
+        said.starts_with("0 lines, 0 datoms") && said.contains(&format!("{} lines already", LINES + 1)),
         "{said}"
     );
 }

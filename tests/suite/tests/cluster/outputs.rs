@@ -1,11 +1,11 @@
 //! No server or command panics when standard output or standard error is closed, full or never read, and data
-//! cannot send control characters through them.
+//! cannot send control characters through them. Reports use the singular for a count of one.
 
 use std::fs::File;
 use std::io::{PipeReader, PipeWriter, Write, pipe};
 use std::process::Stdio;
 
-use annals_suite::harness::{Folder, Process, assert_exit, errors, skip_test, wait_until};
+use annals_suite::harness::{Folder, Process, assert_exit, errors, ok, skip_test, wait_until};
 
 /// What a pipe holds on Linux.
 const PIPE_BYTES: usize = 64 << 10;
@@ -96,4 +96,26 @@ fn what_was_sent_is_committed_though_nobody_reads_the_reports() {
     assert_eq!((committed.status.code(), errors(&committed)), (Some(0), String::new()));
     let stats = folder.output(&["db", "stats", "notes"]);
     assert!(String::from_utf8_lossy(&stats.stdout).contains(":t 500"), "{stats:?}");
+}
+
+#[test]
+fn reports_use_the_singular_for_a_count_of_one() {
+    let folder = Folder::empty();
+    let store = folder.store("data");
+    store.ok("db create shop");
+    store.write("item.csv", "name\nlamp\n");
+    let query = "[:find ?name :where [_ :item/name ?name]]";
+    let cases: [(&[&str], &[&str]); 5] = [
+        (&["import", "shop", "item.csv", "--dry-run"], &["1 record,", "1 line can be read"]),
+        (&["import", "shop", "item.csv", "--yes"], &["1 line,", "1 entity created"]),
+        (&["export", "shop", "export.csv"], &["exported 1 entity "]),
+        (&["query", "shop", query, "--stats"], &["1 row,", "-> 1 row\n"]),
+        (&["explain", "shop", query, "--analyze"], &["1 row in ", "1 row produced"]),
+    ];
+    for (arguments, parts) in cases {
+        let output = store.output(arguments);
+        let text = ok(&output) + &errors(&output);
+        assert!(parts.iter().all(|part| text.contains(part)), "{parts:?} are not all in\n{text}");
+        assert!(!text.contains(" 1 rows") && !text.contains("~1 rows"), "{text}");
+    }
 }

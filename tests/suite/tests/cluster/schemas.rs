@@ -168,7 +168,7 @@ fn a_prefix_applies_to_every_database_that_allows_it() {
     for part in ["t-1, t-3: + composite :seat/place", "2 databases changed, 0 needed no change, 1 failed"] {
         assert!(one_line(&printed(&output)).contains(part), "{output:?}");
     }
-    assert_exit(&folder.output("schema diff t- schema.edn --prefix"), 1, "1 of 3 databases differ");
+    assert_exit(&folder.output("schema diff t- schema.edn --prefix"), 1, "differs from 1 of 3 databases");
     assert_eq!(folder.output("schema diff other schema.edn").status.code(), Some(1));
     folder.fails("schema diff x schema.edn --prefix", "no database name starts with");
 }

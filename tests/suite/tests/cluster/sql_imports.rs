@@ -179,7 +179,7 @@ async fn a_killed_import_resumes_unless_its_source_has_changed() {
     folder.transact("logs", "[{:db/id :log/n :db/ident :log/number}]");
     assert_mentions(&folder.ok(command), &["8000 rows of 1 table in"]);
     assert_eq!(folder.ok("query logs '[:find (count ?e) . :where [?e :log/number]]'"), "8000\n");
-    assert_mentions(&folder.ok(command), &["nothing is written"]);
+    assert_mentions(&folder.ok(command), &["nothing was written"]);
     import(&folder, "logs", &source, &["--table", "note"]);
     assert_eq!(folder.ok("query logs '[:find ?e :where [?e :log/n] [?e :note/id]]'"), "#{}\n");
 }

@@ -7,6 +7,7 @@ use std::io::Read;
 use std::path::Path;
 
 use annals_client::{Client, Code, Error};
+use annals_files::internal::counted;
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, v1};
 use serde::{Deserialize, Serialize};
@@ -121,7 +122,7 @@ pub async fn import(client: &Client, file: &Path) -> Result<(), Failure> {
         })?;
         added += response.changed.into_iter().filter(|changed| *changed).count();
     }
-    note(format_args!("added {added} entries; {} already existed", total - added));
+    note(format_args!("added {}; {} already existed", counted(added, "entry"), total - added));
     super::warn(&warnings);
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::io::Result;
 
 use annals_client::answer::Shape;
 use annals_client::{Edn, Error, Report, Row};
+use annals_files::internal::counted;
 use annals_wire::v1;
 
 use crate::args::Format;
@@ -67,8 +68,7 @@ impl Display {
         if self.format != Format::Table {
             return self.all(v1::ResultShape::Scalar, &["report"], [vec![report.to_edn()]]);
         }
-        let noun = if report.datom_count == 1 { "datom" } else { "datoms" };
-        line(format_args!("committed at t {}: {} {noun}", report.t, report.datom_count))?;
+        line(format_args!("committed at t {}: {}", report.t, counted(report.datom_count, "datom")))?;
         if report.tempids.is_empty() {
             return Ok(());
         }

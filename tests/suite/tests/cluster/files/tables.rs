@@ -61,8 +61,8 @@ fn a_second_table_does_not_change_the_first() {
     assert_eq!(store.query(USER_NAMES), r#"["Ann" "Bob"]"#);
     let changes = "id,name\n2,Bo\n3,Cid\n3,Cy\n";
     let ended = store.import("changes.csv", changes, "--namespace users");
-    assert_reports(&ended, "1 entities created, 1 updated; 1 lines were merged");
-    assert!(errors(&ended).contains("merged into it (first: line 4)"), "{}", errors(&ended));
+    assert_reports(&ended, "1 entity created, 1 updated; 1 line merged");
+    assert!(errors(&ended).contains("with the same key (first: line 4)"), "{}", errors(&ended));
     assert_reports(&store.import("users.csv", "id,name\n1,Anna\n", ""), "0 entities created, 1 updated");
     assert_eq!(store.query(USER_NAMES), r#"["Anna" "Bo" "Cy"]"#);
 }
@@ -135,7 +135,7 @@ fn several_columns_are_one_key() {
         &import("user,team,role\n1,a,x\n1,b,y\n2,a,z\n", "user,team"),
         "3 entities created, 0 updated",
     );
-    assert_reports(&import("user,team,role\n1,b,new\n2,b,w\n", "team,user"), "1 entities created, 1 updated");
+    assert_reports(&import("user,team,role\n1,b,new\n2,b,w\n", "team,user"), "1 entity created, 1 updated");
     assert_eq!(store.query("[:find [?r ...] :where [_ :roles/role ?r]]"), r#"["new" "w" "x" "z"]"#);
     assert_stops(&import("user,team,role\n1,a,x\n", "team,role"), ":db/tupleAttrs [:roles/team :roles/role]");
 }
@@ -247,7 +247,7 @@ fn flags_are_checked_against_all_files() {
 #[test]
 fn padding_does_not_split_a_key_of_several_columns() {
     let ended = Store::new().import("a.csv", "o,l,v\n\"a \",1,x\na,1,y\n", "--key o,l");
-    assert_reports(&ended, "1 entities created, 0 updated; 1 lines were merged");
+    assert_reports(&ended, "1 entity created, 0 updated; 1 line merged");
 }
 
 #[test]
@@ -257,9 +257,9 @@ fn the_summary_counts_the_entities_that_were_created() {
     let ended =
         store.import("album.csv", "id,artist_id\n1,9\n1,1\n1,1\n", "--key id --ref artist_id=artist/id");
     let summary = String::from_utf8_lossy(&ended.stdout);
-    assert!(summary.contains("1 entities created, 0 updated; 1 lines were merged"), "{summary}");
+    assert!(summary.contains("1 entity created, 0 updated; 1 line merged"), "{summary}");
     let text = "{:db/ident :a/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one}\n{:a/n 1}\n";
-    assert_reports(&store.import("a.edn", text, ""), "1 entities created, 0 updated; 1 lines declared");
+    assert_reports(&store.import("a.edn", text, ""), "1 entity created, 0 updated; 1 line declared");
 }
 
 #[test]

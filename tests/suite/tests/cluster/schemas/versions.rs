@@ -64,7 +64,7 @@ fn apply(folder: &Folder, database: &str, version: &Version, known: &mut usize) 
     let output = folder.run(&format!("schema apply {database} - --yes{reuse}"), &file);
     if !output.status.success() {
         assert!(
-            printed(&output).contains("do not tell which had that name"),
+            printed(&output).contains("do not show which had that name"),
             "{database}: {output:?}\n{before}{file}"
         );
         assert_eq!(folder.ok(&["schema", "dump", database]), before);

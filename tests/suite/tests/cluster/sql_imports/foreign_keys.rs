@@ -60,7 +60,7 @@ async fn an_imported_shop_rejects_an_order_for_a_customer_who_is_being_deleted()
     assert_mentions(&import(&folder, "shop", &source, &[]), &["which --foreign-keys applies"]);
     let again = || folder.ok(&["import", "shop", &source.location, "--yes", "--foreign-keys"]);
     assert_mentions(&again(), &["its foreign keys are now enforced"]);
-    assert_mentions(&again(), &["nothing is written"]);
+    assert_mentions(&again(), &["nothing was written"]);
     let (seller, admin) = (folder.client(), folder.client());
     for n in 100..140 {
         let customer = admin

@@ -15,7 +15,7 @@ async fn a_killed_import_resumes_without_duplicates() {
     client.sync("db", Some(10), DEFAULT_TIMEOUT).await.unwrap();
     process.kill();
 
-    assert!(store.ok(&import).contains("were imported before"));
+    assert!(store.ok(&import).contains("already imported"));
     let rows = r#"[:find (count ?e) . :where [?e :db/doc "row"]]"#;
     assert_eq!(long(&client, "db", rows).await, ROWS);
 }
