@@ -5,7 +5,9 @@ import signal
 import urllib.request
 from pathlib import Path
 
-from launcher import ANNALS, Servers, reserve_address, wait_for
+from launcher import ANNALS, Process, Servers, tls, wait_for
+from soak.disks import Disks
+from soak.network import Network
 
 MIB = 2**20
 # The chart gives each container 2Gi, and a server takes the limit of its cgroup as `memory.limit`.
@@ -17,6 +19,7 @@ RETAIN_SECONDS = 20
 NODES = ["node-1", "node-2", "node-3"]
 PEERS = ["peer-1", "peer-2"]
 BACKUP = "backup"
+PORT, HEALTH_PORT = 7070, 7080
 _HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -24,21 +27,45 @@ class Cluster(Servers):
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
         self.backup = directory / BACKUP
-        self._health = {name: reserve_address() for name in NODES + PEERS}
+        self.network, self.disks = Network(NODES + PEERS, directory), Disks(NODES, directory)
+        self.addresses = {name: f"{self.network.address(name)}:{PORT}" for name in NODES + PEERS}
+        self.paused: set[str] = set()
+        self._health = {name: f"{self.network.address(name)}:{HEALTH_PORT}" for name in NODES + PEERS}
 
     def start(self) -> None:
-        self.start_cluster(len(NODES), len(PEERS), self._settings)
+        """Like `start_cluster`, but with each server on its own host."""
+        self.annals("cert", "ca", "--cluster", "test")
+        self.annals("cert", "client", "admin")
+        for name in NODES + PEERS:
+            self.annals("cert", "node", name, "--host", self.network.address(name))
+            (self.directory / f"{name}.toml").write_text(self._config(name))
+        servers = f"endpoints = {self._address_list(PEERS)}\ntransactors = {self._address_list(NODES)}"
+        self.profile.write_text(f"{servers}\n{tls('client-admin')}")
         self.recover()
 
-    def _settings(self, name: str) -> str:
+    def _config(self, name: str) -> str:
         lines = [
+            'cluster_id = "test"',
+            f'listen = "{self.addresses[name]}"',
             f'health_listen = "{self._health[name]}"',
             f"memory.limit = {MEMORY_LIMIT}",
             f"cache.memory = {CACHE_BYTES}",
         ]
         if name in NODES:
+            members = ", ".join(f'{{ id = {each[-1]}, addr = "{self.addresses[each]}" }}' for each in NODES)
+            lines += [f"node_id = {name[-1]}", f'data_dir = "{name}"', "bootstrap = true", f"members = [{members}]"]
             lines += [f"index.threshold_bytes = {INDEX_THRESHOLD_BYTES}", f"index.retain_seconds = {RETAIN_SECONDS}"]
-        return "\n".join(lines)
+        else:
+            lines += [f'id = "{name}"', f"transactors = {self._address_list(NODES)}"]
+        return "\n".join([*lines, "[tls]", tls(f"node-{name}")])
+
+    def _address_list(self, names: list[str]) -> str:
+        return json.dumps([self.addresses[name] for name in names])
+
+    def spawn(self, name: str, *command: str | Path) -> Process:
+        host = self.network.enter(name) if name in self.addresses else []
+        disk = self.disks.preload(name) if name in NODES else []
+        return super().spawn(name, *host, *disk, *command)
 
     def start_backup(self) -> None:
         self.spawn(BACKUP, ANNALS, "follow", "cluster", self.backup, "--every", "2s", "--profile", self.profile)
@@ -46,7 +73,10 @@ class Cluster(Servers):
     def recover(self) -> None:
         """Starts the servers that are down, and waits until all are ready."""
         self.restart()
-        wait_for("all servers are ready", lambda: all(self._get(name, "readyz") for name in self._health))
+        wait_for("all servers are ready", lambda: all(map(self.is_ready, self._health)))
+
+    def is_ready(self, name: str) -> bool:
+        return bool(self._get(name, "readyz"))
 
     def restart_gracefully(self, name: str) -> int:
         """Returns the exit code."""
@@ -64,7 +94,8 @@ class Cluster(Servers):
 
     def metrics(self, name: str) -> dict[str, float]:
         """The values by name and labels, or nothing if the server does not respond."""
-        lines = self._get(name, "metrics").splitlines() if name in self._health else []
+        can_respond = name in self._health and name not in self.paused
+        lines = self._get(name, "metrics").splitlines() if can_respond else []
         pairs = (line.rpartition(" ") for line in lines if line.startswith("annals_"))
         return {series.removeprefix("annals_"): float(value) for series, _, value in pairs}
 

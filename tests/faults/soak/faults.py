@@ -1,18 +1,22 @@
-"""The schedule of kills and restarts.
+"""The schedule of kills, restarts and partial failures.
 
 A restart would hide a leak, so some servers are spared. Between two rolling restarts at the start and the end, node-1
 and peer-1 stay up. Node-1 usually leads. A leader delegates index jobs, so node-2 stays up as a follower in the second
-half.
+half. A partial failure restarts nothing, so it can hit any transactor.
 """
 
+import functools
 from collections.abc import Callable
 
+from soak import partial
 from soak.cluster import BACKUP, NODES, PEERS, Cluster
 from soak.state import Run
 
 # Fractions of the run.
-FIRST_RESTART, FIRST_KILL, NODE_2_IS_SPARED, LAST_RESTART = 0.02, 0.08, 0.45, 0.96
-SECONDS_BETWEEN_FAULTS = 120
+FIRST_RESTART, FIRST_FAULT, NODE_2_IS_SPARED, LAST_RESTART = 0.02, 0.08, 0.45, 0.96
+SECONDS_BETWEEN_KILLS, SECONDS_BETWEEN_PARTIAL_FAILURES = 120, 300
+
+Fault = tuple[str, Callable[[], None]]  # Its name and its action.
 
 
 class Schedule:
@@ -22,21 +26,43 @@ class Schedule:
         self.longest_pause = min(40, run.seconds / 60)
 
     def play(self) -> None:
-        kinds = [self.kill_leader, self.kill_follower, self.kill_peer, self.kill_backup, self.kill_leader_and_peer]
-        count = max(len(kinds), round(self.run.seconds / SECONDS_BETWEEN_FAULTS))
-        faults: list[Callable[[], None]] = []
-        while len(faults) < count:
-            faults += self.random.sample(kinds, len(kinds))
-        faults[1:1] = [self.kill_majority]
-        step = (LAST_RESTART - FIRST_KILL) / len(faults)
-        plan = [(FIRST_KILL + number * step, fault) for number, fault in enumerate(faults)]
-        for fraction, fault in [(FIRST_RESTART, self.restart_all), *plan, (LAST_RESTART, self.restart_all)]:
+        faults, failures = self._kills(), self._partial_failures()
+        # Spread evenly, with kills last, because a partial failure needs the load until it ends.
+        total = len(faults) + len(failures)
+        for number, failure in enumerate(failures):
+            faults.insert(number * total // len(failures), failure)
+        step = (LAST_RESTART - FIRST_FAULT) / total
+        plan = [(FIRST_FAULT + number * step, fault) for number, fault in enumerate(faults)]
+        restart = ("restart all", self.restart_all)
+        for fraction, (name, fault) in [(FIRST_RESTART, restart), *plan, (LAST_RESTART, restart)]:
             # A fault that is late still happens, even if the load has ended.
             if not self.run.sleep_until(fraction * self.run.seconds) and self.run.now() < self.run.seconds:
                 return
             fault()
             self.cluster.make_leader("node-1")
-            self.run.faults[fault.__name__.replace("_", " ")] += 1
+            self.run.faults[name] += 1
+
+    def _kills(self) -> list[Fault]:
+        kinds = [self.kill_leader, self.kill_follower, self.kill_peer, self.kill_backup, self.kill_leader_and_peer]
+        count = max(len(kinds), round(self.run.seconds / SECONDS_BETWEEN_KILLS))
+        faults: list[Callable[[], None]] = []
+        while len(faults) < count:
+            faults += self.random.sample(kinds, len(kinds))
+        faults[1:1] = [self.kill_majority]
+        return [(fault.__name__.replace("_", " "), fault) for fault in faults]
+
+    def _partial_failures(self) -> list[Fault]:
+        """Each round has every kind once. A kind alternates between the leader and a follower."""
+        choices, kinds = self.run.random("partial failures"), partial.INJECTORS
+        hits_leader = {kind: choices.choice([True, False]) for kind in kinds}
+        failures: list[Fault] = []
+        while len(failures) < self.run.seconds / SECONDS_BETWEEN_PARTIAL_FAILURES:
+            for kind in choices.sample(kinds, len(kinds)):
+                role, target = ("leader", NODES[0]) if hits_leader[kind] else ("follower", choices.choice(NODES[1:]))
+                name = f"{kind.__name__}.{role}"
+                failures.append((name, functools.partial(partial.inject, self.run, self.cluster, name, kind, target)))
+                hits_leader[kind] = not hits_leader[kind]
+        return failures
 
     def restart_all(self) -> None:
         for name in self.random.sample(NODES + PEERS, len(NODES + PEERS)):

@@ -1,5 +1,6 @@
-"""Judges the measurements: memory, descriptors and latency are flat, and disk use follows the data."""
+"""Judges the measurements: memory, descriptors and latency are flat, disk use follows the data, and writes continue."""
 
+from itertools import pairwise
 from statistics import median
 
 from soak.cluster import BACKUP, MEMORY_LIMIT, MIB, NODES, PEERS
@@ -28,11 +29,15 @@ DRAFTS_FACTOR, REST_FACTOR = 1.2, 4
 LOG_FACTOR, LOG_SLACK = 2, 4 * MIB
 # The chart's limit for the backup container.
 BACKUP_MEMORY_LIMIT = 1024 * MIB
+# The goal for partial faults in tests/faults/README.md. A failure lasts longer, so waiting for its end misses the goal.
+MAX_WRITE_PAUSE_SECONDS, PARTIAL_FAILURE_SECONDS = 10, 15
 
 
 def judge(run: Run, monitor: Monitor) -> None:
     _judge_activity(run, monitor)
     _judge_disk(run, monitor)
+    for case, start, end in run.partial_failures:
+        _judge_partial_failure(run, case, start, end)
     for operation in OPERATIONS:
         _judge_latency(run, operation)
     long_lived = set()
@@ -76,6 +81,18 @@ def _judge_disk(run: Run, monitor: Monitor) -> None:
     last = monitor.disk[-1]
     sizes = last.stores | {BACKUP: last.backup, "largest Raft log": max(last.logs.values())}
     print("disk, as a multiple of the data:", ", ".join(f"{name} {n / last.data:.2f}" for name, n in sizes.items()))
+
+
+def _judge_partial_failure(run: Run, case: str, start: float, end: float) -> None:
+    writes = [(at, at + seconds) for at, seconds in run.latencies["write"] if at < end and at + seconds > start]
+    commits = sorted(done for _, done in writes if done < end)
+    gap = max(later - earlier for earlier, later in pairwise([start, *commits, end]))
+    slowest = max((done - at for at, done in writes), default=float("inf"))
+    figures = f"{case} from {start:.0f} to {end:.0f} s: {len(commits)} commits"
+    figures += f", longest gap {gap:.1f} s, slowest write {slowest:.1f} s"
+    print(figures)
+    holds = max(gap, slowest) <= MAX_WRITE_PAUSE_SECONDS < end - start
+    run.check("commits continue during a partial failure", holds, figures)
 
 
 def _judge_latency(run: Run, operation: str) -> None:

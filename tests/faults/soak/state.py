@@ -21,6 +21,7 @@ class Run:
         self.failures: Counter[str] = Counter()
         self.skipped: dict[str, str] = {}
         self.faults: Counter[str] = Counter()
+        self.partial_failures: list[tuple[str, float, float]] = []  # Name, start and end.
         self.latencies: dict[str, list[tuple[float, float]]] = defaultdict(list)  # Start and duration, by operation.
         self.steps: dict[str, tuple[int, float]] = {}  # Done and planned, by thread.
         self._events, self._started = events, time.monotonic()
