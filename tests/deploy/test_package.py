@@ -36,6 +36,23 @@ def unpacked(dist: Path) -> Path:
     return dist / "root"
 
 
+def test_all_versions_of_the_release_agree() -> None:
+    command(str(ROOT / "deploy/release"), "--check")
+
+
+def test_a_binary_that_needs_a_newer_glibc_than_debian_12_is_rejected(tmp_path: Path) -> None:
+    (tmp_path / "newer.c").write_text("int newer(void) { return 0; }")
+    (tmp_path / "main.c").write_text("int newer(void); int main(void) { return newer(); }")
+    (tmp_path / "versions").write_text("GLIBC_2.39 { newer; };")
+    for arguments in ("-shared -Wl,--version-script=versions -o libnewer.so newer.c", "-o annals main.c -L. -lnewer"):
+        subprocess.run(["cc", *arguments.split()], cwd=tmp_path, check=True)
+    package = [ROOT / "deploy/package", tmp_path / "packages", tmp_path / "annals"]
+    result = subprocess.run(package, capture_output=True, text=True, check=False)
+    assert result.returncode == 65
+    assert "needs glibc 2.39" in result.stderr
+    assert not list((tmp_path / "packages").iterdir())
+
+
 def test_the_package_has_manual_pages_completions_and_units_that_all_may_read(unpacked: Path) -> None:
     for part in ("usr/share/man/man1/annals-query.1.gz", "usr/share/bash-completion/completions/annals"):
         assert (unpacked / part).stat().st_size > 500
