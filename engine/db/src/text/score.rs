@@ -46,6 +46,7 @@ pub(crate) fn scored(
 ) -> Result<Vec<Scored>> {
     let scorer = Scorer::new(search, candidates, field_weights);
     let (mut scored, mut first) = (Vec::with_capacity(candidates.list.len()), 0);
+    let has_phrase = search.has_phrase();
     // Most candidates have one term, whose outcome is the same for all of them.
     let mut of_single_terms = vec![None; search.terms.len()];
     for (number, unit) in candidates.units(search).enumerate() {
@@ -62,7 +63,9 @@ pub(crate) fn scored(
                 [only] => (0, scorer.of_string(only)),
                 _ => (scorer.best_string(unit), scorer.of_strings(unit)),
             };
-            scored.push(Scored { at: (first + best) as u32, is_certain: outcome == Outcome::Yes, score });
+            // The best string may have the words of a phrase in another order.
+            let is_certain = outcome == Outcome::Yes && (unit.len() == 1 || !has_phrase);
+            scored.push(Scored { at: (first + best) as u32, is_certain, score });
         }
         first += unit.len();
     }

@@ -112,6 +112,13 @@ impl Search {
         self.root.outcome(&|phrase| present.contains(&phrase.number).into()) == Outcome::Yes
     }
 
+    /// Whether a phrase of several words is searched for.
+    pub(crate) fn has_phrase(&self) -> bool {
+        let mut found = false;
+        self.root.each_phrase(false, &mut |phrase| found |= phrase.terms.len() > 1);
+        found
+    }
+
     /// Whether `text` contains any term, wanted or excluded.
     pub(crate) fn has_term(&self, text: &str) -> bool {
         self.locate(text).terms.iter().any(|words| !words.is_empty())

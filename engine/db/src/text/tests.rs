@@ -34,8 +34,8 @@ fn texts_in_many_scripts_have_these_words() {
             "\u{1112}\u{1161}\u{11AB}|\u{1100}\u{1161}|\u{1112}\u{1161}\u{11AB}",
         ),
         (
-            "\u{2F47}本 CO₂ m² 10² Bohr¹ ⓒAcme 1½ 5㎏ Œuvre Ærø it´s",
-            "日|本|co2|m2|10|2|bohr|1|c|acme|1|1|2|5|kg|oeuvre|aero|it|s",
+            "\u{2F47}本 CO₂ m² 5km² 10² Bohr¹ ⓒAcme 1½ 5㎏ Œuvre Ærø it´s",
+            "日|本|co2|m2|5km2|10|2|bohr|1|c|acme|1|1|2|5|kg|oeuvre|aero|it|s",
         ),
         ("مَرْحَبًا أحمد שָׁלוֹם", "مرحبا|احمد|שלום"),
         ("हिन्दी भाषा। สวัสดี", "हिन्दी|भाषा|ส|ว|\u{E31}|ส|ด|\u{E35}"),

@@ -91,11 +91,14 @@ impl Word<'_> {
         }
     }
 
-    /// Whether `symbol` belongs to this word, as in CO₂ and km². Other symbols, such as ½ or a footnote, are words of their own.
+    /// Whether `symbol` belongs to this word, as in CO₂ and 5km². Other symbols, such as ½ or a footnote, are words of their own.
     fn is_continued_by(&self, symbol: char) -> bool {
         match symbol {
             '₀'..='₉' => true,
-            '²' | '³' => self.text.len() <= 2 && self.text.bytes().all(|byte| byte.is_ascii_alphabetic()),
+            '²' | '³' => {
+                let unit = self.text.trim_start_matches(|c: char| c.is_ascii_digit());
+                matches!(unit.len(), 1 | 2) && unit.bytes().all(|byte| byte.is_ascii_alphabetic())
+            }
             _ => false,
         }
     }

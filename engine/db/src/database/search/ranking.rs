@@ -95,13 +95,23 @@ impl Ranking<'_> {
             let texts = self.read(part.iter().flat_map(needed), bytes)?;
             let text_of = |document: &Document| texts.get(&document.fact()).ok_or_else(missing_text);
             for it in part {
+                let mut document = self.document(it);
                 if !it.is_certain {
                     let all = needed(it).iter().map(|candidate| Ok(&**text_of(&candidate.document)?));
                     if !self.search.matches_together(all.collect::<Result<Vec<_>>>()?) {
                         continue;
                     }
+                    let has_match = |document| {
+                        text_of(document).is_ok_and(|text| !self.search.positions(text).is_empty())
+                    };
+                    if needed(it).len() > 1 && !has_match(document) {
+                        let others = needed(it).iter().filter(|other| has_match(&other.document));
+                        let first = others
+                            .min_by_key(|other| (other.field, other.document.fingerprint, other.document.t));
+                        document = first.map_or(document, |other| &other.document);
+                    }
                 }
-                let document @ &Document { e, t, fingerprint, .. } = self.document(it);
+                let &Document { e, t, fingerprint, .. } = document;
                 let text = with_texts.then(|| text_of(document).cloned()).transpose()?;
                 bytes += text.as_ref().map_or(0, |text| text.len());
                 matches.push(Match { e: EntityId(e), text, t: T(t), score: it.score, fingerprint });
