@@ -42,6 +42,10 @@ impl Plan {
                 None => Cow::Owned(self.field_called(name)?),
             };
             let ident = &field.attribute.ident;
+            if field.attribute.value_type == Type::Bytes && !field.attribute.many && vectors::is_empty(datum)
+            {
+                continue;
+            }
             if !field.attribute.many {
                 entries.push((Edn::keyword(ident.shared().clone()), self.single(&field, datum)?));
                 continue;

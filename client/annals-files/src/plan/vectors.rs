@@ -25,6 +25,15 @@ pub fn read(ident: &Keyword, datum: &Datum) -> Result<Option<Edn>, Error> {
     vector(ident, &elements).map(Some)
 }
 
+/// True for an empty list or its text, which stands for no vector.
+pub fn is_empty(datum: &Datum) -> bool {
+    match datum {
+        Datum::Many(items) => items.is_empty(),
+        Datum::Cell(text) | Datum::Text(text) => text.trim() == "[]",
+        _ => false,
+    }
+}
+
 /// True if `items` are the elements of one vector, and not several values. Digits alone in a cell may be base64.
 pub fn is_vector(items: &[Option<Datum>]) -> bool {
     items.iter().flatten().any(|item| match item {
