@@ -15,6 +15,7 @@ pub mod plans;
 pub(super) mod policy;
 mod prepared;
 pub mod request;
+mod search_version;
 pub(crate) mod speculate;
 pub mod stream;
 mod unary;
@@ -39,6 +40,7 @@ use self::cursor::{Page, Producer, components, datoms, index_pull, log, query};
 use self::prepared::Dependencies;
 pub use self::prepared::Prepared;
 use self::request::{NextToken, Resolver, point_of};
+use self::search_version::SearchVersion;
 use self::stream::{Delivery, Event, Events, RowLimit};
 pub use self::unary::Description;
 use self::workers::Thread;
@@ -57,6 +59,7 @@ struct Read {
     start: Start,
     token: NextToken,
     allows_inline: bool,
+    search: SearchVersion,
 }
 
 impl Read {
@@ -248,7 +251,11 @@ impl Api {
         let mut resolver = context.resolver();
         let token = resolver.join(request.database.as_ref(), false).await?;
         let query = self.ask(caller, request, &context, &mut resolver).await?;
-        let start = Box::new(move |job| query.start(job));
+        let search = context.search.clone();
+        let start = Box::new(move |job| {
+            let run = query.planned(job)?;
+            search.start(run.is_search()).map(|()| boxed(run))
+        });
         Ok(resolved(&context, resolver, token, ("query", request.query.clone()), start))
     }
 
@@ -325,8 +332,9 @@ fn resolved(
     let (job, mut dependencies) = (resolver.job(operation, text), resolver.take_dependencies());
     dependencies.is_volatile |= context.options.want_stats;
     let (allows_inline, chunk_rows) = (resolver.allows_inline(), context.chunk_rows);
+    let search = context.search.clone();
     (
-        Read { job, delivery: context.delivery(resolver), chunk_rows, start, token, allows_inline },
+        Read { job, delivery: context.delivery(resolver), chunk_rows, start, token, allows_inline, search },
         dependencies,
     )
 }

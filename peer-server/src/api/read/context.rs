@@ -8,6 +8,7 @@ use super::cursor::Page;
 use super::cursor::seal::{Seal, Terms};
 use super::cursor::token::{Lead, Token, hash};
 use super::request::{Options, Resolver};
+use super::search_version::SearchVersion;
 use super::speculate::clock;
 use super::stream::Delivery;
 use crate::Result;
@@ -35,23 +36,13 @@ pub(super) trait Resumable: Message + Clone {
         database.view.get_or_insert_default();
         database.read_level.take_if(|level| !matches!(level.level, Some(v1::read_level::Level::ExactlyT(_))));
         database.seen_incarnation.clear();
-        plain.digest()
+        hash(&[Self::KIND.as_bytes(), &plain.encode_to_vec()])
     }
 
     /// Whether a token belongs to this request. Earlier versions hashed absent and empty views differently.
     fn has(&self, token: &Token, identity: u64) -> bool {
-        token.request == identity || token.request == self.plain().digest()
-    }
-
-    /// A search must not be resumed on a server with other words or scores, where its rows have other positions.
-    fn digest(&self) -> u64 {
-        const SEARCH: &[u8] = b"fulltext";
-        const SEARCH_VERSION: &[u8] = b"2";
-        let (kind, request) = (Self::KIND.as_bytes(), self.encode_to_vec());
-        match request.windows(SEARCH.len()).any(|bytes| bytes == SEARCH) {
-            true => hash(&[kind, &request, SEARCH_VERSION]),
-            false => hash(&[kind, &request]),
-        }
+        token.request == identity
+            || token.request == hash(&[Self::KIND.as_bytes(), &self.plain().encode_to_vec()])
     }
 
     fn plain(&self) -> Self {
@@ -102,6 +93,7 @@ pub(super) struct ReadContext<'a> {
     /// The terms of `token`. Empty for a new result.
     terms: Terms,
     identity: u64,
+    pub(super) search: SearchVersion,
 }
 
 impl<'a> ReadContext<'a> {
@@ -113,12 +105,13 @@ impl<'a> ReadContext<'a> {
             [] => (None, Terms::default()),
             bytes => seal.open(bytes, clock()).map(|(token, terms)| (Some(token), terms))?,
         };
-        if token.as_ref().is_some_and(|token| !request.has(token, identity)) {
+        let search = SearchVersion::new(identity, token.as_ref().map(|token| token.request));
+        if !search.resumes_search() && token.as_ref().is_some_and(|token| !request.has(token, identity)) {
             return Err(Error::new(Code::CursorMismatch, "the resume token belongs to a different request")
                 .hint("send the token with the original request, or send this request without a token"));
         }
         let chunk_rows = request.options().map_or(0, |options| options.chunk_rows);
-        Ok(Self { api, caller, options, chunk_rows, seal, token, terms, identity })
+        Ok(Self { api, caller, options, chunk_rows, seal, token, terms, identity, search })
     }
 
     pub(super) fn resolver(&self) -> Resolver<'a> {
@@ -151,6 +144,7 @@ impl<'a> ReadContext<'a> {
         let expires_ms = self.terms.expires_ms.or_else(|| resolver.is_restricted().then(lifetime));
         let terms = Terms { expires_ms, policies: resolver.take_policies() };
         let (request, seal, read) = (self.identity, self.seal.clone(), resolver.into_read());
+        let search = self.search.clone();
         Delivery {
             served_by: self.api.endpoint.clone(),
             cursor_id: request.to_be_bytes(),
@@ -161,6 +155,7 @@ impl<'a> ReadContext<'a> {
             rows_before: self.delivered(),
             lead: self.lead(),
             token: Box::new(move |rows, lead| {
+                let request = search.token_hash(request);
                 seal.close(&Token { request, rows, databases: read.clone(), lead }, &terms)
             }),
         }

@@ -77,19 +77,21 @@ impl Api {
 
     async fn page(&self, caller: &Caller, read: Read, key: Vec<u8>) -> Result<Events> {
         let (first, rows) = (read.delivery.rows_before, u64::from(read.chunk_rows));
-        let parking = self.parking(caller, key);
+        let parking_of =
+            |is_search: bool| self.parking(caller, [key.as_slice(), &[is_search.into()]].concat());
+        let parking = parking_of(read.search.resumes_search());
         let behind = first.saturating_sub(rows * SKIPPED_PAGES_MAX)..=first;
         if let Some((at, events)) = self.parked.resume_page(&parking, behind) {
-            let page =
-                PageReader { events, start: Position { rows: first, ..at }, rows, parking: parking.clone() };
+            let page = PageReader { events, start: Position { rows: first, ..at }, rows, parking };
             match tokio::time::timeout_at(read.delivery.deadline.into(), page.into_events()).await {
                 Ok(Err(error)) if !is_final(&error) => {}
                 outcome => return outcome.unwrap_or_else(|_| Err(out_of_time())),
             }
         }
-        let job = read.job.clone();
+        let (job, search) = (read.job.clone(), read.search.clone());
         let mut events = self.start_on(Thread::Worker, read, RowLimit { rows, origin: first }).await?;
         let Some(Event::Header(header)) = events.next().await.transpose()? else { return Err(worker_lost()) };
+        let parking = parking_of(search.is_search());
         PageReader { events, start: Position { header, rows: first, job }, rows, parking }.into_events().await
     }
 
