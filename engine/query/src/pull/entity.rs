@@ -4,9 +4,13 @@ use std::sync::Arc;
 
 use annals_db::{Attribute, Cardinality, Db, EntityId, Keyword};
 use annals_edn::{Code, Edn, Error, Node};
+use rustc_hash::FxHashSet;
 
 use crate::pull::MAX_PULL_DEPTH;
 pub use crate::values::entity::{Entity, Navigated};
+
+/// How often one entity's map can repeat components that have several owners. Each level of those can double its size.
+const MAX_REPEATED_COMPONENTS: usize = 100_000;
 
 impl Entity {
     /// Resolves an id, ident or lookup ref to an entity, or to `None` if there is no match. An id always resolves.
@@ -24,11 +28,11 @@ impl Entity {
     /// components.
     ///
     /// # Errors
-    /// `PULL_TOO_DEEP` if components exceed the maximum pull depth, and the errors of [`Entity::get`].
+    /// `PULL_TOO_DEEP` if components are too deep or repeated too often, and the errors of [`Entity::get`].
     pub fn touch(&self) -> Result<Edn, Error> {
         let mut nodes =
             vec![TouchedEntity { entity: self.clone(), parent: None, depth: 0, held: Vec::new() }];
-        let mut at = 0;
+        let (mut at, mut distinct) = (0, FxHashSet::default());
         while at < nodes.len() {
             for (attribute, values) in nodes[at].entity.read()? {
                 let mut shown = Vec::with_capacity(values.len());
@@ -37,6 +41,12 @@ impl Entity {
                         Navigated::Entity(child)
                             if attribute.component && !on_path(&nodes, at, child.id()) =>
                         {
+                            distinct.insert(child.id());
+                            if nodes.len() > distinct.len() + MAX_REPEATED_COMPONENTS {
+                                return Err(too_large(format!(
+                                    "shared component entities are repeated more than {MAX_REPEATED_COMPONENTS} times"
+                                )));
+                            }
                             nodes.push(TouchedEntity::child(child, at, nodes[at].depth + 1)?);
                             TouchedValue::Node(nodes.len() - 1)
                         }
@@ -69,13 +79,15 @@ impl TouchedEntity {
     fn child(entity: Entity, parent: usize, depth: u32) -> Result<TouchedEntity, Error> {
         match depth > MAX_PULL_DEPTH {
             false => Ok(TouchedEntity { entity, parent: Some(parent), depth, held: Vec::new() }),
-            true => Err(Error::new(
-                Code::PullTooDeep,
-                format!("component entities exceed the maximum nesting depth of {MAX_PULL_DEPTH}"),
-            )
-            .hint("use a pull pattern that lists the required attributes")),
+            true => Err(too_large(format!(
+                "component entities exceed the maximum nesting depth of {MAX_PULL_DEPTH}"
+            ))),
         }
     }
+}
+
+fn too_large(message: String) -> Error {
+    Error::new(Code::PullTooDeep, message).hint("use a pull pattern that lists the required attributes")
 }
 
 fn on_path(nodes: &[TouchedEntity], from: usize, id: EntityId) -> bool {

@@ -138,6 +138,21 @@ fn stored_functions_are_called_on_a_filtered_value_and_ids_stay() {
 }
 
 #[test]
+fn shared_components_do_not_expand_exponentially() {
+    let part = "[{:db/ident :p/part :db/valueType :db.type/ref :db/cardinality :db.cardinality/many :db/isComponent true}
+                 {:db/ident :p/spare :db/valueType :db.type/ref :db/cardinality :db.cardinality/many :db/isComponent true}]";
+    let level = |n| format!(r#"{{:db/id "{n}" :p/name "level {n}" :p/part "{0}" :p/spare "{0}"}}"#, n + 1);
+    let levels = (0..40).map(level).collect::<Vec<_>>().join(" ");
+    let db = then(&then(&people(), part), &format!(r#"[{levels} {{:db/id "40" :p/name "leaf"}}]"#));
+    let touch = |level: u32| {
+        let name = read_one(&format!(r#"[:p/name "level {level}"]"#)).unwrap();
+        Entity::find(&db, &name).unwrap().unwrap().touch()
+    };
+    assert_eq!(touch(37).unwrap().to_string().matches("leaf").count(), 8);
+    assert_eq!(touch(0).unwrap_err().code(), Code::PullTooDeep);
+}
+
+#[test]
 fn an_entity_is_read_key_by_key() {
     let db = people();
     let find = |db: &Db, text: &str| Entity::find(db, &read_one(text).unwrap()).unwrap();
