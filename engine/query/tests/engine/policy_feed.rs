@@ -223,3 +223,16 @@ fn a_rename_that_hides_an_attribute_causes_a_resync_and_an_index_job_does_not() 
     member.catch_up(&commit(&index(&db), r#"[{:x/id 1 :y/text "b"}]"#));
     assert_eq!(member.resyncs, 0);
 }
+
+#[test]
+fn a_new_ident_that_is_a_map_key_in_the_policy_causes_a_resync() {
+    let function =
+        "[{:db/ident :p/weighted? :db/fn {:params [?e ?weights] :where [[?e :x/id] [(map? ?weights)]]}}]";
+    let db = commit(&lists(Options::default()), function);
+    let mut consumer = Consumer::new("(p/weighted? ?e {:x/title 2})", &db);
+    let db = commit(&db, "[{:db/ident :x/other}]");
+    consumer.catch_up(&db);
+    assert_eq!(consumer.resyncs, 0);
+    consumer.catch_up(&commit(&db, "[{:db/ident :x/title}]"));
+    assert_eq!(consumer.resyncs, 1);
+}
