@@ -42,7 +42,6 @@ pub use source::Source;
 
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::messages::counted;
     pub use crate::plan::converter::Converter;
 
     /// The declarations in the file of `plan` whose attributes the database has.

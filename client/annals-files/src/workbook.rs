@@ -10,6 +10,7 @@ mod values;
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
 
+use annals_edn::internal::counted;
 use annals_edn::{Code, Error};
 use calamine::{
     Data, DataRef, Dimensions, Ods, OdsError, Reader, SheetType, SheetVisible, Sheets, Xls, XlsError, Xlsb,
@@ -17,7 +18,6 @@ use calamine::{
 };
 use zip::ZipArchive;
 
-use crate::messages::counted;
 use crate::reading::Reading;
 use crate::sheet::{Sheet, may_be_rounded};
 use crate::spelling::Decimal;

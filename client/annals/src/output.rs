@@ -59,6 +59,11 @@ pub fn note(text: impl Display) {
     });
 }
 
+/// Writes the server's warnings about a query to standard error.
+pub fn warn_about(header: &v1::ResultHeader) {
+    header.warnings.iter().for_each(|warning| note(format_args!("warning: {warning}")));
+}
+
 /// Asks whether to do `what`.
 ///
 /// # Errors

@@ -8,7 +8,9 @@ use annals_wire::v1::time_point::Point;
 
 /// Reads a t, a transaction's entity id, or an instant (`#inst "2024-01-01"`, or the text alone).
 pub fn time_point(text: &str) -> Result<TimePoint, String> {
-    let wrong = || format!("'{text}' is not a valid t, transaction id or #inst");
+    let wrong = || {
+        format!("'{text}' is not a valid t, transaction id or #inst; write a time as 2025-12-15T10:00:00Z")
+    };
     let instant_text = format!("#inst \"{}\"", text.trim_matches('"'));
     let form = read_one(text).ok().filter(|form| matches!(form.node, Node::Long(_) | Node::Instant(_)));
     let form = form.or_else(|| read_one(&instant_text).ok()).ok_or_else(wrong)?;

@@ -20,7 +20,7 @@
 //! | `scan` | Merged scans over the sources |
 //! | [`database`] | The public database value |
 //! | [`layout`] | The other files of a store, and the rules for reading them |
-//! | [`identify`], [`build`](mod@build), [`tx`], [`components`] | Operations on a database value |
+//! | [`identify`], `notation`, [`build`](mod@build), [`tx`], [`components`] | Operations on a database value |
 
 mod attribute_columns;
 pub mod build;
@@ -30,6 +30,7 @@ mod datoms;
 mod excision;
 pub mod identify;
 pub mod layout;
+mod notation;
 mod novelty;
 pub mod reads;
 mod scan;
@@ -73,6 +74,7 @@ pub mod internal {
     pub use crate::database::log_scan::{LogSelection, Transactions, log_size};
     pub use crate::database::recording::{shorten_to_page, unrecorded};
     pub use crate::database::search::SearchScope;
+    pub use crate::notation::intended_literal;
     pub use crate::schema::references::reference_property;
 
     /// Like [`crate::build::build`], for a database whose unindexed transactions were replayed from the log of `source`.

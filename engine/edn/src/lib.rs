@@ -10,6 +10,7 @@
 
 pub mod error;
 pub mod instant;
+mod plural;
 pub mod reader;
 pub mod render;
 pub mod suggest;
@@ -21,3 +22,8 @@ pub use reader::{Forms, is_name, read_all, read_one};
 pub use render::render;
 pub use tree::{Edn, Keyword, Node, Span, Symbol, Uuid};
 pub use writer::write;
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::plural::counted;
+}

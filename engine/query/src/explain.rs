@@ -7,6 +7,7 @@ mod show;
 mod words;
 
 use annals_edn::Span;
+use annals_edn::internal::counted;
 
 use crate::plan::logical::{Call, ClauseId, LogicalPlan};
 use crate::plan::steps::{Edge, Pipeline, Plan, Step, StepKind};
@@ -17,7 +18,6 @@ use crate::syntax::check::CheckedQuery;
 use crate::syntax::clause_text;
 use crate::values::variable::{VarId, VarSet};
 
-use show::counted;
 use words::VariableNames;
 
 /// The plan of a query, with measurements if it was run. `Display` formats it as text, and [`Explanation::to_edn`] as

@@ -48,6 +48,8 @@ pub use values::identify as resolve;
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::functions::policies::are_comparable_types;
     pub use crate::optimizations::{OPTIMIZATIONS, without_optimizations};
     pub use crate::prepared::bounded_page::bound_page;
+    pub use crate::syntax::parse::sql::read_query;
 }

@@ -40,6 +40,7 @@ use crate::run::meter::{Meter, Spent, Timer};
 use crate::run::resources::Resources;
 use crate::syntax::ast::{Clause, FindShape, Input, Query, visit_clauses};
 use crate::syntax::check::{CheckedQuery, InputShape, check, check_for_views};
+use crate::syntax::parse::sql::read_query;
 use crate::syntax::parse::{parse, parse_inputs, parse_text};
 use crate::syntax::stored::link::{Linked, calls_unknown, link};
 use crate::values::argument::Argument;
@@ -437,7 +438,7 @@ fn parsed(query: &Edn, args: &[Argument]) -> Result<Parsed, Error> {
 /// Reads a query given as a string. If the string is part of a larger text, its spans are dropped, because they would
 /// be taken as offsets into that text.
 fn unquoted(text: &str, around: Span) -> Result<Edn, Error> {
-    let read = annals_edn::read_one(text);
+    let read = read_query(text);
     if around.is_none() {
         return read;
     }

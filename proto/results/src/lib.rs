@@ -14,6 +14,11 @@ pub mod types;
 pub use changes::{change, chunk};
 pub use statement::Statement;
 
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::types::warnings::warnings;
+}
+
 /// The maximum size of a read request.
 pub const QUERY_BYTES: usize = 1 << 20;
 

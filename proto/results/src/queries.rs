@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use annals_db::identify::entid;
 use annals_db::{Db, EntityId, ValueType};
+use annals_edn::internal::counted;
 use annals_edn::{Code, Edn, Error, Node, read_one};
 use annals_query::ast::{Binding, FindElem, FindShape, Input, KeyKind, Query, ReturnMap};
+use annals_query::internal::read_query;
 use annals_query::{Argument, Prepared, PreparedCell, Resources, parse_inputs};
 use annals_wire::v1;
 use annals_wire::v1::entity_ref::Ref;
@@ -31,7 +33,7 @@ pub fn with_inputs<'q>(
         return Ok(&prepared.checked().query);
     }
     // Only the inputs are parsed: the query may call functions that are stored in its databases.
-    let read = read_one(texts.main()).and_then(|form| parse_inputs(&form));
+    let read = read_query(texts.main()).and_then(|form| parse_inputs(&form));
     Ok(parsed.insert(read.map_err(|error| texts.told(error))?))
 }
 
@@ -102,14 +104,14 @@ pub fn is_main(query: &Query, input: &Input) -> bool {
 #[must_use]
 pub fn too_few(query: &Query, given: usize, is_positional: bool) -> Error {
     if is_positional {
-        let message = format!("the query takes {} arguments, but got {given}", query.inputs.len());
+        let message = format!("the query takes {}, but got {given}", counted(query.inputs.len(), "argument"));
         return Error::new(Code::TooFewInputs, message)
             .hint("pass one argument for each input in :in, including $");
     }
     let wanted = query.inputs.iter().filter(|input| !is_main(query, input)).count();
     Error::new(
         Code::TooFewInputs,
-        format!("the query takes {wanted} arguments in addition to $, but got {given}"),
+        format!("the query takes {} in addition to $, but got {given}", counted(wanted, "argument")),
     )
     .hint("pass one argument for each input in :in other than $")
 }

@@ -1,8 +1,9 @@
 //! Infers the types of a query's variables from its clauses. This gives the types of the result columns here, and those
-//! of the arguments in `inputs`.
+//! of the arguments in `inputs`. `warnings` finds comparisons of different types.
 
 mod inputs;
 mod uses;
+pub(crate) mod warnings;
 
 use annals_db::{Db, ValueType};
 use annals_query::ast::{Clause, FindElem, Input, Pattern, Term, VarId};

@@ -8,11 +8,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use annals_edn::Error;
+use annals_edn::internal::counted;
 
 use super::cells::{BadQuote, Cell, Dialect, MAX_COLUMNS};
 use super::layout::{self, Row};
 use super::lines::Lines;
-use crate::messages::{counted, excerpt, malformed};
+use crate::messages::{excerpt, malformed};
 use crate::names::{Header, is_called};
 use crate::reading::{Quotes, Reading};
 use crate::record::{Datum, Record};

@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use annals_client::{Code, Error};
 use annals_db::T;
-use annals_files::internal::counted;
+use annals_edn::internal::counted;
 use annals_store::{Collected, Location, Store};
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;

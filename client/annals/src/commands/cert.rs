@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use annals_files::internal::counted;
+use annals_edn::internal::counted;
 use annals_transport::auth::identity::Role;
 use annals_transport::{Authority, Identity, TlsFiles};
 

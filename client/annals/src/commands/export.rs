@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_client::{Client, Edn, Read, With};
+use annals_edn::internal::counted;
 use annals_edn::{Error, Keyword};
-use annals_files::internal::counted;
 use annals_files::{Attribute, Type};
 
 use crate::args::{ExportArguments, FileFormat};

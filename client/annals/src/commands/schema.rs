@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use annals_client::Client;
+use annals_edn::internal::counted;
 use annals_edn::{Code, Error, Kind};
-use annals_files::internal::counted;
 use futures_util::{StreamExt, stream};
 
 use crate::args::{SchemaArguments, SchemaCommand};

@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, Report, StreamOptions, TransactStream};
+use annals_edn::internal::counted;
 use annals_edn::{Code, Error};
-use annals_files::internal::counted;
 
 use crate::args::ImportArguments;
 use crate::commands::transact::input::Form;

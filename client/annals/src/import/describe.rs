@@ -1,7 +1,7 @@
 //! Formats the plan of an import, which is shown before anything is written.
 
+use annals_edn::internal::counted;
 use annals_files::Plan;
-use annals_files::internal::counted;
 use annals_files::plan::Described;
 use annals_files::schema::Unique;
 use comfy_table::Table;

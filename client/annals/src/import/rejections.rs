@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 use std::path::Path;
 
+use annals_edn::internal::counted;
 use annals_edn::render::render;
 use annals_edn::{Code, Error};
-use annals_files::internal::counted;
 
 use super::file::ImportFile;
 use super::rejects_file::{RejectedRecords, save};

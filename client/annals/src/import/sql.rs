@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, DEFAULT_TIMEOUT, Outcome, Read, StreamOptions, TransactStream, TxId};
+use annals_edn::internal::counted;
 use annals_edn::{Code, Edn, Error};
-use annals_files::internal::counted;
 use annals_sql::{Attribute, Batch, Checksum, Import, Location, Options, Plan};
 use annals_wire::v1;
 use comfy_table::Table;

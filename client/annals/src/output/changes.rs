@@ -5,8 +5,8 @@ use std::io::{BufWriter, Result, Write};
 use annals_client::answer::Shape;
 use annals_client::live::RowsChange;
 use annals_client::{Edn, Row};
+use annals_edn::internal::counted;
 use annals_edn::{Code, Error};
-use annals_files::internal::counted;
 use annals_formats::csv;
 use annals_wire::v1;
 

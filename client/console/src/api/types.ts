@@ -21,6 +21,7 @@ export interface Column {
 export interface Page<T> {
   t: number | null;
   columns: Column[];
+  warnings?: string[];
   result: T;
   next?: string | null;
   /** The token of a serializable transaction. */

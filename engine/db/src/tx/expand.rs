@@ -84,7 +84,13 @@ fn forms_of(tx_data: &Edn) -> Result<&[Edn]> {
         Node::List(forms) | Node::Vector(forms) => Ok(forms),
         _ => {
             let message = format!("tx-data must be a vector of forms, got {}", show(tx_data));
-            Err(Error::new(Code::NotTransactionData, message).at(tx_data.span))
+            let hint = match tx_data.node {
+                Node::Symbol(_) => {
+                    "Annals does not run SQL; see docs/from-sql.md for the equivalent transactions"
+                }
+                _ => "write a vector of maps and operations, such as [{:item/name \"lamp\"}]",
+            };
+            Err(Error::new(Code::NotTransactionData, message).at(tx_data.span).hint(hint))
         }
     }
 }

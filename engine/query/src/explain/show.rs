@@ -3,6 +3,7 @@
 use std::fmt::{self, Write};
 
 use annals_edn::Edn;
+use annals_edn::internal::counted;
 
 use super::{Actual, Explanation, Inner, Operator};
 use crate::run::meter::Spent;
@@ -132,13 +133,6 @@ fn took(actual: &Actual) -> String {
         let _ = write!(text, "  {}, {} bytes", counted(spent.segments, "segment"), spent.bytes);
     }
     text
-}
-
-/// A count with its noun: `1 row`, `2 rows`.
-pub(super) fn counted(count: impl fmt::Display, noun: &str) -> String {
-    let count = count.to_string();
-    let plural = if count == "1" { "" } else { "s" };
-    format!("{count} {noun}{plural}")
 }
 
 /// Formats an estimated row count.

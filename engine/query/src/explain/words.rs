@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::ops::Bound;
 
 use annals_db::Index;
+use annals_edn::internal::counted;
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::show::counted;
 use crate::plan::logical::TableDelta;
 use crate::plan::logical::computed::{Computed, Side};
 use crate::plan::logical::{AttributeTerm, Call, CallArg, DataPattern, Fixed, LogicalPlan};

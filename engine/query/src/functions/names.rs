@@ -1,5 +1,6 @@
 //! Resolves the names of functions and aggregates, and checks their arity.
 
+use annals_edn::internal::counted;
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Error, Symbol};
 
@@ -173,6 +174,9 @@ fn unknown(name: &Symbol, plain: &str) -> Error {
     if Aggregate::is_named(name) {
         return error.hint(Aggregate::placement_hint(name));
     }
+    if let Some(hint) = sql_hint(plain) {
+        return error.hint(hint);
+    }
     let near = match bare(plain) == plain {
         true => by_bare_name(plain),
         // A namespace alias is valid only where it was declared, so also try the bare name.
@@ -182,6 +186,24 @@ fn unknown(name: &Symbol, plain: &str) -> Error {
         Some(near) => error.hint(format!("did you mean {near}?")),
         None => error.hint("see docs/query-functions.md for the available functions"),
     }
+}
+
+/// What replaces a function or an operator of SQL.
+fn sql_hint(name: &str) -> Option<&'static str> {
+    Some(match name.to_lowercase().as_str() {
+        "like" | "ilike" => "use clojure.string/starts-with?, clojure.string/includes?, re-find or fulltext",
+        "now" | "current_date" | "current_timestamp" => {
+            "queries are deterministic; pass the time as an input"
+        }
+        "<>" => "use not=",
+        "in" => "use contains? with a set: [(contains? #{1 2} ?x)]",
+        "between" => "write two comparisons: [(>= ?x 1)] [(<= ?x 9)]",
+        "coalesce" | "ifnull" => "use get-else: [(get-else $ ?e :some/attribute 0) ?x]",
+        "isnull" | "null?" => "use missing?: [(missing? $ ?e :some/attribute)]",
+        "lower" => "use clojure.string/lower-case",
+        "upper" => "use clojure.string/upper-case",
+        _ => return None,
+    })
 }
 
 /// Every name that a call may have.
@@ -211,9 +233,8 @@ pub(super) fn check_arity(name: &Symbol, arity: Arity, args: usize) -> Result<()
 
 fn mismatch(name: &Symbol, (least, most): Arity, args: usize) -> Error {
     let takes = match (least, most) {
-        (1, 1) => "1 argument".to_owned(),
-        (least, ANY) => format!("at least {least} arguments"),
-        (least, most) if least == most => format!("{least} arguments"),
+        (least, ANY) => format!("at least {}", counted(least, "argument")),
+        (least, most) if least == most => counted(least, "argument"),
         (least, most) => format!("{least} to {most} arguments"),
     };
     Error::new(Code::ArgsMismatch, format!("{name} takes {takes}, not {args}"))

@@ -61,7 +61,8 @@ pub(crate) fn are_comparable(x: &Datum, y: &Datum, is_order: bool) -> bool {
 }
 
 /// As [`are_comparable`], for stored values.
-pub(crate) fn are_comparable_types(x: ValueType, y: ValueType, is_order: bool) -> bool {
+#[must_use]
+pub fn are_comparable_types(x: ValueType, y: ValueType, is_order: bool) -> bool {
     use ValueType::{BigDec, BigInt, Double, Float, Long, Ref};
     let category = |ty| match (ty, is_order) {
         (Long | Ref | BigInt, _) | (Float | Double | BigDec, true) => Long,

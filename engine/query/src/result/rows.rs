@@ -10,6 +10,7 @@ mod whole;
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use annals_edn::internal::counted;
 use annals_edn::{Code, Edn, Error};
 
 use crate::batches::frame::{DataFrame, FrameColumn};
@@ -502,7 +503,10 @@ fn inner(seen: &NestedRun) -> Inner {
         explained(&seen.checked, &seen.logic, &seen.plan, &seen.measured, &seen.deeper);
     operators.extend(result);
     let rows = ran.map_or(0, |ran| ran.rows);
-    Inner { label: format!("query, run {} times for {rows} rows", seen.runs), operators }
+    Inner {
+        label: format!("query, run {} for {}", counted(seen.runs, "time"), counted(rows, "row")),
+        operators,
+    }
 }
 
 /// The start of the last run of rows that tie in `key`. The first `same` rows are known to tie.

@@ -10,6 +10,7 @@ pub(crate) mod names;
 mod order;
 pub(crate) mod rules;
 mod sections;
+pub(crate) mod sql;
 
 use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 pub(crate) use clauses::free;
@@ -19,6 +20,7 @@ use crate::functions::Aggregate;
 use crate::syntax::ast::{Find, FindShape, Query};
 use names::Names;
 use sections::Sections;
+use sql::read_query;
 
 /// Parses a query in list form, in map form or as a string.
 ///
@@ -67,7 +69,7 @@ pub fn parse_inputs(form: &Edn) -> Result<Query, Error> {
     let held;
     let form = match &form.node {
         Node::Str(text) => {
-            held = annals_edn::read_one(text)?;
+            held = read_query(text)?;
             &held
         }
         _ => form,
@@ -99,7 +101,7 @@ pub fn parse_text(text: &str) -> Result<Query, Error> {
     if annals_edn::Forms::new(text).next().is_none() {
         return Err(Error::new(Code::QueryEmpty, "the query is empty").hint("write [:find … :where …]"));
     }
-    let form = annals_edn::read_one(text)?;
+    let form = read_query(text)?;
     match form.node {
         Node::Str(_) => Err(invalid(form.span, "a query must be a vector or a map, not a quoted string")),
         _ => parse(&form),

@@ -135,6 +135,9 @@ pub fn attribute(db: &Db, datum: &Datum) -> Result<Arc<Attribute>, Error> {
         _ => {
             let hint = match datum {
                 Datum::Value(Value::Symbol(name)) if name.namespace().is_some() => format!("write :{name}"),
+                Datum::Value(Value::Symbol(name)) if name.as_str().starts_with(['<', '>', '=', '!']) => {
+                    format!("a comparison is a call, whose operator comes first: [({name} ?x ?y)]")
+                }
                 Datum::Value(Value::String(name)) => format!("write :{name}"),
                 _ => "use a keyword to identify an attribute".to_owned(),
             };

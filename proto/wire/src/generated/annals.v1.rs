@@ -4283,6 +4283,9 @@ pub struct ResultHeader {
     /// Identifies the result. It is the same for all parts of one result.
     #[prost(bytes = "bytes", tag = "7")]
     pub cursor_id: ::prost::bytes::Bytes,
+    /// Likely mistakes in a query, such as the comparison of an instant with a string. The wording can change.
+    #[prost(string, repeated, tag = "8")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The last message of every result.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -33,6 +33,7 @@ mod limits;
 mod live;
 mod load;
 mod messages;
+mod mistakes;
 mod old_programs;
 mod operations;
 mod outages;

@@ -7,7 +7,7 @@ use std::io::Read;
 use std::path::Path;
 
 use annals_client::{Client, Code, Error};
-use annals_files::internal::counted;
+use annals_edn::internal::counted;
 use annals_wire::v1::access_change::Change;
 use annals_wire::{Message, v1};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 import { useState } from "react";
 import { Reader, type Snapshot } from "../../api/reader.ts";
-import { Async, Empty } from "../../components/States.tsx";
+import { Async, Empty, Notice } from "../../components/States.tsx";
 import { Pager, rangeText, Table } from "../../components/Table.tsx";
 import { LabelsContext, ValueView } from "../../components/Value.tsx";
 import { formatMicroseconds, plural } from "../../model/format.ts";
@@ -47,6 +47,11 @@ export function Results({ spec, isChart, onError }: Props) {
     return (
       <LabelsContext value={page.labels}>
         <Export spec={spec} snapshot={page.snapshot} found={page.found} />
+        {page.warnings.map((warning) => (
+          <Notice key={warning} kind="warning">
+            Warning: {warning}
+          </Notice>
+        ))}
         {rows.length === 0 ? (
           <Empty icon="search" title="The query has no results" />
         ) : isChart ? (

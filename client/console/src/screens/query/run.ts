@@ -26,6 +26,7 @@ export interface ResultPage {
   columns: Column[];
   rows: Value[][];
   labels: Labels;
+  warnings: string[];
   next?: string;
   snapshot: Snapshot;
   milliseconds: number;
@@ -62,6 +63,7 @@ export async function loadPage(reader: Reader, schema: Schema, spec: QuerySpec, 
     columns,
     rows,
     labels,
+    warnings: page.warnings ?? [],
     next: page.next ?? undefined,
     snapshot: reader.snapshot,
     milliseconds,

@@ -206,6 +206,13 @@ fn no_partition(form: &Edn) -> Error {
 }
 
 pub(super) fn no_function(operation: &Edn) -> Error {
-    Error::new(Code::NotADataFunction, format!("{} is not a transaction function", show(operation)))
-        .at(operation.span)
+    let error =
+        Error::new(Code::NotADataFunction, format!("{} is not a transaction function", show(operation)));
+    let hint = match operation.as_keyword().map(Keyword::as_str) {
+        Some("db/insert" | "db/upsert") => Some("write a map of attributes and values, or use :db/add"),
+        Some("db/update" | "db/set") => Some("use :db/patch, or :db/add for one attribute"),
+        Some("db/delete" | "db/remove") => Some("use :db/retractEntity, or :db/retract for one attribute"),
+        _ => None,
+    };
+    hint.into_iter().fold(error.at(operation.span), Error::hint)
 }

@@ -9,6 +9,7 @@ use crate::Result;
 use crate::datoms::id::EntityId;
 use crate::datoms::value::{Value, ValueType};
 use crate::identify::{self, free_literal, ident_text, literal, show};
+use crate::notation::intended_literal;
 use crate::schema::Attribute;
 use crate::schema::bootstrap::{attr, elements_beside};
 use crate::tx::guard;
@@ -128,7 +129,8 @@ impl<'a> Expander<'a> {
             (Some(ValueType::String), Node::Str(text)) => Ok(Object::Value(Value::String(text.clone()))),
             (_, Node::Nil) => Err(nil_value(attribute)),
             (Some(ValueType::Ref), _) => self.reference(form).map(Object::from).map_err(|error| {
-                match form.as_keyword().and_then(|ident| elements_beside(ident, Some(attribute.id))) {
+                let ident = form.as_keyword().cloned().unwrap_or_else(|| Keyword::new(show(form)));
+                match elements_beside(&ident, Some(attribute.id)) {
                     Some(elements) if error.code() == Code::NotAnEntity => error.hint(elements),
                     _ => error,
                 }
@@ -264,7 +266,11 @@ fn wrong_type(attribute: &Attribute, form: &Edn) -> Error {
         (Some(ValueType::Keyword), Node::Str(_)) => Code::NotAKeyword,
         _ => Code::WrongTypeForAttribute,
     };
-    Error::new(code, message).with("value", show(form)).with("expected", expected)
+    let error = Error::new(code, message).with("value", show(form)).with("expected", expected);
+    match attribute.value_type.and_then(|ty| intended_literal(ty, form)) {
+        Some(intended) => error.hint(format!("in EDN, write {intended}")),
+        None => error,
+    }
 }
 
 fn bad_tuple(attribute: &Attribute, form: &Edn) -> Error {

@@ -35,6 +35,12 @@ fn a_refusal_shows_what_was_meant() {
             "[{:db/ident :v/n :db/valueType :db.type/long :db/cardinality :db.cardinality/single}]",
             ":db.cardinality/one",
         ),
+        (
+            "[{:db/ident :v/n :db/valueType :db.type/long :db/cardinality :db.cardinality/one :db/unique true}]",
+            "valid values are :db.unique/identity",
+        ),
+        ("[{:p/name 7}]", r#"in EDN, write "7""#),
+        (r#"[[:db/delete [:p/email "e@x"]]]"#, ":db/retractEntity"),
         (r#"[{:p/name "a" :p/friend [:p/email "e@x"]}]"#, r#"[[:p/email "e@x"]]"#),
         (r#"[{:p/name "a" :p/friend [:p/email 1.5]}]"#, "[[:p/email 1.5]]"),
         (

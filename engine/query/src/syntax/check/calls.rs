@@ -1,5 +1,6 @@
 //! Attaches rules to a query, and resolves every rule call.
 
+use annals_edn::internal::counted;
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Symbol};
 
@@ -69,7 +70,7 @@ pub(crate) fn resolve(query: &mut Query, names: &[Symbol]) -> Result<(), Error> 
 }
 
 fn arity(call: &RuleCall, takes: usize) -> Error {
-    let arguments = if takes == 1 { "1 argument".to_owned() } else { format!("{takes} arguments") };
+    let arguments = counted(takes, "argument");
     let message = format!("rule {} takes {arguments}, not {}", call.name, call.args.len());
     Error::new(Code::ArgsMismatch, message)
         .at(call.at.0)

@@ -5,7 +5,7 @@ use annals_edn::{Code, Edn, Error, Node, Span, Symbol};
 use rustc_hash::FxHashSet;
 
 use super::names::Names;
-use super::{aggregate_hint, called, inputs, is_blank, is_symbol, plain_symbol, source, variable};
+use super::{aggregate_hint, called, inputs, is_blank, is_symbol, plain_symbol, source, sql, variable};
 use crate::functions::{Aggregate, Function, MATH_CONTEXT, check_callee, decimal_constant, makes_callee};
 use crate::syntax::ast::{Arg, At, Call, Clause, Not, Or, Pattern, RuleCall, SourceId, Term, VarId};
 
@@ -22,8 +22,10 @@ fn is_empty_not(form: &Edn) -> bool {
 /// Parses a clause. Its first element determines its kind, in round or square brackets alike.
 fn clause(form: &Edn, names: &mut Names) -> Result<Clause, Error> {
     let Some(items) = form.as_seq() else {
-        return Err(invalid(form, "invalid clause")
-            .hint("enclose each clause in its own brackets: :where [?e :some/attribute ?x]"));
+        let hint = form.as_symbol().and_then(|word| sql::keyword_hint(word.as_str()));
+        return Err(invalid(form, "invalid clause").hint(
+            hint.unwrap_or("enclose each clause in its own brackets: :where [?e :some/attribute ?x]"),
+        ));
     };
     let Some((first, rest)) = items.split_first() else { return Err(invalid(form, "empty clause")) };
     if let Some(call) = called(first) {
@@ -130,8 +132,9 @@ fn expression(form: &Edn, items: &[Edn], at: Span, rest: &[Edn], names: &mut Nam
         }
         (None, Node::Keyword(_) | Node::Set(_) | Node::Map(_)) => look_up(head, args, at, names)?,
         _ => {
+            let hint = sql::infix_hint(items);
             return Err(invalid(form, "a call must start with a function name")
-                .hint("call the function by name; a variable cannot be called"));
+                .hint(hint.as_deref().unwrap_or("call the function by name; a variable cannot be called")));
         }
     };
     let call = Call { function, args, number, at: At(form.span) };

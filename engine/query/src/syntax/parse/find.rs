@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use annals_edn::internal::counted;
 use annals_edn::{Code, Edn, Error, Node, Symbol};
 
 use super::names::Names;
@@ -59,7 +60,12 @@ fn unbound(name: &Symbol, form: &Edn) -> Error {
 }
 
 fn not_a_variable(form: &Edn) -> Error {
-    invalid(form.span, "an element of :find must be a variable, an aggregate or a pull expression")
+    let error =
+        invalid(form.span, "an element of :find must be a variable, an aggregate or a pull expression");
+    match is_symbol(form, "*") {
+        true => error.hint("write (pull ?e [*]) for all attributes of ?e, and (count ?e) to count entities"),
+        false => error,
+    }
 }
 
 fn pull(form: &Edn, args: &[Edn], names: &mut Names, inputs: &[Input]) -> Result<FindElem, Error> {
@@ -183,7 +189,11 @@ pub(crate) fn return_map(sections: &Sections<'_>, find: &Find) -> Result<Option<
     };
     let names: Vec<Symbol> = part.forms.iter().map(name).collect::<Result<_, _>>()?;
     if names.len() != find.elements.len() {
-        let message = format!("the query has {} columns but {} keys", find.elements.len(), names.len());
+        let message = format!(
+            "the query has {} but {}",
+            counted(find.elements.len(), "column"),
+            counted(names.len(), "key")
+        );
         return Err(invalid(part.span, message).hint("specify one key per column"));
     }
     let repeated = names.iter().enumerate().find(|(at, name)| names[..*at].contains(name));

@@ -28,6 +28,12 @@ pub(crate) fn order_by(
                 "desc" => key.descending = true,
                 _ => return Err(invalid(form.span, "the sort direction must be :asc or :desc")),
             },
+            (Node::Symbol(word), Some(_))
+                if let word @ ("asc" | "desc") = word.as_str().to_lowercase().as_str() =>
+            {
+                let error = invalid(form.span, "the sort direction must be :asc or :desc");
+                return Err(error.hint(format!("write :{word} with a colon")));
+            }
             _ => keys.push(OrderKey { column: column(form, find, with, names)?, descending: false }),
         }
     }

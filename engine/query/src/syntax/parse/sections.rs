@@ -3,7 +3,7 @@
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Node, Span};
 
-use super::invalid;
+use super::{invalid, sql};
 
 /// The forms of one section, and the span of its keyword.
 #[derive(Clone, Copy)]
@@ -134,6 +134,9 @@ impl<'a> Sections<'a> {
 
 fn unknown(name: &str, span: Span) -> Error {
     let error = Error::new(Code::InvalidQuery, format!("unknown query section :{name}")).at(span);
+    if let Some(hint) = sql::keyword_hint(name).filter(|_| !NAMES.contains(&name.to_lowercase().as_str())) {
+        return error.hint(hint);
+    }
     match nearest(name, NAMES.iter().copied()) {
         Some(near) => error.hint(format!("did you mean :{near}?")),
         None if name.contains('/') => {

@@ -2,6 +2,7 @@
 //! arguments.
 
 use annals_db::Db;
+use annals_edn::internal::counted;
 use annals_edn::suggest::nearest;
 use annals_edn::{Code, Edn, Error, Keyword, Node, Symbol};
 
@@ -289,7 +290,7 @@ pub(crate) fn check_arity(name: &Keyword, body: &Body, given: usize) -> Result<(
     if takes == given {
         return Ok(());
     }
-    let message = format!("{name} takes {takes} arguments, not {given}");
+    let message = format!("{name} takes {}, not {given}", counted(takes, "argument"));
     let params: Vec<String> = body.params.iter().map(|param| param.form.to_string()).collect();
     Err(Error::new(Code::ArgsMismatch, message)
         .with("function", name)

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use annals_edn::{Code, Error, read_one};
+use annals_edn::{Code, Edn, Error, read_one};
 use annals_peer::db::Db;
 use annals_peer::query::ast::Input;
+use annals_peer::query::functions::Function;
 use annals_peer::query::internal::bound_page;
 use annals_peer::query::{
     Argument, Datum, Explanation, Pattern, Position, Prepared, PreparedCell, Pull, QueryCtx, QueryLimits,
     Resources, RowBatch, Rows, Shaper, Timer,
 };
+use annals_results::internal::warnings;
 pub use annals_results::queries::entities;
 use annals_results::queries::{self, header, is_main, prepare, text_of, too_few};
 use annals_results::types::Types;
@@ -150,7 +152,11 @@ impl Ask {
     ///
     /// # Errors
     /// An error in the query, with its span.
-    pub fn start(mut self, job: Job) -> Result<Box<dyn Producer>> {
+    pub fn start(self, job: Job) -> Result<Box<dyn Producer>> {
+        Ok(Box::new(self.planned(job)?))
+    }
+
+    pub(crate) fn planned(mut self, job: Job) -> Result<Run> {
         let (mut prepared, _) = child_span!("prepare").in_scope(|| self.prepare())?;
         if !prepared.is_simple() && job.abandon_inline() {
             return Err(Error::new(Code::Cancelled, "the query needs a worker"));
@@ -168,7 +174,7 @@ impl Ask {
         job.set_planner(move || planned.0.explain(&planned.1, None).ok());
         let (limit, want_stats) = (self.window.limit, self.want_stats);
         let _plans = self.plans;
-        Ok(Box::new(Run { texts, prepared, arguments, job, position, limit, want_stats, budget, _plans }))
+        Ok(Run { texts, prepared, arguments, job, position, limit, want_stats, budget, _plans })
     }
 
     /// Explains the query; with `analyze` runs it to the end and measures that.
@@ -237,7 +243,7 @@ fn database(arguments: &[Argument]) -> Option<&Db> {
 }
 
 /// A planned query.
-struct Run {
+pub(crate) struct Run {
     texts: Texts,
     prepared: Arc<Prepared>,
     arguments: Arc<[Argument]>,
@@ -271,6 +277,7 @@ impl Producer for Run {
         v1::ResultHeader {
             incarnation: db.map_or_else(Bytes::new, |db| incarnation_to_wire(db.incarnation())),
             basis_t: db.map_or(0, |db| db.basis().0),
+            warnings: warnings(self.prepared.checked(), &self.arguments),
             ..header(self.texts.main(), query, |element| types.of_column(element))
         }
     }
@@ -281,6 +288,13 @@ impl Producer for Run {
 }
 
 impl Run {
+    /// Whether the query calls `fulltext`. Its constants include its nested queries and the stored functions that it calls.
+    pub(crate) fn is_search(&self) -> bool {
+        let query = &self.prepared.checked().query;
+        query.find_call(|function| function == Function::Fulltext).is_some()
+            || query.constants.iter().any(|constant| names_fulltext(&constant.form))
+    }
+
     fn rows(&mut self, out: &mut dyn Sink) -> Result<String> {
         let ctx = self.budget.context(&self.job);
         let shaper = Shaper::new(self.prepared.checked(), &self.arguments)?;
@@ -297,6 +311,12 @@ impl Run {
         delivered?;
         Ok(if self.want_stats { rows.explanation().to_edn().to_string() } else { String::new() })
     }
+}
+
+fn names_fulltext(form: &Edn) -> bool {
+    form.as_symbol().is_some_and(|symbol| symbol.name() == "fulltext")
+        || form.as_seq().unwrap_or_default().iter().any(names_fulltext)
+        || form.as_map().unwrap_or_default().iter().any(|(_, value)| names_fulltext(value))
 }
 
 fn deliver(

@@ -93,6 +93,10 @@ impl ResultEncoder {
             _ => {
                 let mut fields = Basis::new(header.basis_t, &header.incarnation).fields();
                 fields.extend(has_columns.then(|| ("columns", columns(syntax, header))));
+                if !header.warnings.is_empty() {
+                    let warnings = header.warnings.iter().map(|warning| Edn::string(warning.as_str()));
+                    fields.push(("warnings", Edn::vector(warnings.collect())));
+                }
                 syntax.open(&mut start, &fields);
                 syntax.field(&mut start, "result");
                 start.extend_from_slice(open);

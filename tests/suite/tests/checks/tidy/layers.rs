@@ -11,7 +11,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "engine/db",
         "thread_safe < datoms < text < reads < transaction < schema < excision < attribute_columns < novelty < segment < \
-         sources < scan < database < layout < identify < build < tx < components",
+         sources < scan < database < layout < identify < notation < build < tx < components",
     ),
     (
         "engine/query",
