@@ -1,6 +1,7 @@
 """The contents of the packages that `deploy/package` builds. `clean-root` installs them and starts the units."""
 
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -19,7 +20,7 @@ pytestmark = pytest.mark.skipif(not shutil.which("dpkg-deb"), reason="install dp
 def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("dist")
     # Quickly, and for someone who keeps files private.
-    quick = os.environ | {"DPKG_DEB_COMPRESSOR_TYPE": "none"}
+    quick = os.environ | {"DPKG_DEB_COMPRESSOR_TYPE": "none", "OLDEST_GLIBC": platform.libc_ver()[1]}
     program = program_with_few_symbols(folder)
     subprocess.run([ROOT / "deploy/package", folder, program], check=True, env=quick, umask=0o077)
     return folder
