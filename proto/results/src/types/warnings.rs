@@ -7,7 +7,9 @@ use annals_db::identify::{free_literal, show};
 use annals_db::internal::intended_literal;
 use annals_db::{Attribute, ValueType};
 use annals_edn::{Edn, Node};
-use annals_query::ast::{Arg, Binding, Call, Clause, Input, Pattern, Query, SourceId, Term, VarId};
+use annals_query::ast::{
+    Arg, Binding, Call, Clause, Input, Pattern, Query, SourceId, Term, VarId, visit_vars,
+};
 use annals_query::internal::are_comparable_types;
 use annals_query::{Argument, CheckedQuery};
 
@@ -69,12 +71,19 @@ impl<'a> Finder<'a> {
     fn conjunction(&mut self, clauses: &'a [Clause], is_branch: bool) {
         let mut replaced = Vec::new();
         for clause in clauses {
-            if let Clause::Function(_, binding) = clause {
-                for var in binding.vars() {
+            let binds_identifiers = match clause {
+                Clause::Function(..) | Clause::Rule(_) | Clause::Or(_) => true,
+                Clause::Pattern(pattern) => self.attribute(pattern).is_none_or(|attribute| {
+                    matches!(attribute.value_type, None | Some(ValueType::Keyword | ValueType::Tuple))
+                }),
+                Clause::Predicate(_) | Clause::Not(_) => false,
+            };
+            if binds_identifiers {
+                visit_vars(clause, &mut |var| {
                     if matches!(self.var(var), Operand::Unknown) {
                         *self.var(var) = Operand::Computed;
                     }
-                }
+                });
             }
         }
         for clause in clauses {
@@ -103,9 +112,7 @@ impl<'a> Finder<'a> {
         let value = match pattern.v() {
             Term::Var(var) => match *self.var(var) {
                 Operand::Unknown => return Some((var, stored)),
-                Operand::Computed => {
-                    return (!matches!(ty, ValueType::Ref | ValueType::Keyword)).then_some((var, stored));
-                }
+                Operand::Computed => return (ty != ValueType::Ref).then_some((var, stored)),
                 known => known,
             },
             Term::Const(id) => Operand::Literal(self.query.constant(id)),

@@ -64,6 +64,8 @@ fn only_a_comparison_that_cannot_depend_on_the_data_gets_a_warning() {
         ("[?e :item/price ?p] [(contains? #{4 5M} ?p)]", "0", None),
         ("[?e :item/kind ?x] [(= ?x :kind/lamp)]", ":kind/lamp", None),
         ("[(ground :kind/lamp) ?k] [?e :item/kind ?k] [(= ?k :kind/lamp)]", "0", None),
+        ("[?e :item/kind ?k] [_ :db/ident ?k] [(= ?k :kind/lamp)]", "0", None),
+        ("[?e :item/kind ?k] (or [(ground :kind/lamp) ?k] [(ground 1) ?k]) [(= ?k :kind/lamp)]", "0", None),
         ("(or [?e :item/name ?x] [?e :item/stock ?x])", "3", None),
         ("(or [?e :item/name ?v] [?e :item/stock ?v]) [(= ?v 3)]", "0", None),
     ] {

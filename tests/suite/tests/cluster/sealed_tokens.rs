@@ -5,6 +5,7 @@ use annals_db::{Incarnation, T};
 use annals_edn::Error;
 use annals_peer_server::cursor::token::Token;
 use annals_suite::harness::Folder;
+use annals_wire::from_status;
 use annals_wire::v1;
 use annals_wire::v1::access_change::Change;
 use annals_wire::v1::read_chunk_request::Request as Read;
@@ -96,4 +97,44 @@ async fn a_token_needs_the_same_principal_rights_and_secret() {
 
     admin.update_access(vec![Change::TokenSecret(vec![7; 32].into())]).await.expect("another secret");
     until(Some(Code::CursorExpired), async || bob.chunk(0, read(bobs.clone())).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_search_does_not_continue_from_the_token_of_an_earlier_release() {
+    const SEARCH: &str = r#"[:find ?text :where [(fulltext $ :item/text "0*") [[_ ?text]]]]"#;
+    let folder = Folder::serving(&[]);
+    fill(&folder).await;
+    let function = r#"[{:db/ident :item/search
+                        :db/fn {:find [?text] :where [[(fulltext $ :item/text "0*") [[_ ?text]]]]}}]"#;
+    folder.client().transact(LISTS, function).await.expect("a stored function");
+    for (text, args, is_search) in [
+        (TEXTS, vec![], false),
+        (SEARCH, vec![], true),
+        ("[:find ?text :where [(item/search) [[?text]]]]", vec![], true),
+        ("[:find ?text :in $ ?query :where [(q ?query $) [[?text]]]]", vec![SEARCH.to_owned()], true),
+    ] {
+        let chunk = async |resume_token| {
+            let options = Some(v1::StreamOptions { chunk_rows: 5, resume_token, ..Default::default() });
+            let request = v1::QueryRequest { options, args: args.clone(), ..query(latest(LISTS), text) };
+            let request = v1::ReadChunkRequest { request: Some(Read::Query(request)) };
+            let response = crate::wire::peers(&folder)[0].read_chunk(request).await;
+            response.map(tonic::Response::into_inner).map_err(|status| from_status(&status))
+        };
+        let first = chunk(Bytes::new()).await.expect("a chunk");
+        let header = first.header.clone().expect("a header");
+        let incarnation = Incarnation::from_bytes(header.incarnation[..].try_into().expect("16 bytes"));
+        let request = u64::from_be_bytes(header.cursor_id[..].try_into().expect("8 bytes"));
+        let earlier =
+            Token { request, rows: 5, databases: vec![(incarnation, T(header.basis_t))], lead: None };
+        assert_eq!(
+            code(chunk(earlier.encode().into()).await),
+            is_search.then_some(Code::CursorMismatch),
+            "{text}"
+        );
+        // The first request uses the parked cursor, and the second runs the query again.
+        for _ in 0..2 {
+            let second = chunk(token_of(&first)).await.expect("its own token continues it");
+            assert_eq!(second.chunk.expect("a chunk").rows_sent, 10, "{text}");
+        }
+    }
 }

@@ -39,6 +39,8 @@ use crate::scheduler::Job;
 const PULLED_ROWS: usize = 256;
 /// A query that takes this long keeps its plan with row counts, for the slow-query log.
 const PLAN_KEPT_AFTER: Duration = Duration::from_millis(10);
+/// The start of the names of the search functions.
+const SEARCH: &str = "fulltext";
 
 /// A query with its resolved inputs.
 pub struct Ask {
@@ -288,11 +290,14 @@ impl Producer for Run {
 }
 
 impl Run {
-    /// Whether the query calls `fulltext`. Its constants include its nested queries and the stored functions that it calls.
+    /// Whether the query searches. A nested query, which includes a stored function, is among its constants or inputs.
     pub(crate) fn is_search(&self) -> bool {
         let query = &self.prepared.checked().query;
-        query.find_call(|function| function == Function::Fulltext).is_some()
-            || query.constants.iter().any(|constant| names_fulltext(&constant.form))
+        let is_given = |argument: &Argument| matches!(argument, Argument::Form(form) if names_search(form));
+        query.find_call(|function| function.name().starts_with(SEARCH)).is_some()
+            || query.find_call(|function| function == Function::Query).is_some()
+                && (query.constants.iter().any(|constant| names_search(&constant.form))
+                    || self.arguments.iter().any(is_given))
     }
 
     fn rows(&mut self, out: &mut dyn Sink) -> Result<String> {
@@ -313,10 +318,11 @@ impl Run {
     }
 }
 
-fn names_fulltext(form: &Edn) -> bool {
-    form.as_symbol().is_some_and(|symbol| symbol.name() == "fulltext")
-        || form.as_seq().unwrap_or_default().iter().any(names_fulltext)
-        || form.as_map().unwrap_or_default().iter().any(|(_, value)| names_fulltext(value))
+fn names_search(form: &Edn) -> bool {
+    form.as_symbol().is_some_and(|symbol| symbol.name().starts_with(SEARCH))
+        || form.as_str().is_some_and(|text| text.contains(SEARCH))
+        || form.as_seq().unwrap_or_default().iter().any(names_search)
+        || form.as_map().unwrap_or_default().iter().any(|(_, value)| names_search(value))
 }
 
 fn deliver(
