@@ -9,8 +9,9 @@ use rustc_hash::FxHashSet;
 use crate::pull::MAX_PULL_DEPTH;
 pub use crate::values::entity::{Entity, Navigated};
 
-/// How often one entity's map can repeat components that have several owners. Each level of those can double its size.
-const MAX_REPEATED_COMPONENTS: usize = 100_000;
+/// How many values the map of one entity can repeat. A component with several owners appears under each of them, so
+/// every level of such components can double the size of the map.
+const MAX_REPEATED_VALUES: usize = 1_000_000;
 
 impl Entity {
     /// Resolves an id, ident or lookup ref to an entity, or to `None` if there is no match. An id always resolves.
@@ -32,21 +33,22 @@ impl Entity {
     pub fn touch(&self) -> Result<Edn, Error> {
         let mut nodes =
             vec![TouchedEntity { entity: self.clone(), parent: None, depth: 0, held: Vec::new() }];
-        let (mut at, mut distinct) = (0, FxHashSet::default());
+        let (mut at, mut seen, mut repeated) = (0, FxHashSet::default(), 0);
         while at < nodes.len() {
+            let is_repeated = !seen.insert(nodes[at].entity.id());
             for (attribute, values) in nodes[at].entity.read()? {
+                repeated += if is_repeated { values.len() } else { 0 };
+                if repeated > MAX_REPEATED_VALUES {
+                    return Err(too_large(format!(
+                        "shared component entities repeat more than {MAX_REPEATED_VALUES} values"
+                    )));
+                }
                 let mut shown = Vec::with_capacity(values.len());
                 for value in values {
                     shown.push(match self.navigate(value) {
                         Navigated::Entity(child)
                             if attribute.component && !on_path(&nodes, at, child.id()) =>
                         {
-                            distinct.insert(child.id());
-                            if nodes.len() > distinct.len() + MAX_REPEATED_COMPONENTS {
-                                return Err(too_large(format!(
-                                    "shared component entities are repeated more than {MAX_REPEATED_COMPONENTS} times"
-                                )));
-                            }
                             nodes.push(TouchedEntity::child(child, at, nodes[at].depth + 1)?);
                             TouchedValue::Node(nodes.len() - 1)
                         }
