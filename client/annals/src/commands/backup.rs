@@ -166,7 +166,7 @@ fn open_backup(argument: &str) -> Result<Store, Error> {
     location::open(&Location::from_argument(argument)?)
 }
 
-/// Prints the result of copying one database. Scripts parse this line.
+/// Prints the result of copying one database. Scripts parse the name, the t and the location.
 pub fn print_copied(Copied { name, t, bytes }: &Copied, to: &Location) -> Result<(), Failure> {
     let mut printed = Ok(());
     around(|| {

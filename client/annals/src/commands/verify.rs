@@ -28,7 +28,7 @@ pub async fn run(profile: Option<&Path>, arguments: VerifyArguments) -> Outcome 
         result.problems.iter().for_each(|problem| note(format_args!("not repaired: {problem}")));
     }
     let left = result.problems.len();
-    // Scripts parse this line.
+    // Scripts parse the leading counts.
     let intact = format!("{}, {} verified", counted(result.segments, "segment"), HumanBytes(result.bytes));
     let repaired = if found > left { format!(", {} repaired", found - left) } else { String::new() };
     line(if found == 0 { intact } else { format!("{intact}; {found} missing or corrupt{repaired}") })?;
