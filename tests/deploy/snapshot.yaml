@@ -90,7 +90,7 @@ kind: Job
 metadata:
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
     app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
-  name: annals-bind-backup-222bf402
+  name: annals-bind-backup-108243db
   namespace: db
 spec:
   template:
