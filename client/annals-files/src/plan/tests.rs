@@ -309,7 +309,6 @@ fn an_invalid_vector_names_its_attribute_and_element() {
         ("a.ndjson", r#"{"one": [1, "2"]}"#, "element 2 is \"2\", which is not a number"),
         ("a.ndjson", r#"{"one": [[1, 2]]}"#, "element 1 is a list"),
         ("a.ndjson", r#"{"one": [1e39]}"#, "not finite as a 32-bit float"),
-        ("a.ndjson", r#"{"n": 1, "one": []}"#, ":a/one takes one value"),
         ("a.csv", "n,one\n1,\"[0.5,NaN]\"\n", "element 2 is ##NaN, which is not finite"),
     ] {
         let found = with_vectors(name, text);

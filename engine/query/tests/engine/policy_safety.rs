@@ -250,14 +250,20 @@ fn a_rename_into_a_hidden_namespace_hides_and_a_new_function_accepts_the_current
 #[test]
 fn the_weighted_attributes_of_a_search_follow_a_rename() {
     let db = commit(&docs(Options::default()), "[[:db/add :doc/name :db/fulltext true]]");
-    let db = define(&db, "?e", r#":where [[?e :doc/level] (not [(fulltext $ {:doc/name 2} "top") [[?e]]])]"#);
-    let renamed = commit(&db, "[{:db/id :doc/name :db/ident :doc/title}]");
-    let reused = commit(
-        &renamed,
-        "[{:db/ident :doc/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/fulltext true}]",
-    );
-    let levels = "[:find [?l ...] :where [_ :doc/level ?l]]";
-    assert_eq!([&db, &renamed, &reused].map(|db| read(db, "p/read?", "{}", levels)), ["[1]"; 3]);
+    let search = r#"(not [(fulltext $ {:doc/name 2} "top") [[?e]]])"#;
+    // A predicate that reads names is evaluated under each former naming too.
+    for clauses in ["[?e :doc/level]", "[?e :doc/state ?s] [?s :db/ident ?name] [(keyword? ?name)]"] {
+        let db = define(&db, "?e", &format!(":where [{clauses} {search}]"));
+        let renamed = commit(&db, "[{:db/id :doc/name :db/ident :doc/title}]");
+        let levels = "[:find [?l ...] :where [_ :doc/level ?l]]";
+        assert_eq!([&db, &renamed].map(|db| read(db, "p/read?", "{}", levels)), ["[1]"; 2], "{clauses}");
+        let reuse =
+            "[{:db/ident :doc/name :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]";
+        assert_eq!(
+            try_commit(&renamed, reuse).err().map(|error| error.code()),
+            Some(Code::InvalidAlterAttribute)
+        );
+    }
 }
 
 #[test]

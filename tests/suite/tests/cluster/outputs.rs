@@ -106,7 +106,7 @@ fn reports_use_the_singular_for_a_count_of_one() {
     store.write("item.csv", "name\nlamp\n");
     let query = "[:find ?name :where [_ :item/name ?name]]";
     let cases: [(&[&str], &[&str]); 5] = [
-        (&["import", "shop", "item.csv", "--dry-run"], &["1 record,", "1 line can be read"]),
+        (&["import", "shop", "item.csv", "--dry-run"], &["1 record ", "1 line can be read"]),
         (&["import", "shop", "item.csv", "--yes"], &["1 line,", "1 entity created"]),
         (&["export", "shop", "export.csv"], &["exported 1 entity "]),
         (&["query", "shop", query, "--stats"], &["1 row,", "-> 1 row\n"]),
