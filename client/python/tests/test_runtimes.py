@@ -43,6 +43,16 @@ with annalsdb.connect(sys.argv[1], timeout=10) as client:
         lock.release()
     assert os.waitpid(child, 0)[1] == 0 and subscription.next(20).rows
 """
+EXIT = f"""
+import asyncio, gc, sys, annalsdb
+async def main():
+    async with annalsdb.connect_async(sys.argv[1]) as client:
+        subscriptions = [client.database(sys.argv[2]).subscribe({DOCS!r}) for _ in range(1000)]
+        for subscription in subscriptions:
+            await subscription.next(30)
+asyncio.run(main())
+gc.collect()
+"""
 
 
 def test_a_client_outlives_its_event_loop(annals_server, annals_db):
@@ -68,6 +78,10 @@ def test_a_thousand_subscriptions_block_no_call(annals_server, annals_db):
             assert all([(await each.next(30)).rows for each in subscriptions])
 
     asyncio.run(main())
+
+
+def test_a_program_exits_after_closing_a_thousand_subscriptions(annals_server, annals_db):
+    subprocess.run([sys.executable, "-c", EXIT, annals_server.profile, annals_db.name], check=True, timeout=60)
 
 
 def test_a_thousand_blocking_subscriptions_share_sessions(annals_server, annals_db):

@@ -49,6 +49,8 @@ T = TypeVar("T")
 U = TypeVar("U")
 
 _END_OF_STREAM = grpc.aio.EOF
+# Closing a client with more calls than this waits for the given time per call.
+_FEW_CALLS, _CANCELLATION_S = 32, 0.001
 
 
 def connect_async(
@@ -89,11 +91,14 @@ class AsyncClient:
 
     async def close(self) -> None:
         """Closes the connections and live sessions, and cancels the calls in flight."""
-        tasks = self._pool.stream_tasks()
+        tasks, calls = self._pool.stream_tasks(), self._pool.open_calls()
         for channel in self._pool.close():
             await channel.close()
         if tasks:
             await asyncio.wait(tasks, timeout=END_TIMEOUT_S)
+        # Older versions of grpc.aio hang at exit if the event loop ends before it has seen hundreds of cancellations.
+        if calls > _FEW_CALLS:
+            await asyncio.sleep(min(calls * _CANCELLATION_S, END_TIMEOUT_S))
 
     def database(self, name: str) -> AsyncDatabase:
         """Returns a handle to a database, without checking that it exists."""

@@ -122,6 +122,11 @@ class Pool:
             self._closed = True
             return [channel for connections in self._connections.values() for channel in connections.close()]
 
+    def open_calls(self) -> int:
+        """Returns the number of calls in flight on the current event loop."""
+        connections = self._connections.get(self._current_loop())
+        return sum(len(each.leases) for each in connections.all) if connections else 0
+
     def stream_tasks(self) -> list[asyncio.Task[None]]:
         """Returns the tasks of the shared streams of the current event loop. They end soon after `close`."""
         connections = self._connections.get(self._current_loop())
