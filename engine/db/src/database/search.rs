@@ -233,7 +233,7 @@ impl SearchScope {
                 Some(runs) => searcher.look_up(&runs)?,
                 None => searcher.scan()?,
             };
-            if field == 0 { all = found } else { all.add_field(found, field) }
+            if field == 0 { all = found } else { all.append(&found, field) }
         }
         if self.is_per_entity {
             all.group_by_entity(search);
@@ -344,13 +344,9 @@ impl Searcher<'_> {
         let reads_past =
             window.history || db.base().is_some_and(|base| window.hi.min(window.stored) < base.t().0);
         let mut add = |mut found: Candidates, upto: u64| {
-            let before = found.list.len();
             found.list.retain(|candidate| candidate.document.t <= upto);
             self.drop_hidden(&mut found.list)?;
-            if found.list.len() < before {
-                found.compact_counts();
-            }
-            all.append(found);
+            all.append(&found, 0);
             (self.progress)(0, all.bytes())
         };
         let check = || (self.progress)(0, 0);

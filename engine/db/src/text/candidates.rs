@@ -106,37 +106,19 @@ impl Candidates {
         }
     }
 
-    /// Adds the candidates of `other` after its own. The first to arrive are not copied.
-    pub(crate) fn append(&mut self, other: Candidates) {
-        if self.list.is_empty() {
-            *self = other;
-            return;
-        }
+    /// Adds the candidates of `other`, of which some may have been removed, as those of `field`.
+    pub(crate) fn append(&mut self, other: &Candidates, field: u16) {
         let start = self.counts.len() as u32;
-        self.counts.extend_from_slice(&other.counts);
-        self.list
-            .extend(other.list.iter().map(|it| Candidate { first_count: it.first_count + start, ..*it }));
-    }
-
-    /// Adds the candidates of another attribute as those of `field`. Only the smaller set is copied.
-    pub(crate) fn add_field(&mut self, mut other: Candidates, field: u16) {
-        other.list.iter_mut().for_each(|candidate| candidate.field = field);
-        if other.list.len() > self.list.len() {
-            std::mem::swap(self, &mut other);
+        let kept: usize = other.list.iter().map(|candidate| usize::from(candidate.terms)).sum();
+        if kept == other.counts.len() {
+            self.counts.extend_from_slice(&other.counts);
+            let moved = |it: &Candidate| Candidate { field, first_count: it.first_count + start, ..*it };
+            return self.list.extend(other.list.iter().map(moved));
         }
-        if !other.list.is_empty() {
-            self.append(other);
+        for candidate in &other.list {
+            self.list.push(Candidate { field, first_count: self.counts.len() as u32, ..*candidate });
+            self.counts.extend_from_slice(other.counts_of(candidate));
         }
-    }
-
-    /// Frees the terms of the candidates that were removed from the list, so that hidden strings take no memory.
-    pub(crate) fn compact_counts(&mut self) {
-        let mut counts = Vec::new();
-        for candidate in &mut self.list {
-            let first = std::mem::replace(&mut candidate.first_count, counts.len() as u32) as usize;
-            counts.extend_from_slice(&self.counts[first..][..usize::from(candidate.terms)]);
-        }
-        self.counts = counts;
     }
 
     /// Brings the strings of each entity together, and removes the entities that have only excluded terms.
