@@ -1,6 +1,6 @@
 //! Reads and prints what has changed in a database, for `annals log`, `diff`, `revert` and `export --history`.
 //!
-//! [`log`] reads whole transactions, and [`entity`] the part of them that changed one entity. [`print`] writes them in
+//! [`log`] reads whole transactions, and [`entity`] the part of them that changed one entity. [`mod@print`] writes them in
 //! each format, with the authors and the readable names of entities that [`names`] finds.
 
 pub mod entity;

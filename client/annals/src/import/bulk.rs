@@ -1,7 +1,7 @@
 //! The bulk path: builds the next root of a database in this process, and publishes it (docs/design/bulk-load.md).
 //!
 //! [`target`] is the cluster or store, and [`scratch`] the temporary file. [`evaluate`] turns entity maps into
-//! transactions. [`file`] loads a file, whose references [`links`] resolves, and [`sql`] a SQL database.
+//! transactions. [`mod@file`] loads a file, whose references [`links`] resolves, and [`sql`] a SQL database.
 
 mod evaluate;
 mod file;

@@ -2,7 +2,7 @@
 //!
 //! Such an import commits nothing of its own, which would be stamped with the present and make every later date invalid. The
 //! id of a transaction is instead derived from its text and from all before it, so the committed ones are always a prefix of
-//! the file, also after the rest has been corrected or extended. The [`file`] is read twice: it is [`check`]ed as a whole
+//! the file, also after the rest has been corrected or extended. The file is read twice: it is [`check`]ed as a whole
 //! before anything is written.
 
 mod check;
