@@ -29,6 +29,7 @@ class Chart(NamedTuple):
     table: str  # the first cell of the table's header
     lower_is_better: bool
     label: str = "{}"  # the format of a bar's label
+    baselines: int = 1  # the number of their columns, after which a table can have others
 
 
 CHARTS = [
@@ -50,6 +51,7 @@ CHARTS = [
         "Search through a client, relative to PostgreSQL and to in-process FTS5 and tantivy",
         "Median search time, ms",
         lower_is_better=True,
+        baselines=3,
     ),
     Chart(
         "analytics.svg",
@@ -87,10 +89,11 @@ def read_number(cell: str) -> float:
 def read_bars(page: str, chart: Chart) -> Iterator[Bar]:
     header, *rows = read_table(page, chart.table)
     annals = header.index("Annals")
-    baselines = header[annals + 1 :]
+    columns = slice(annals + 1, annals + 1 + chart.baselines)
+    baselines = header[columns]
     for row in rows:
         group = row[0]
-        for baseline, cell in zip(baselines, row[annals + 1 :], strict=True):
+        for baseline, cell in zip(baselines, row[columns], strict=True):
             ratio = read_number(row[annals]) / read_number(cell)
             label = baseline if len(baselines) > 1 else " ".join(row[1:annals])
             yield Bar(group, chart.label.format(label), 1 / ratio if chart.lower_is_better else ratio)
