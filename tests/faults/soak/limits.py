@@ -27,6 +27,8 @@ STORE_FACTOR, BACKUP_FACTOR, STORE_SLACK = 2, 6, 8 * MIB
 # Drafts soon are most of the data, and would hide garbage of the rest. So a store must also stay within these factors.
 DRAFTS_FACTOR, REST_FACTOR = 1.2, 4
 LOG_FACTOR, LOG_SLACK = 2, 4 * MIB
+# The file that an operator can delete when the disk is full: see docs/runbooks.md.
+MAX_RESERVE_BYTES = 256 * MIB
 # The chart's limit for the backup container.
 BACKUP_MEMORY_LIMIT = 1024 * MIB
 # The goal for partial faults in tests/faults/README.md. A failure lasts longer, so waiting for its end misses the goal.
@@ -78,6 +80,8 @@ def _judge_disk(run: Run, monitor: Monitor) -> None:
         for name, size in each.logs.items():
             limit = LOG_FACTOR * min(each.data, RETAINED_BYTES) + LOG_SLACK
             run.check("Raft logs are bounded", size <= limit, f"{name} at {each.at:.0f} s: {mib(size)} MiB")
+        for name, size in each.reserves.items():
+            run.check("reserve files are bounded", size <= MAX_RESERVE_BYTES, f"{name}: {mib(size)} MiB")
     last = monitor.disk[-1]
     sizes = last.stores | {BACKUP: last.backup, "largest Raft log": max(last.logs.values())}
     print("disk, as a multiple of the data:", ", ".join(f"{name} {n / last.data:.2f}" for name, n in sizes.items()))

@@ -35,7 +35,8 @@ class DiskSample:
     data: int  # What the clients have written.
     drafts: int  # The part of it that is in the database of drafts.
     stores: dict[str, int]  # Of the members, and the part of the backup that is older than PRUNED_AFTER_SECONDS.
-    logs: dict[str, int]  # The rest of each member's directory.
+    logs: dict[str, int]  # The rest of each member's directory, without its reserve file.
+    reserves: dict[str, int]
     backup: int
 
 
@@ -56,10 +57,12 @@ class Monitor:
                     self.lifetimes[name, process.pid].append(sample)
                     self.run.note(f"{name} {process.pid} {sample}")
         stores = {name: size_of(self.cluster.directory / name / "store") for name in NODES}
-        logs = {name: size_of(self.cluster.directory / name, without="store") for name in NODES}
+        logs = {name: size_of(self.cluster.directory / name, without=("store", "reserve")) for name in NODES}
+        reserves = {path.parent.name: path.stat().st_size for path in self.cluster.directory.glob("*/reserve")}
         stores["old backup files"] = size_of(self.cluster.backup, before=time.time() - PRUNED_AFTER_SECONDS)
         data, drafted = data_bytes.total(), data_bytes[drafts.NAME]
-        self.disk.append(DiskSample(self.run.now(), data, drafted, stores, logs, size_of(self.cluster.backup)))
+        backup = size_of(self.cluster.backup)
+        self.disk.append(DiskSample(self.run.now(), data, drafted, stores, logs, reserves, backup))
         self.run.note(str(self.disk[-1]))
 
     def _read(self, pid: int, metrics: dict[str, float]) -> Sample | None:
@@ -82,11 +85,11 @@ class Monitor:
         return round(sum(sample.metrics[counter] for sample in self.last_samples(name)))
 
 
-def size_of(directory: Path, without: str = "", before: float = math.inf) -> int:
+def size_of(directory: Path, without: tuple[str, ...] = (), before: float = math.inf) -> int:
     total = 0
     for parent, directories, files in os.walk(directory):
-        directories[:] = [name for name in directories if name != without]
-        for name in files:
+        directories[:] = [name for name in directories if name not in without]
+        for name in set(files).difference(without):
             with suppress(FileNotFoundError):
                 status = os.stat(os.path.join(parent, name))
                 total += status.st_size if status.st_mtime < before else 0
