@@ -23,6 +23,8 @@ pub(crate) struct Link(Arc<Shared>);
 struct Shared {
     channel: Channel,
     transactions: Transactions,
+    /// Whether the server is in this process. It is always reachable, and has no health service.
+    is_in_process: bool,
     /// Whether a server has responded on it since its last failure.
     is_confirmed: AtomicBool,
     /// Whether its calls must give up, because it is silent.
@@ -33,9 +35,10 @@ struct Shared {
 struct EmptyCodec;
 
 impl Link {
-    pub(super) fn new(channel: Channel, is_confirmed: bool) -> Link {
+    pub(super) fn new(channel: Channel, is_in_process: bool) -> Link {
         let (transactions, is_abandoned) = (Transactions::over(channel.clone()), watch::Sender::new(false));
-        Link(Arc::new(Shared { channel, transactions, is_confirmed: is_confirmed.into(), is_abandoned }))
+        let is_confirmed = AtomicBool::new(false);
+        Link(Arc::new(Shared { channel, transactions, is_in_process, is_confirmed, is_abandoned }))
     }
 
     pub(crate) fn channel(&self) -> Channel {
@@ -80,7 +83,7 @@ impl Link {
     }
 
     pub(super) fn is_confirmed(&self) -> bool {
-        self.0.is_confirmed.load(Relaxed)
+        self.0.is_in_process || self.0.is_confirmed.load(Relaxed)
     }
 
     pub(super) fn abandon(&self) {
@@ -147,5 +150,24 @@ impl Decoder for EmptyCodec {
 
     fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<()>, Status> {
         <() as Message>::decode(message).map(Some).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::TimeoutExpired;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_in_this_process_is_not_probed_after_a_timeout() {
+        for is_in_process in [false, true] {
+            // Nothing can listen on this port, so a probe fails.
+            let link = Link::new(Channel::from_static("http://127.0.0.1:0").connect_lazy(), is_in_process);
+            link.0.is_confirmed.store(true, Relaxed);
+            let timeout = Status::from_error(Box::new(TimeoutExpired(())));
+            link.watch(async { Err::<(), _>(timeout) }).await.unwrap_err();
+            assert_eq!(link.confirm().await.is_ok(), is_in_process);
+        }
     }
 }
