@@ -10,6 +10,7 @@ use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error};
 use annals_wire::v1;
 use bytes::{BufMut, Bytes, BytesMut};
+use tokio::sync::{mpsc, oneshot};
 
 use super::Receipt;
 use super::{CommittedRequest, Decision, Engine, IndexJob, Request};
@@ -20,6 +21,8 @@ use crate::machine::{RootHash, RootRef, Tx};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sums {
     pub(crate) store: Option<Store>,
+    /// If set, each fetch of a root sends a handle here, and blocks until that is dropped.
+    pub(crate) fetches: Option<mpsc::UnboundedSender<oneshot::Sender<()>>>,
 }
 
 /// Roots by hash. An empty value stands for a corrupt root.
@@ -122,7 +125,16 @@ impl Engine for Sums {
     }
 
     fn blocks(&self) -> bool {
-        false
+        self.fetches.is_some()
+    }
+
+    fn hold(&self, _: &RootHash, _: bool) -> Result<(), Error> {
+        if let Some(fetches) = &self.fetches {
+            let (handle, released) = oneshot::channel();
+            drop(fetches.send(handle));
+            drop(released.blocking_recv());
+        }
+        Ok(())
     }
 
     fn build(&self, value: &Sum, job: &IndexJob) -> Result<RootRef, Error> {

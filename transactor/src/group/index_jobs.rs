@@ -1,13 +1,13 @@
 //! The state that the index jobs of one member share. The tasks that run them are in `indexing`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_transport::telemetry::metrics::{Counter, Durations};
-use tokio::sync::{Notify, Semaphore};
-use tokio::time::Instant;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
 
 use crate::raft::NodeId;
 use crate::replica::ledger::Class;
@@ -17,6 +17,10 @@ use crate::replica::ledger::Class;
 const SNAPSHOT_INTERVAL_PER_HUNDRED: Duration = Duration::from_millis(100);
 /// How long a follower gets no jobs after the others could not fetch an index from it.
 const AVOID_PERIOD: Duration = Duration::from_secs(60);
+/// The number of fetches of new roots that start without waiting for each other.
+pub(crate) const CONCURRENT_FETCHES: usize = 4;
+/// How long another fetch waits for one of those. The leader cancels its request to an impaired member sooner.
+const FETCH_QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The index jobs of one member.
 pub(crate) struct IndexJobs {
@@ -24,6 +28,7 @@ pub(crate) struct IndexJobs {
     turns: [tokio::sync::Mutex<()>; 2],
     /// The same limit, for the batches that this member builds for a leader.
     pub(crate) for_leader: Semaphore,
+    fetches: Arc<Semaphore>,
     /// The databases that have a job, because two builds of one database would invalidate each other.
     running: Mutex<BTreeSet<Incarnation>>,
     /// The databases for whose index a caller is waiting.
@@ -51,6 +56,7 @@ impl Default for IndexJobs {
         Self {
             turns: Default::default(),
             for_leader: Semaphore::new(2),
+            fetches: Arc::new(Semaphore::new(CONCURRENT_FETCHES)),
             running: Mutex::default(),
             requested: Mutex::default(),
             swept: Mutex::default(),
@@ -68,6 +74,12 @@ impl IndexJobs {
     /// Waits until no other batch of `class` runs.
     pub(crate) async fn turn(&self, class: Class) -> tokio::sync::MutexGuard<'_, ()> {
         self.turns[class as usize].lock().await
+    }
+
+    /// Waits until this member may fetch the segments of some roots. A request that outlasts the timeout proceeds without
+    /// a permit, because the leader still needs it, and the running fetches may take hours.
+    pub(crate) async fn fetch_permit(&self) -> Option<OwnedSemaphorePermit> {
+        timeout(FETCH_QUEUE_TIMEOUT, Arc::clone(&self.fetches).acquire_owned()).await.ok()?.ok()
     }
 
     /// Claims a database, unless it has a job.

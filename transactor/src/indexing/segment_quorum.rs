@@ -11,6 +11,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error};
 use annals_store::internal::is_damage;
 use annals_store::parallel::for_each;
+use annals_transport::process::memory::release_free;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
@@ -50,7 +51,7 @@ impl<E: Engine> GroupMember<E> {
                 Err(error) => last_error = Some(format!("node {}: {error}", number_of(id))),
             }
             if 2 * holders.len() > voters.len() {
-                // The other members continue to fetch.
+                // The other members continue to fetch, or do so when they adopt the roots.
                 return Ok(holders);
             }
         }
@@ -65,7 +66,7 @@ impl<E: Engine> GroupMember<E> {
         if id == parts.raft.node_id() {
             return hold(self, roots.to_vec(), thorough).await;
         }
-        // A member that is only slow continues to fetch, and completes a later request.
+        // A member that is only slow finishes the fetches that it has started, and completes a later request.
         tokio::select! {
             biased;
             held = self.calls().hold(id, roots, thorough) => held,
@@ -125,13 +126,20 @@ pub(crate) async fn hold<E: Engine>(
     thorough: bool,
 ) -> Result<(), Error> {
     let store = group.store().clone();
+    // The leader waits only for a majority. Without a limit, a slow or hung disk would take another thread with each
+    // index job. The thread owns the permit, because it continues when the request is cancelled.
+    let permit = group.index_jobs().fetch_permit().await;
     let hold = move || {
-        roots.chunks(BATCH).try_for_each(|roots| {
+        let _permit = permit;
+        let fetched = roots.chunks(BATCH).try_for_each(|roots| {
             store.prepare_fetches(roots);
             for_each(roots, store.concurrency(), |root| store.fetch_missing(root, thorough))
                 .into_iter()
                 .collect()
-        })
+        });
+        // The cache evicts segments on other threads, and the allocator would keep their memory for this one.
+        release_free();
+        fetched
     };
     blocking(group, hold).await
 }

@@ -23,6 +23,7 @@ use super::*;
 use crate::engine::testing::Sums;
 use crate::machine::Lineage;
 
+mod fetches;
 mod members;
 
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -428,7 +429,7 @@ async fn write(cluster: &Cluster, id: usize, ids: std::ops::Range<u128>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn published_roots_let_the_log_go_and_a_restart_begins_there() {
     let cluster = Cluster::new(1);
-    let sums = Sums { store: Some(Default::default()) };
+    let sums = Sums { store: Some(Default::default()), ..Sums::default() };
     let mut config = cluster.config(1);
     config.index.threshold_bytes = 2_000;
     let node = Node::start(&config, Arc::new(sums.clone())).await.unwrap();

@@ -141,7 +141,7 @@ impl World {
         max_spares: u64,
     ) -> Self {
         let (net, history) = (Net::new(rng.u64(..)), History::default());
-        let sums = Sums { store: Some(Default::default()) };
+        let sums = Sums { store: Some(Default::default()), ..Sums::default() };
         let disks = rng.u64(..);
         let place = |id: Id| {
             let disk = Disk::new(disks ^ id, planted);

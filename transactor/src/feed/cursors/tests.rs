@@ -71,7 +71,7 @@ struct Group {
 
 impl Group {
     fn new() -> Self {
-        let engine = Sums { store: Some(Default::default()) };
+        let engine = Sums { store: Some(Default::default()), ..Sums::default() };
         let members = (0..3).map(|_| Member::new(&engine)).collect();
         let mut group =
             Self { engine, log: Vec::new(), members, epoch: 1, created: 0, roots: HashMap::new() };

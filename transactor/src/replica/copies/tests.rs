@@ -27,7 +27,7 @@ struct Member {
 impl Member {
     /// A database whose root covers one transaction, and is damaged after `unindexed` more.
     fn with_damage(unindexed: usize) -> (Member, RootRef) {
-        let engine = Arc::new(Sums { store: Some(Arc::default()) });
+        let engine = Arc::new(Sums { store: Some(Arc::default()), ..Sums::default() });
         let replica = Replica::new(engine.clone(), Arc::new(Committed::default()));
         let mut member = Member { engine, replica, log: Vec::new() };
         member.apply(&Command::OpenEpoch(OpenEpoch { node: 1, boot_id: 1, wall_ms: 1 }));
