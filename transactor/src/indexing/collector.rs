@@ -132,7 +132,7 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
     let mut ticks = interval(MAX_POLL_INTERVAL.min(collector.retention.max(Duration::from_secs(1))));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut has_changed, mut collected, mut living) = (false, None, HashSet::new());
-    let mut paused_until = Instant::now();
+    let (mut paused_until, mut pacing) = (Instant::now(), Pacing::default());
     loop {
         ticks.tick().await;
         let leads = group.parts().raft.leadership().borrow().is_some();
@@ -150,13 +150,26 @@ async fn collect_periodically<E: Engine>(group: &GroupMember<E>) {
         match collect(group, false).await {
             Ok(Collected { removed, removed_bytes, kept, .. }) => {
                 (has_changed, collected) = (false, Some(Instant::now()));
-                paused_until = Instant::now() + begun.elapsed() * PAUSE_FACTOR;
+                paused_until = Instant::now() + pacing.pause_after(begun.elapsed());
                 if removed > 0 {
                     tracing::info!(removed, removed_bytes, kept, "deleted unreferenced segments");
                 }
             }
             Err(error) => tracing::info!(%error, "garbage collection postponed"),
         }
+    }
+}
+
+/// Derives the pause between collections from the shorter of the last two. A single long one may only have waited for
+/// the network or a hung disk, and garbage would then accumulate for many times as long as that failure lasted.
+#[derive(Default)]
+struct Pacing {
+    previous: Duration,
+}
+
+impl Pacing {
+    fn pause_after(&mut self, duration: Duration) -> Duration {
+        std::mem::replace(&mut self.previous, duration).min(duration) * PAUSE_FACTOR
     }
 }
 
@@ -290,5 +303,13 @@ mod tests {
         std::fs::write(dir.path().join("seg").join(&hex[..2]).join(&hex), "damaged").unwrap();
         assert_eq!(flaws(), [Code::DataLoss]);
         assert!(engine.has_missing_segments(), "it is fetched anew");
+    }
+
+    #[test]
+    fn a_large_store_extends_the_pause_but_a_stalled_collection_does_not() {
+        let mut pacing = Pacing::default();
+        let durations = [3_600, 1, 3_600, 1, 60, 60, 60].map(Duration::from_secs);
+        let pauses = durations.map(|duration| pacing.pause_after(duration).as_secs());
+        assert_eq!(pauses, [0, 10, 10, 10, 10, 600, 600]);
     }
 }
