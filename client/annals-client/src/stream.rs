@@ -25,7 +25,7 @@ use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES};
 use crate::connections::{Lease, Link, may_have_acted};
 use crate::pool::is_transient;
 use crate::trace_context;
-use crate::transact::{Report, TxId};
+use crate::transact::{Report, TxId, is_undecided};
 
 /// The maximum number of transactions in flight on one stream.
 pub const MAX_IN_FLIGHT: usize = 1024;
@@ -128,8 +128,8 @@ impl TransactStream {
     /// returns its outcome.
     ///
     /// # Errors
-    /// `OVERLOADED` if the stream is full. If a call has to be opened: `UNREACHABLE`, or an error that rejects the
-    /// whole stream. In those cases the transaction remains in flight, and `next` retries it.
+    /// `OVERLOADED` if the stream is full. If a call has to be opened, the errors of `next`. In those cases the
+    /// transaction remains in flight, and `next` retries it.
     pub async fn send(&mut self, id: TxId, tx_data: impl Into<String>) -> Result<()> {
         if self.is_full() {
             return Err(Error::new(Code::Overloaded, "the transaction stream is full")
@@ -156,7 +156,7 @@ impl TransactStream {
     ///
     /// # Errors
     /// `UNKNOWN_OUTCOME` if no response arrives within the timeout, or if the caller loses access after a transaction
-    /// was sent; `UNREACHABLE` if no peer server responds; or an error that rejects the whole stream, such as a missing
+    /// was sent; `UNREACHABLE` if none could be sent; or an error that rejects the whole stream, such as a missing
     /// permission or database. The transactions remain in flight.
     pub async fn next(&mut self) -> Result<Option<(TxId, Outcome)>> {
         loop {
@@ -237,6 +237,9 @@ impl TransactStream {
     async fn open(&mut self) -> Result<()> {
         match self.open_anywhere().await {
             Err(error) if self.maybe_applied && is_denial(&error) => Err(unknown_outcome(&error)),
+            Err(error) if self.maybe_applied && is_undecided(&error) => {
+                Err(outcomes_unknown(error.message()))
+            }
             opened => opened,
         }
     }
@@ -303,6 +306,10 @@ fn breaks_only_the_call(status: &Status) -> bool {
 }
 
 fn unheard(timeout: Duration) -> Error {
-    Error::new(Code::UnknownOutcome, format!("the transaction stream received no response for {timeout:?}"))
+    outcomes_unknown(&format!("the transaction stream received no response for {timeout:?}"))
+}
+
+fn outcomes_unknown(cause: &str) -> Error {
+    Error::new(Code::UnknownOutcome, cause)
         .hint("retry the same transactions with the same ids to learn their outcomes")
 }

@@ -208,13 +208,17 @@ pub(crate) fn has_dropped_state(error: &Error) -> bool {
     error.detail(FIELD) == Some("tx_data")
 }
 
+/// Whether the error of an attempt says nothing about the outcome of earlier ones.
+pub(crate) fn is_undecided(error: &Error) -> bool {
+    error.kind() == Kind::Unavailable
+        || matches!(error.code(), Code::Overloaded | Code::Unauthenticated | Code::RoleMissing)
+}
+
 /// Converts the error of the last attempt to `UNKNOWN_OUTCOME` if it is a timeout, or if it decides nothing and an
 /// earlier attempt may have been applied.
 pub(crate) fn outcome(error: Error, id: TxId, maybe_applied: bool) -> Error {
-    let is_undecided = error.kind() == Kind::Unavailable
-        || matches!(error.code(), Code::Overloaded | Code::Unauthenticated | Code::RoleMissing);
     if !(matches!(error.code(), Code::DeadlineExceeded | Code::UnknownOutcome)
-        || is_undecided && maybe_applied)
+        || is_undecided(&error) && maybe_applied)
     {
         return error;
     }

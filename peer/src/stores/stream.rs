@@ -14,6 +14,7 @@ use futures_util::stream::BoxStream;
 use super::Stores;
 use super::group::{Pending, Terms};
 use super::open_log::OpenLog;
+use super::writes::open_failed;
 use crate::Result;
 
 /// The timeout for opening the database, and for each transaction, which may have to wait for an index job.
@@ -36,7 +37,8 @@ impl Stores {
         rest: impl Stream<Item = Result<v1::TransactStreamRequest>> + Send + 'static,
     ) -> Result<BoxStream<'static, Result<v1::TransactStreamResponse>>> {
         let start = start_of(caller, first)?;
-        let database = self.current_as(&start.database, &start.incarnation, TIMEOUT).await?;
+        let database =
+            self.current_as(&start.database, &start.incarnation, TIMEOUT).await.map_err(open_failed)?;
         let terms = Terms {
             incarnation: Some(database.incarnation),
             with_datoms: !start.omit_datoms,

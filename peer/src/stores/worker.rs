@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use annals_db::{Incarnation, Options};
 use annals_edn::{Code, Error, Kind};
+use annals_store::internal::is_outage;
 use annals_store::standalone::{Appended, Log, WARNINGS};
 use annals_transactions::errors::unknown_outcome;
 use annals_transactions::{awaits_index, catching_panics};
@@ -338,7 +339,7 @@ impl Worker {
                 tracing::error!(database = self.name, %error, "index build failed");
                 let mut delay = INDEX_RETRY_DELAY;
                 if self.is_overfull() {
-                    self.fail_all(&error);
+                    self.give_up(error.clone());
                     delay = Duration::ZERO;
                 }
                 self.indexing.allowed_from = Some(Instant::now() + delay);
@@ -360,7 +361,9 @@ fn respond(replies: Vec<Reply<()>>, result: &Result<()>) {
 /// otherwise needs to see the cause.
 fn write_failed(error: Error) -> Error {
     let resend = "resend it with the same transaction id; it is committed at most once";
-    if error.kind() == Kind::Unavailable {
+    if error.kind() == Kind::Unavailable || is_outage(&error) {
+        // A client that resends until its timeout does not see the cause.
+        tracing::warn!(target: WARNINGS, "cannot confirm a commit: {}", error.message());
         let message = format!("the transaction may or may not have been committed: {}", error.message());
         return Error::new(Code::UnknownOutcome, message).hint(resend);
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
 use annals_store::Collected;
+use annals_store::internal::is_outage;
 use annals_store::standalone::Standalone;
 use annals_transactions::catalog::{check_name, incarnation_of, options_of};
 use annals_transactions::errors::{exists, unknown_outcome};
@@ -47,7 +48,7 @@ impl Stores {
         let bytes = request.tx_data.len();
         let (pending, outcome) = Pending::new(request, author, terms)?;
         let committed = async {
-            let log = self.writable(&call.database).await?;
+            let log = self.writable(&call.database).await.map_err(open_failed)?;
             let _reservation = log.reserve(bytes)?;
             log.submit(pending);
             outcome.await.unwrap_or_else(|_| Err(unknown_outcome()))
@@ -229,6 +230,16 @@ fn collected(id: String, collected: Collected) -> v1::CollectedGarbage {
         removed_bytes: collected.removed_bytes,
         refusal: String::new(),
     }
+}
+
+/// The error for a database that cannot be opened for transactions. An outage is not final: a client that is resending
+/// one would take that for its rejection.
+pub(super) fn open_failed(error: Error) -> Error {
+    if !is_outage(&error) {
+        return error;
+    }
+    let unreachable = Error::new(Code::Unreachable, error.message());
+    error.hint_text().into_iter().fold(unreachable, Error::hint)
 }
 
 fn unfinished(action: &str) -> Error {
