@@ -25,6 +25,7 @@ COMMIT_FAULTS = ["conflict", "refused", "answer lost", "error after effect", "ki
 OTHER_FAULTS = {"refused": 0.02, "answer lost": 0.01, "body cut": 0.01}
 FREEZE_SECONDS = 1.5
 KILLED = -9
+LOWEST_PRIORITY = 19
 
 
 class Chaos(Healthy):
@@ -78,6 +79,8 @@ class Workload:
 
     def start(self, client: str, *arguments: str) -> subprocess.Popen[str]:
         process = self.chaos.processes[client] = self.store.start(client, *arguments)
+        # With the same priority as its sixty clients, the proxy accepts their connections only after they time out.
+        os.setpriority(os.PRIO_PROCESS, process.pid, LOWEST_PRIORITY)
         return process
 
     def begin(self, name: str) -> Write:

@@ -201,7 +201,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class _HttpServer(ThreadingHTTPServer):
-    request_queue_size = 512
+    request_queue_size = 4096  # Fifty clients of a bucket each request up to 64 log entries at once.
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         # Clients are killed on purpose.
