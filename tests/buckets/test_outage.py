@@ -47,14 +47,24 @@ def test_a_commit_is_acknowledged_once_after_an_outage(fault: str, cause: str, t
 
 
 # `transact` uses a pipeline, and the shell a single call.
-@pytest.mark.full
+@pytest.mark.parametrize(
+    ("fault", "cause"), [("denied", "AccessDenied"), pytest.param("expired", "ExpiredToken", marks=pytest.mark.full)]
+)
 @pytest.mark.parametrize(("command", "setting"), [("transact", ""), ("repl", "\\timeout 10s\n")])
-def test_the_outcome_is_unknown_if_an_outage_outlasts_the_timeout(command: str, setting: str) -> None:
-    outage = Outage("expired")
+def test_the_outcome_is_unknown_if_the_failure_persists(command: str, setting: str, fault: str, cause: str) -> None:
+    outage = Outage(fault)
     with bucket(outage) as store:
         history = create(store)
         _, output = store.attempt("writer", command, "db", text=setting + begin(history, "first").text())
         outage.has_ended = True
         assert check_store(store, history) == 1
         assert "error UNKNOWN_OUTCOME" in output
-        assert "ExpiredToken" in output
+        assert cause in output
+
+
+def test_a_denied_upload_is_not_retried() -> None:
+    with bucket(Healthy()) as store:
+        history = create(store)
+        _, output = store.attempt("reader", "transact", "db", text=begin(history, "first").text())
+        assert output.startswith("error STORAGE")
+        assert check_store(store, history) == 0

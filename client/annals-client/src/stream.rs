@@ -183,6 +183,10 @@ impl TransactStream {
                 // The caller has lost access, which says nothing about the transactions in flight. The next call either
                 // has a valid credential or is rejected.
                 Err(status) if is_denial(&from_status(&status)) => self.give_up_call().await,
+                Err(status) if self.broken.is_some() && is_undecided(&from_status(&status)) => {
+                    self.call = None;
+                    return Err(outcomes_unknown(from_status(&status).message()));
+                }
                 Err(status) => return Ok(self.refused(from_status(&status))),
             }
         }

@@ -210,7 +210,7 @@ pub(crate) fn has_dropped_state(error: &Error) -> bool {
 
 /// Whether the error of an attempt says nothing about the outcome of earlier ones.
 pub(crate) fn is_undecided(error: &Error) -> bool {
-    error.kind() == Kind::Unavailable
+    matches!(error.kind(), Kind::Unavailable | Kind::Fault)
         || matches!(error.code(), Code::Overloaded | Code::Unauthenticated | Code::RoleMissing)
 }
 
@@ -239,6 +239,8 @@ mod tests {
             outcome(Error::new(code, "").with(REQUEST_ID, 7), TxId::random(), maybe_applied)
         };
         assert_eq!(of(Code::Unreachable, false).code(), Code::Unreachable);
+        assert_eq!(of(Code::Storage, false).code(), Code::Storage);
+        assert_eq!(of(Code::Storage, true).code(), Code::UnknownOutcome);
         assert_eq!(of(Code::CasFailed, true).code(), Code::CasFailed);
         assert_eq!(of(Code::Unauthenticated, false).code(), Code::Unauthenticated);
         assert_eq!(of(Code::Unauthenticated, true).code(), Code::UnknownOutcome);

@@ -118,6 +118,8 @@ def test_a_resend_keeps_its_id_and_a_retry_does_not(server, db):
         ([LOST, CONFLICT], 0, "TX_CONFLICT"),
         ([OLD_SERVER], 9, "UNSUPPORTED"),
         ([LOST, OLD_SERVER], 9, "UNKNOWN_OUTCOME"),
+        ([status("STORAGE", "fault")], 9, "STORAGE"),
+        ([LOST, status("STORAGE", "fault")], 9, "UNKNOWN_OUTCOME"),
     ],
 )
 def test_final_errors_of_a_commit(server, db, errors, timeout, code):

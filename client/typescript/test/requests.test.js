@@ -95,6 +95,13 @@ test("a commit that an earlier server rejects is unsupported, unless a response 
   await assert.rejects(db.runTransaction(write), { code: "UNKNOWN_OUTCOME" });
 });
 
+test("a server fault does not decide the outcome of a commit whose response was lost", async () => {
+  const fault = new AnnalsError("fault", "STORAGE", "access denied");
+  const { db } = scripted([fault, (call) => (call.inDoubt = true) && fault]);
+  await assert.rejects(db.transact([]), { code: "STORAGE" });
+  await assert.rejects(db.transact([]), { code: "UNKNOWN_OUTCOME" });
+});
+
 test("no read escapes its transaction", async () => {
   const { db } = scripted([]);
   const [tx, rows] = await db.runTransaction(async (tx) => {

@@ -14,7 +14,7 @@ use futures_util::stream::BoxStream;
 use super::Stores;
 use super::group::{Pending, Terms};
 use super::open_log::OpenLog;
-use super::writes::open_failed;
+use super::writes::not_attempted;
 use crate::Result;
 
 /// The timeout for opening the database, and for each transaction, which may have to wait for an index job.
@@ -38,7 +38,7 @@ impl Stores {
     ) -> Result<BoxStream<'static, Result<v1::TransactStreamResponse>>> {
         let start = start_of(caller, first)?;
         let database =
-            self.current_as(&start.database, &start.incarnation, TIMEOUT).await.map_err(open_failed)?;
+            self.current_as(&start.database, &start.incarnation, TIMEOUT).await.map_err(not_attempted)?;
         let terms = Terms {
             incarnation: Some(database.incarnation),
             with_datoms: !start.omit_datoms,

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 
 use super::group::{Engine, Group, Pending};
 use super::lock;
+use super::writes::not_attempted;
 use crate::Result;
 use crate::database::{Database, Poll};
 use crate::databases::Databases;
@@ -260,7 +261,7 @@ impl Worker {
 
     /// Fails the queue before an attempt. An earlier attempt may have committed some of it.
     fn give_up(&mut self, error: Error) {
-        self.fail_all(&if self.losses > 0 { write_failed(error) } else { error });
+        self.fail_all(&if self.losses > 0 { write_failed(error) } else { not_attempted(error) });
     }
 
     fn fail_all(&mut self, error: &Error) {

@@ -48,7 +48,7 @@ impl Stores {
         let bytes = request.tx_data.len();
         let (pending, outcome) = Pending::new(request, author, terms)?;
         let committed = async {
-            let log = self.writable(&call.database).await.map_err(open_failed)?;
+            let log = self.writable(&call.database).await.map_err(not_attempted)?;
             let _reservation = log.reserve(bytes)?;
             log.submit(pending);
             outcome.await.unwrap_or_else(|_| Err(unknown_outcome()))
@@ -232,9 +232,9 @@ fn collected(id: String, collected: Collected) -> v1::CollectedGarbage {
     }
 }
 
-/// The error for a database that cannot be opened for transactions. An outage is not final: a client that is resending
-/// one would take that for its rejection.
-pub(super) fn open_failed(error: Error) -> Error {
+/// The error for a transaction that fails before it is evaluated. An outage is not final, so that the client continues
+/// to resend it, and learns the outcome of an earlier attempt.
+pub(super) fn not_attempted(error: Error) -> Error {
     if !is_outage(&error) {
         return error;
     }

@@ -12,7 +12,7 @@ from uuid import UUID
 from google.protobuf.empty_pb2 import Empty
 
 from annalsdb import _access, _encode, _results
-from annalsdb._errors import AnnalsError, Incorrect, Interrupted, Unavailable, add_tx_id
+from annalsdb._errors import AnnalsError, Fault, Incorrect, Interrupted, Unavailable, add_tx_id
 from annalsdb._freshness import parse_token
 from annalsdb._proto import access_pb2, database_pb2, live_pb2, query_pb2, transact_pb2
 from annalsdb._proto.common_pb2 import ResultHeader
@@ -310,7 +310,7 @@ def new_tx_id() -> bytes:
 
 
 def _unknown_outcome(call: Call[Any], error: AnnalsError, hint: str, details: dict[str, str]) -> AnnalsError:
-    undecided = isinstance(error, Unavailable | Interrupted) or error.code in ("OVERLOADED", "UNAUTHENTICATED")
+    undecided = isinstance(error, Unavailable | Interrupted | Fault) or error.code in ("OVERLOADED", "UNAUTHENTICATED")
     if call.in_doubt and undecided:
         if error.request_id:
             details = {**details, "request_id": error.request_id}

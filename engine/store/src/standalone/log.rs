@@ -34,7 +34,7 @@ use super::format::{Batch, Entry, RootFile};
 use super::index::IndexJob;
 use super::log_files::{Listing, LogFiles};
 use crate::Result;
-use crate::backend::remote::is_remote;
+use crate::backend::remote::{is_outage, is_remote};
 
 /// How often an operation starts again because other processes have advanced the log.
 const MAX_ATTEMPTS: usize = 256;
@@ -56,6 +56,8 @@ pub struct Log {
     priority: Priority,
     /// the position of the last entry in the latest listing
     last_listed: u64,
+    /// the position of the last entry whose upload timed out, and which may therefore still appear
+    last_timed_out: u64,
 }
 
 /// The outcome of [`Log::append`].
@@ -84,6 +86,7 @@ impl Log {
             unindexed_bytes: 0,
             priority: Priority::default(),
             last_listed: 0,
+            last_timed_out: 0,
         };
         let damage = match log.load(hint) {
             Err(error) if is_damage(&error) => Some(log.with_recovery_hint(error)),
@@ -108,8 +111,8 @@ impl Log {
     /// Commits transactions that were evaluated on the tip. Unless it succeeds, the tip advances, and the caller should
     /// evaluate them again at once.
     ///
-    /// Without transactions it writes nothing, and confirms that the tip is the newest state and durable, as a rejection
-    /// or the response to a duplicate requires. If that is lost, the new tip is confirmed in the same way.
+    /// Without transactions it only confirms that the tip is the newest state and durable, as a rejection or the
+    /// response to a duplicate requires. If that is lost, the new tip is confirmed in the same way.
     ///
     /// # Errors
     /// `DB_NOT_FOUND` if the tip has no database; `DIVERGED` if the transactions do not follow it. After any other error
@@ -258,8 +261,23 @@ impl Log {
         }
         let position = self.tip.position + 1;
         let (file, bytes) = (self.files.entry(position), entry.encode(position));
-        let held = self.files.backend().create_or_get(&file, &bytes)?;
-        let listing = self.files.list()?;
+        let held = self.files.backend().create_or_get(&file, &bytes);
+        if held.as_ref().is_err_and(is_outage) {
+            self.last_timed_out = position;
+        }
+        let held = held?;
+        let is_stored = held == bytes;
+        self.confirm_write(entry, &bytes, held).map_err(|error| match error.code() {
+            Code::Storage if is_stored => Error::new(Code::UnknownOutcome, error.message())
+                .hint("the change was stored, but could not be confirmed; retry when the store is readable"),
+            _ => error,
+        })
+    }
+
+    /// The outcome of writing `entry`, encoded as `bytes`, given that the file after the tip contains `held`.
+    fn confirm_write(&mut self, entry: &Entry, bytes: &Bytes, held: Bytes) -> Result<Appended> {
+        let position = self.tip.position + 1;
+        let (file, listing) = (self.files.entry(position), self.files.list()?);
         self.note(&listing);
         if let Some(error) = self.rollback(&listing)? {
             // It would be an entry after a gap in the log that has replaced this one.
@@ -270,14 +288,14 @@ impl Log {
                 .and(Err(error));
         }
         if held == bytes {
-            self.withdraw_from_gap(entry, &bytes, &listing)?;
+            self.withdraw_from_gap(entry, bytes, &listing)?;
         }
         let applied = if listing.root() == self.root.number {
             self.confirm(vec![held])?
         } else {
             self.catch_up(listing, true)?
         };
-        if applied.contains(&bytes) {
+        if applied.contains(bytes) {
             return Ok(Appended::Committed);
         }
         if position > self.root.position {
@@ -303,6 +321,10 @@ impl Log {
         let identity = |head: Option<&Head>| head.map(|head| (head.db.incarnation(), head.lineage));
         let (before, root) = (identity(self.tip()), self.root.number);
         self.refresh()?;
+        if self.tip.position < self.last_timed_out {
+            // That upload must not commit a transaction after its retry has been rejected.
+            self.skip_position()?;
+        }
         self.sync()?;
         // The evaluation may have failed only because segments of the previous root were collected.
         let is_same = identity(self.head()) == before && self.root.number == root;

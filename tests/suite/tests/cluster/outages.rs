@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use annals_client::{Client, Code, Outcome, Read, StreamOptions, TransactStream, TxId};
 use annals_suite::harness::{Folder, Signal, errors, printed, signal};
@@ -65,6 +66,26 @@ async fn no_call_and_no_stream_fails_when_the_leader_and_a_peer_server_are_stopp
         calls.await.expect("every call succeeded");
     }
     load::assert_exactly_once(&sent, &load::counts(&client).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_cannot_reconnect_reports_whether_it_has_sent_a_transaction() {
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
+    let new_client = Client::new(&folder.profile()).unwrap();
+    let peers = [load::peer_pid(&folder, 0).await, load::peer_pid(&folder, 1).await];
+    let options = StreamOptions { timeout: Duration::from_secs(10), ..StreamOptions::default() };
+    let mut stream = client.transact_stream(DATABASE, options);
+    write(&mut stream, &mut (0..), 1).await;
+    assert!(committed(&mut stream).await);
+
+    signal(Signal::KILL, load::leader(&client).await.pid);
+    write(&mut stream, &mut (1..), 1).await;
+    peers.into_iter().for_each(|peer| signal(Signal::KILL, peer));
+    assert_eq!(stream.next().await.unwrap_err().code(), Code::UnknownOutcome);
+
+    let options = StreamOptions { timeout: Duration::from_secs(1), ..options };
+    let unsent = new_client.transact_stream(DATABASE, options).send(TxId::random(), "[]").await;
+    assert_eq!(unsent.unwrap_err().code(), Code::Unreachable);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

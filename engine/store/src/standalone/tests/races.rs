@@ -1,10 +1,11 @@
 //! Chosen interleavings of processes, and the round trips of a cold process.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use annals_db::{Keyword, Value};
+use annals_edn::{Code, Error};
 
 use super::hooked::{Call, Hooked};
 use super::{append, commit, evaluate, index, note, notes, notes_in, shop};
@@ -59,6 +60,27 @@ fn a_writer_whose_entry_was_indexed_is_not_told_that_it_lost() {
     let mut log = frozen(&files, |call| matches!(call, Call::Created(_)), meanwhile);
     assert_eq!(append(&mut log, &note("mine")), Appended::Unknown);
     assert_eq!(notes(&log.head().unwrap().db), ["mine"]);
+}
+
+#[test]
+fn an_upload_that_timed_out_cannot_commit_after_the_tip_is_confirmed() {
+    let (files, delayed): (Arc<Memory>, _) = (Arc::default(), Arc::new(OnceLock::new()));
+    shop(&process(&files), &[]);
+    let upload = delayed.clone();
+    let hook = move |call: Call<'_>| match call {
+        Call::Create(name, bytes) if upload.set((name.to_owned(), bytes.clone())).is_ok() => {
+            Err(Error::new(Code::Storage, "the request timed out").with("deadline", "30s"))
+        }
+        _ => Ok(()),
+    };
+    let mut log = Hooked::new(&files, hook).open(true).unwrap().log("shop").unwrap();
+    log.append(&[evaluate(&log, &note("late"), None, 0).unwrap()]).unwrap_err();
+    assert_eq!(log.append(&[]).unwrap(), Appended::Committed);
+
+    let (name, bytes) = delayed.get().unwrap();
+    files.create_or_get(name, bytes).unwrap();
+    commit(&mut log, &note("next"));
+    assert_eq!(notes_in(&process(&files)), ["next"]);
 }
 
 #[test]
