@@ -11,7 +11,7 @@ use std::time::Duration;
 use annals_edn::{Code, Error, Kind};
 use annals_transport::auth::{is_denial, unknown_outcome};
 use annals_transport::{Backoff, TraceParent};
-use annals_wire::error::CANCELLED_BY;
+use annals_wire::error::{CANCELLED_BY, REQUEST_ID};
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, v1};
@@ -35,6 +35,7 @@ pub const MAX_BYTES_IN_FLIGHT: usize = 8 << 20;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff between calls that break without any response.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1)).with_jitter();
+const RETRY_HINT: &str = "retry the same transactions with the same ids to learn their outcomes";
 
 /// The options of a [`TransactStream`].
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +82,8 @@ pub struct TransactStream {
     cut: bool,
     /// Whether a transaction in flight may have reached a server.
     maybe_applied: bool,
+    /// How many of the oldest transactions in flight an earlier call may have committed.
+    in_doubt: usize,
     deadline: Instant,
 }
 
@@ -112,6 +115,7 @@ impl Client {
             broken: None,
             cut: false,
             maybe_applied: false,
+            in_doubt: 0,
             deadline: Instant::now(),
         }
     }
@@ -183,9 +187,9 @@ impl TransactStream {
                 // The caller has lost access, which says nothing about the transactions in flight. The next call either
                 // has a valid credential or is rejected.
                 Err(status) if is_denial(&from_status(&status)) => self.give_up_call().await,
-                Err(status) if self.broken.is_some() && is_undecided(&from_status(&status)) => {
-                    self.call = None;
-                    return Err(outcomes_unknown(from_status(&status).message()));
+                Err(status) if self.in_doubt > 0 && is_undecided(&from_status(&status)) => {
+                    self.give_up_call().await;
+                    return Err(outcomes_unknown(&from_status(&status)));
                 }
                 Err(status) => return Ok(self.refused(from_status(&status))),
             }
@@ -221,6 +225,7 @@ impl TransactStream {
     fn answered(&mut self) -> Option<TxId> {
         let sent = self.unanswered.pop_front()?;
         self.bytes -= sent.tx_data.len();
+        self.in_doubt = self.in_doubt.saturating_sub(1);
         self.cut &= !self.unanswered.is_empty();
         self.maybe_applied &= !self.unanswered.is_empty();
         self.deadline = Instant::now() + self.options.timeout;
@@ -229,6 +234,7 @@ impl TransactStream {
 
     async fn give_up_call(&mut self) {
         self.call = None;
+        self.in_doubt = self.unanswered.len();
         // This peer server may be cut off from the leader while the next one is not.
         self.client.shared.peers.move_on(self.endpoint);
         match &mut self.broken {
@@ -241,9 +247,7 @@ impl TransactStream {
     async fn open(&mut self) -> Result<()> {
         match self.open_anywhere().await {
             Err(error) if self.maybe_applied && is_denial(&error) => Err(unknown_outcome(&error)),
-            Err(error) if self.maybe_applied && is_undecided(&error) => {
-                Err(outcomes_unknown(error.message()))
-            }
+            Err(error) if self.maybe_applied && is_undecided(&error) => Err(outcomes_unknown(&error)),
             opened => opened,
         }
     }
@@ -263,7 +267,11 @@ impl TransactStream {
             let request = client.shared.peers.authorized(Request::new(ReceiverStream::new(outbound)))?;
             let opened = link.watch(service.transact_stream(request));
             let opened = tokio::time::timeout_at(self.deadline, opened).await;
-            self.maybe_applied |= !matches!(&opened, Ok(Err(status)) if !may_have_acted(status));
+            let is_sent = !matches!(&opened, Ok(Err(status)) if !may_have_acted(status));
+            self.maybe_applied |= is_sent;
+            if is_sent && !matches!(opened, Ok(Ok(_))) {
+                self.in_doubt = self.unanswered.len();
+            }
             match opened {
                 Ok(Ok(responses)) => {
                     attempts.succeeded();
@@ -310,10 +318,15 @@ fn breaks_only_the_call(status: &Status) -> bool {
 }
 
 fn unheard(timeout: Duration) -> Error {
-    outcomes_unknown(&format!("the transaction stream received no response for {timeout:?}"))
+    Error::new(Code::UnknownOutcome, format!("the transaction stream received no response for {timeout:?}"))
+        .hint(RETRY_HINT)
 }
 
-fn outcomes_unknown(cause: &str) -> Error {
-    Error::new(Code::UnknownOutcome, cause)
-        .hint("retry the same transactions with the same ids to learn their outcomes")
+fn outcomes_unknown(cause: &Error) -> Error {
+    if cause.code() == Code::UnknownOutcome {
+        return cause.clone();
+    }
+    let remedy = cause.hint_text().map_or_else(String::new, |hint| format!("{hint}; "));
+    let unknown = Error::new(Code::UnknownOutcome, cause.message()).hint(format!("{remedy}{RETRY_HINT}"));
+    cause.detail(REQUEST_ID).into_iter().fold(unknown, |unknown, id| unknown.with(REQUEST_ID, id))
 }

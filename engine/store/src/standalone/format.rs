@@ -69,11 +69,17 @@ pub(super) struct Index {
 }
 
 impl Entry {
-    /// An entry that only takes a position: it is tentative, and no database has its incarnation.
-    pub(super) fn void() -> Entry {
-        let (start, bodies) =
-            (Position { t: T(0), lineage: Lineage::default() }, vec![Bytes::from_static(b"-")]);
+    /// An entry that only takes a position: it is tentative, and no database has its incarnation. `start` is the
+    /// state of the database before it, which shows the writer of the previous entry that it has not filled a gap.
+    pub(super) fn void(start: Option<Position>) -> Entry {
+        let start = start.unwrap_or(Position { t: T(0), lineage: Lineage::default() });
+        let bodies = vec![Bytes::from_static(b"-")];
         Entry::Transact(Batch { incarnation: Incarnation(0), start, is_tentative: true, bodies })
+    }
+
+    /// Whether this is from [`Entry::void`].
+    pub(super) fn is_void(&self) -> bool {
+        matches!(self, Entry::Transact(Batch { incarnation: Incarnation(0), is_tentative: true, .. }))
     }
 
     pub(super) fn encode(&self, position: u64) -> Bytes {

@@ -266,10 +266,10 @@ impl Log {
             self.last_timed_out = position;
         }
         let held = held?;
-        let is_stored = held == bytes;
+        let has_stored_transactions =
+            held == bytes && matches!(entry, Entry::Transact(_)) && !entry.is_void();
         self.confirm_write(entry, &bytes, held).map_err(|error| match error.code() {
-            Code::Storage if is_stored => Error::new(Code::UnknownOutcome, error.message())
-                .hint("the change was stored, but could not be confirmed; retry when the store is readable"),
+            Code::Storage if has_stored_transactions => Error::new(Code::UnknownOutcome, error.message()),
             _ => error,
         })
     }

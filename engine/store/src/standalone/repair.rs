@@ -96,7 +96,7 @@ impl Gap {
             match bytes.and_then(|bytes| Entry::decode(position, &bytes)) {
                 None if position - first >= MAX_LOST_ENTRIES => return Ok(None),
                 None => gap.positions.push(position),
-                Some(entry) if entry == Entry::void() => {}
+                Some(entry) if entry.is_void() => {}
                 next => {
                     gap.next = next;
                     break;
@@ -138,7 +138,7 @@ impl Gap {
         }
         // Nothing shows whether the backup has the contents of further entries at the end of the log.
         if self.next.is_some() && entries.len() < self.positions.len() {
-            entries.resize(self.positions.len(), Entry::void());
+            entries.resize(self.positions.len(), Entry::void(Some(end)));
         }
         Ok((1..=self.positions.len()).contains(&entries.len()).then_some(entries))
     }

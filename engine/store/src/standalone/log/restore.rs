@@ -5,6 +5,7 @@
 //! may be written, so the segments are garbage as soon as another entry has the position.
 
 use annals_db::Incarnation;
+use annals_db::layout::Position;
 use annals_db::segment::{Build, Hash};
 use annals_edn::{Code, Error};
 use uuid::Uuid;
@@ -82,7 +83,8 @@ impl Log {
 
     /// Ensures that the position after the tip is taken, if necessary by an entry without an effect.
     pub(super) fn skip_position(&mut self) -> Result<()> {
-        self.write(&Entry::void())?;
+        let start = self.tip().map(|head| Position { t: head.db.basis(), lineage: head.lineage });
+        self.write(&Entry::void(start))?;
         self.refresh()
     }
 

@@ -84,6 +84,20 @@ fn an_upload_that_timed_out_cannot_commit_after_the_tip_is_confirmed() {
 }
 
 #[test]
+fn a_writer_keeps_its_entry_if_the_next_position_was_skipped() {
+    let files = Arc::default();
+    let mut other = shop(&process(&files), &[]);
+    let meanwhile = move || {
+        other.refresh().unwrap();
+        assert!(other.end_restore(other.position() + 1, true).unwrap());
+        commit(&mut other, &note("next"));
+    };
+    let mut log = frozen(&files, |call| matches!(call, Call::Created(_)), meanwhile);
+    assert_eq!(append(&mut log, &note("mine")), Appended::Committed);
+    assert_eq!(notes_in(&process(&files)), ["mine", "next"]);
+}
+
+#[test]
 fn a_retry_recognises_its_own_entry_and_no_equal_one() {
     let files = Arc::default();
     let retrying = Hooked { is_retrying: true, ..Hooked::new(&files, |_| Ok(())) }.open(true).unwrap();
