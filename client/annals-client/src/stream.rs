@@ -80,9 +80,9 @@ pub struct TransactStream {
     broken: Option<Backoff>,
     /// Whether the transactions in flight follow a rejected one.
     cut: bool,
-    /// Whether a transaction in flight may have reached a server.
-    maybe_applied: bool,
-    /// How many of the oldest transactions in flight an earlier call may have committed.
+    /// How many of the oldest transactions in flight may have reached a server.
+    delivered: usize,
+    /// How many of those an earlier call may have committed.
     in_doubt: usize,
     deadline: Instant,
 }
@@ -114,7 +114,7 @@ impl Client {
             lease: Lease::for_pipeline(),
             broken: None,
             cut: false,
-            maybe_applied: false,
+            delivered: 0,
             in_doubt: 0,
             deadline: Instant::now(),
         }
@@ -147,7 +147,7 @@ impl TransactStream {
         if let Some(call) = &self.call {
             // The channel can hold every transaction in flight. A closed call is detected when its responses are read.
             let _ = call.requests.try_send(sent.message());
-            self.maybe_applied = true;
+            self.delivered += 1;
         }
         self.unanswered.push_back(sent);
         if self.call.is_none() && !self.cut {
@@ -225,16 +225,15 @@ impl TransactStream {
     fn answered(&mut self) -> Option<TxId> {
         let sent = self.unanswered.pop_front()?;
         self.bytes -= sent.tx_data.len();
+        self.delivered = self.delivered.saturating_sub(1);
         self.in_doubt = self.in_doubt.saturating_sub(1);
         self.cut &= !self.unanswered.is_empty();
-        self.maybe_applied &= !self.unanswered.is_empty();
         self.deadline = Instant::now() + self.options.timeout;
         Some(sent.id)
     }
 
     async fn give_up_call(&mut self) {
         self.call = None;
-        self.in_doubt = self.unanswered.len();
         // This peer server may be cut off from the leader while the next one is not.
         self.client.shared.peers.move_on(self.endpoint);
         match &mut self.broken {
@@ -246,8 +245,8 @@ impl TransactStream {
     /// Opens a call and resends all transactions in flight.
     async fn open(&mut self) -> Result<()> {
         match self.open_anywhere().await {
-            Err(error) if self.maybe_applied && is_denial(&error) => Err(unknown_outcome(&error)),
-            Err(error) if self.maybe_applied && is_undecided(&error) => Err(outcomes_unknown(&error)),
+            Err(error) if self.delivered > 0 && is_denial(&error) => Err(unknown_outcome(&error)),
+            Err(error) if self.delivered > 0 && is_undecided(&error) => Err(outcomes_unknown(&error)),
             opened => opened,
         }
     }
@@ -265,12 +264,12 @@ impl TransactStream {
             let mut service =
                 TransactServiceClient::new(link.channel()).max_decoding_message_size(MESSAGE_BYTES);
             let request = client.shared.peers.authorized(Request::new(ReceiverStream::new(outbound)))?;
+            // Recorded before the wait, which the caller may cancel.
+            self.in_doubt = std::mem::replace(&mut self.delivered, self.unanswered.len());
             let opened = link.watch(service.transact_stream(request));
             let opened = tokio::time::timeout_at(self.deadline, opened).await;
-            let is_sent = !matches!(&opened, Ok(Err(status)) if !may_have_acted(status));
-            self.maybe_applied |= is_sent;
-            if is_sent && !matches!(opened, Ok(Ok(_))) {
-                self.in_doubt = self.unanswered.len();
+            if matches!(&opened, Ok(Err(status)) if !may_have_acted(status)) {
+                self.delivered = self.in_doubt;
             }
             match opened {
                 Ok(Ok(responses)) => {
