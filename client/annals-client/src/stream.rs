@@ -161,8 +161,11 @@ impl TransactStream {
     /// # Errors
     /// `UNKNOWN_OUTCOME` if no response arrives within the timeout, or if the caller loses access after a transaction
     /// was sent; `UNREACHABLE` if none could be sent; or an error that rejects the whole stream, such as a missing
-    /// permission or database. The transactions remain in flight.
+    /// permission or database. The transactions remain in flight, and calling it again retries them.
     pub async fn next(&mut self) -> Result<Option<(TxId, Outcome)>> {
+        if self.deadline <= Instant::now() {
+            self.deadline = Instant::now() + self.options.timeout;
+        }
         loop {
             if self.unanswered.is_empty() {
                 return Ok(None);

@@ -89,6 +89,22 @@ async fn a_stream_that_cannot_reconnect_reports_whether_it_has_sent_a_transactio
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_waits_again_after_it_has_timed_out() {
+    let (folder, client) = load::serve(&["--peers", "2"]).await;
+    let peers = [load::peer_pid(&folder, 0).await, load::peer_pid(&folder, 1).await];
+    let options = StreamOptions { timeout: Duration::from_secs(10), ..StreamOptions::default() };
+    let mut stream = client.transact_stream(DATABASE, options);
+    write(&mut stream, &mut (0..), 1).await;
+    assert!(committed(&mut stream).await);
+
+    peers.into_iter().for_each(|peer| signal(Signal::STOP, peer));
+    write(&mut stream, &mut (1..), 1).await;
+    assert_eq!(stream.next().await.unwrap_err().code(), Code::UnknownOutcome);
+    peers.into_iter().for_each(|peer| signal(Signal::CONT, peer));
+    assert!(committed(&mut stream).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_peers_tell_what_they_know_when_no_transactor_answers() {
     let (folder, client) = load::serve(&["--peers", "2"]).await;
     load::sync_peers(&folder, DATABASE, Some(1)).await;
