@@ -11,6 +11,10 @@ from test_frozen import begin, create
 from test_workload import check_store
 
 
+def is_commit(request: Request) -> bool:
+    return request.client == "writer" and request.is_conditional and "/entries/" in request.path
+
+
 class Outage(Healthy):
     """Fails all requests after the first commit of the client `writer`, until it `has_ended`."""
 
@@ -22,7 +26,7 @@ class Outage(Healthy):
         return self.fault if self.has_begun and not self.has_ended else None
 
     def applied(self, request: Request) -> None:
-        if request.client == "writer" and request.is_conditional and "/entries/" in request.path:
+        if is_commit(request):
             self.has_begun = True
 
 
@@ -60,6 +64,29 @@ def test_the_outcome_is_unknown_if_the_failure_persists(command: str, setting: s
         assert check_store(store, history) == 1
         assert "error UNKNOWN_OUTCOME" in output
         assert cause in output
+
+
+class LostResponse(Outage):
+    """Also fails the response to that commit."""
+
+    def __init__(self, response: str) -> None:
+        super().__init__("denied")
+        self.response = response
+
+    def choose(self, request: Request, number: int) -> str | None:
+        return super().choose(request, number) or (self.response if is_commit(request) else None)
+
+
+@pytest.mark.parametrize("response", ["answer lost", "error after effect"])
+def test_the_outcome_is_unknown_if_the_retry_of_an_upload_is_denied(response: str) -> None:
+    outage = LostResponse(response)
+    with bucket(outage) as store:
+        history = create(store)
+        _, output = store.attempt("writer", "transact", "db", text=begin(history, "first").text())
+        outage.has_ended = True
+        assert check_store(store, history) == 1
+        assert "error UNKNOWN_OUTCOME" in output
+        assert "check the credentials" in output
 
 
 def test_a_denied_upload_is_not_retried() -> None:

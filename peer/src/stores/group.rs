@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use annals_db::{Db, Incarnation, Limits, Lineage, TxBody};
-use annals_edn::Error;
+use annals_edn::{Code, Error, Kind};
 use annals_query::Datalog;
 use annals_query::policy::Policies;
 use annals_store::standalone::Head;
@@ -154,6 +154,15 @@ impl Group {
     pub(super) fn lead(&self) -> Duration {
         let ahead_ms = self.bodies.last().map_or(0, |body| body.instant.saturating_sub(now_ms()));
         Duration::from_millis(u64::try_from(ahead_ms).unwrap_or(0))
+    }
+
+    /// Whether the log already has one of the transactions, or could not be searched for one.
+    pub(super) fn may_have_replays(&self) -> bool {
+        self.outcomes.iter().any(|outcome| match outcome {
+            Ok(receipt) => receipt.replayed,
+            Err(error) if error.code() == Code::NotApplied => false,
+            Err(error) => matches!(error.kind(), Kind::Unavailable | Kind::Fault),
+        })
     }
 
     /// Removes the transactions of a committed group from `queue`, and responds to their callers.

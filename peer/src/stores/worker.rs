@@ -211,7 +211,10 @@ impl Worker {
             }
             // The next evaluation finds by their ids the transactions that were applied.
             Ok(Appended::Lost | Appended::Unknown) => self.lost(started),
-            Err(error) => group.fail(&write_failed(error), &mut self.queue),
+            Err(error) => {
+                let error = write_failed(error, group.may_have_replays());
+                group.fail(&error, &mut self.queue);
+            }
         }
     }
 
@@ -261,7 +264,7 @@ impl Worker {
 
     /// Fails the queue before an attempt. An earlier attempt may have committed some of it.
     fn give_up(&mut self, error: Error) {
-        self.fail_all(&if self.losses > 0 { write_failed(error) } else { not_attempted(error) });
+        self.fail_all(&if self.losses > 0 { write_failed(error, true) } else { not_attempted(error) });
     }
 
     fn fail_all(&mut self, error: &Error) {
@@ -358,16 +361,17 @@ fn respond(replies: Vec<Reply<()>>, result: &Result<()>) {
     replies.into_iter().for_each(|reply| drop(reply.send(result.clone())));
 }
 
-/// The error for a group whose log entry may or may not have been written. A client resends after an outage, and
-/// otherwise needs to see the cause.
-fn write_failed(error: Error) -> Error {
+/// The error for a group that could not be committed. It `is_in_doubt` if an earlier attempt may have committed some of
+/// it. A client resends after `UNKNOWN_OUTCOME`, and otherwise needs to see the cause.
+fn write_failed(error: Error, is_in_doubt: bool) -> Error {
     let resend = "resend it with the same transaction id; it is committed at most once";
-    if error.kind() == Kind::Unavailable || is_outage(&error) {
+    let remedy = error.hint_text().map_or_else(String::new, |hint| format!("{hint}; "));
+    let is_undecided = is_in_doubt && matches!(error.code(), Code::Storage | Code::DiskFull);
+    if error.kind() == Kind::Unavailable || is_outage(&error) || is_undecided {
         // A client that resends until its timeout does not see the cause.
         tracing::warn!(target: WARNINGS, "cannot confirm a commit: {}", error.message());
         let message = format!("the transaction may or may not have been committed: {}", error.message());
-        return Error::new(Code::UnknownOutcome, message).hint(resend);
+        return Error::new(Code::UnknownOutcome, message).hint(format!("{remedy}{resend}"));
     }
-    let cause = error.hint_text().map_or_else(String::new, |hint| format!("{hint}; "));
-    error.hint(format!("{cause}the transaction may have been committed, so {resend}"))
+    error.hint(format!("{remedy}the transaction may have been committed, so {resend}"))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
+use annals_edn::Error;
 use bytes::Bytes;
 
 use super::Backend;
@@ -10,6 +11,8 @@ use crate::Result;
 
 /// The log target of the warnings about a standalone store that its user should see by default.
 pub const WARNINGS: &str = "annals::standalone";
+/// The error detail that [`in_doubt`] sets.
+const MAY_EXIST: &str = "may-exist";
 
 /// The backend of a standalone store. Every call observes the writes that completed before it, and its methods do not
 /// check the file `format`.
@@ -28,7 +31,7 @@ pub(crate) trait SharedBackend: Backend {
     }
 
     /// Atomically creates a file unless it exists, and returns its content. If that equals `bytes`, the file is durable.
-    /// After an error, the file may have been created, or may still be.
+    /// If the file may have been created despite an error, or may still be, the error is [`in_doubt`].
     fn create_or_get(&self, name: &str, bytes: &Bytes) -> Result<Bytes>;
 
     /// Makes the files that other processes have created in a directory durable.
@@ -66,4 +69,14 @@ pub(crate) trait SharedBackend: Backend {
     fn check_listings(&self) -> Result<()> {
         Ok(())
     }
+}
+
+/// Marks the error of a write that may have taken effect.
+pub(crate) fn in_doubt(error: Error) -> Error {
+    error.with(MAY_EXIST, true)
+}
+
+/// Whether an error is from [`in_doubt`].
+pub(crate) fn is_in_doubt(error: &Error) -> bool {
+    error.detail(MAY_EXIST).is_some()
 }

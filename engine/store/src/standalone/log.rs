@@ -34,7 +34,8 @@ use super::format::{Batch, Entry, RootFile};
 use super::index::IndexJob;
 use super::log_files::{Listing, LogFiles};
 use crate::Result;
-use crate::backend::remote::{is_outage, is_remote};
+use crate::backend::remote::is_remote;
+use crate::backend::shared::is_in_doubt;
 
 /// How often an operation starts again because other processes have advanced the log.
 const MAX_ATTEMPTS: usize = 256;
@@ -56,8 +57,8 @@ pub struct Log {
     priority: Priority,
     /// the position of the last entry in the latest listing
     last_listed: u64,
-    /// the position of the last entry whose upload timed out, and which may therefore still appear
-    last_timed_out: u64,
+    /// the position of the last entry whose upload failed, but may still arrive
+    last_in_doubt: u64,
 }
 
 /// The outcome of [`Log::append`].
@@ -86,7 +87,7 @@ impl Log {
             unindexed_bytes: 0,
             priority: Priority::default(),
             last_listed: 0,
-            last_timed_out: 0,
+            last_in_doubt: 0,
         };
         let damage = match log.load(hint) {
             Err(error) if is_damage(&error) => Some(log.with_recovery_hint(error)),
@@ -115,8 +116,8 @@ impl Log {
     /// response to a duplicate requires. If that is lost, the new tip is confirmed in the same way.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND` if the tip has no database; `DIVERGED` if the transactions do not follow it. After any other error
-    /// the outcome is unknown.
+    /// `DB_NOT_FOUND` if the tip has no database; `DIVERGED` if the transactions do not follow it; `STORAGE` or
+    /// `DISK_FULL` if they were not stored. After any other error the outcome is unknown.
     pub fn append(&mut self, bodies: &[Arc<TxBody>]) -> Result<Appended> {
         let Some(first) = bodies.first() else { return self.confirm_tip() };
         let head = self.tip().ok_or_else(|| self.not_found())?;
@@ -131,11 +132,15 @@ impl Log {
         };
         let outcome = match self.write(&Entry::Transact(batch))? {
             Appended::Committed => return Ok(Appended::Committed),
-            Appended::Unknown if self.is_not_indexed(incarnation, first)? => Appended::Lost,
+            Appended::Unknown if self.is_not_indexed(incarnation, first).map_err(unknown_outcome)? => {
+                Appended::Lost
+            }
             outcome => outcome,
         };
-        self.read_ahead()?;
-        Ok(outcome)
+        match self.read_ahead() {
+            Err(error) if outcome == Appended::Unknown => Err(unknown_outcome(error)),
+            read => read.map(|()| outcome),
+        }
     }
 
     /// Creates a database, and the store if it does not exist. Returns false if the name has one.
@@ -262,16 +267,13 @@ impl Log {
         let position = self.tip.position + 1;
         let (file, bytes) = (self.files.entry(position), entry.encode(position));
         let held = self.files.backend().create_or_get(&file, &bytes);
-        if held.as_ref().is_err_and(is_outage) {
-            self.last_timed_out = position;
+        let may_be_stored = held.as_ref().map_or_else(is_in_doubt, |held| *held == bytes);
+        if may_be_stored && held.is_err() {
+            self.last_in_doubt = position;
         }
-        let held = held?;
-        let has_stored_transactions =
-            held == bytes && matches!(entry, Entry::Transact(_)) && !entry.is_void();
-        self.confirm_write(entry, &bytes, held).map_err(|error| match error.code() {
-            Code::Storage if has_stored_transactions => Error::new(Code::UnknownOutcome, error.message()),
-            _ => error,
-        })
+        let may_commit = may_be_stored && matches!(entry, Entry::Transact(_)) && !entry.is_void();
+        held.and_then(|held| self.confirm_write(entry, &bytes, held))
+            .map_err(|error| if may_commit { unknown_outcome(error) } else { error })
     }
 
     /// The outcome of writing `entry`, encoded as `bytes`, given that the file after the tip contains `held`.
@@ -321,7 +323,7 @@ impl Log {
         let identity = |head: Option<&Head>| head.map(|head| (head.db.incarnation(), head.lineage));
         let (before, root) = (identity(self.tip()), self.root.number);
         self.refresh()?;
-        if self.tip.position < self.last_timed_out {
+        if self.tip.position < self.last_in_doubt {
             // That upload must not commit a transaction after its retry has been rejected.
             self.skip_position()?;
         }
@@ -352,6 +354,14 @@ impl Log {
         let message = format!("other processes keep changing the log of database '{}'", self.files.name());
         Error::new(Code::Overloaded, message).hint("try again, or use fewer writers")
     }
+}
+
+/// The error for transactions that may have been committed. Clients treat these codes as rejections.
+fn unknown_outcome(error: Error) -> Error {
+    if !matches!(error.code(), Code::Storage | Code::DiskFull) {
+        return error;
+    }
+    error.hint_text().into_iter().fold(Error::new(Code::UnknownOutcome, error.message()), Error::hint)
 }
 
 /// Whether files of a log are missing, corrupt or replaced, as opposed to their backend being unavailable.

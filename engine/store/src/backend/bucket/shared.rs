@@ -1,6 +1,7 @@
 //! A bucket as the backend of a standalone store.
 
-use std::sync::atomic::AtomicBool;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::SystemTime;
 
 use annals_edn::{Code, Error};
@@ -14,7 +15,7 @@ use url::Url;
 use super::{Bucket, Objects, client, get};
 use crate::Result;
 use crate::backend::remote::{Cause, Failure, Remote, Response, Retry, Timeouts};
-use crate::backend::shared::SharedBackend;
+use crate::backend::shared::{SharedBackend, in_doubt};
 use crate::location::Provider;
 use crate::traffic::{self, Request};
 
@@ -47,9 +48,14 @@ impl SharedBackend for Bucket {
 
     fn create_or_get(&self, name: &str, bytes: &Bytes) -> Result<Bytes> {
         let (objects, path, timeouts) = (self.objects.clone(), Path::from(name), self.remote.timeouts);
-        let bytes = bytes.clone();
-        let attempt = move || create_or_get(objects.clone(), path.clone(), bytes.clone(), timeouts);
-        self.remote.call(Request::Put, attempt).map_err(|failure| self.remote.error(name, &failure))
+        let (bytes, undecided) = (bytes.clone(), Arc::<AtomicU32>::default());
+        let counter = undecided.clone();
+        let attempt =
+            move || create_or_get(objects.clone(), path.clone(), bytes.clone(), timeouts, counter.clone());
+        self.remote.call(Request::Put, attempt).map_err(|failure| {
+            let error = self.remote.error(name, &failure);
+            if undecided.load(Ordering::SeqCst) > 0 { in_doubt(error) } else { error }
+        })
     }
 
     fn few_names(&self, folder: &str) -> Result<Option<Vec<String>>> {
@@ -87,13 +93,28 @@ fn check_ordered(url: &str) -> Result<()> {
 
 /// A rejected write may be a retry of one that succeeded, or S3's 409, which only means that another request for the
 /// same name was in flight. Reading the object back distinguishes them.
-async fn create_or_get(objects: Objects, path: Path, bytes: Bytes, timeouts: Timeouts) -> Response<Bytes> {
+///
+/// `undecided` counts the attempts that the bucket has not clearly rejected, which includes one that is cancelled.
+async fn create_or_get(
+    objects: Objects,
+    path: Path,
+    bytes: Bytes,
+    timeouts: Timeouts,
+    undecided: Arc<AtomicU32>,
+) -> Response<Bytes> {
     traffic::transferred(Request::Put, bytes.len());
+    undecided.fetch_add(1, Ordering::SeqCst);
     match objects.put_opts(&path, bytes.clone().into(), PutMode::Create.into()).await {
         Ok(_) => Ok(bytes),
         Err(AlreadyExists { .. } | Precondition { .. }) => if_found(get(objects, path, timeouts).await)?
             .ok_or_else(|| Failure::new(Cause::Busy, "the upload conflicts with another request")),
-        Err(error) => Err(error.into()),
+        Err(error) => {
+            let failure = Failure::from(error);
+            if failure.is_clear_rejection() {
+                undecided.fetch_sub(1, Ordering::SeqCst);
+            }
+            Err(failure)
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{Files, Mounts, Owner, entries, if_found, make_folder, sync_folders, trouble};
 use crate::backend::Backend;
-use crate::backend::shared::{SharedBackend, WARNINGS};
+use crate::backend::shared::{SharedBackend, WARNINGS, in_doubt};
 use crate::{Result, owned};
 
 impl Files {
@@ -73,7 +73,7 @@ impl SharedBackend for Files {
                 Some(held) => held,
             };
             if held == bytes {
-                sync_folders(path.parent()).map_err(failed)?;
+                sync_folders(path.parent()).map_err(failed).map_err(in_doubt)?;
             }
             return Ok(held);
         }

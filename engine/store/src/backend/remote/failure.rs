@@ -83,6 +83,13 @@ impl Failure {
         matches!(self.cause, Cause::Busy | Cause::Unreachable | Cause::Expired)
     }
 
+    /// Whether the request certainly had no effect. Only the message shows that `object_store` has sent it repeatedly.
+    #[cfg(feature = "cloud")]
+    pub(crate) fn is_clear_rejection(&self) -> bool {
+        !matches!(self.cause, Cause::Busy | Cause::Unreachable)
+            && !self.message.contains(" retries, max_retries: ")
+    }
+
     pub(super) fn error(&self, code: Code, location: &str, what: &str) -> Error {
         let hint = match self.cause {
             Cause::NotFound => "check that the bucket exists, and check its name and region",

@@ -11,7 +11,7 @@ use super::hooked::{Call, Hooked};
 use super::{append, commit, evaluate, index, note, notes, notes_in, shop};
 use crate::backend::Backend;
 use crate::backend::memory::Memory;
-use crate::backend::shared::SharedBackend;
+use crate::backend::shared::{SharedBackend, in_doubt};
 use crate::standalone::{Appended, Log, Standalone};
 
 fn process(files: &Arc<Memory>) -> Standalone {
@@ -69,18 +69,36 @@ fn an_upload_that_timed_out_cannot_commit_after_the_tip_is_confirmed() {
     let upload = delayed.clone();
     let hook = move |call: Call<'_>| match call {
         Call::Create(name, bytes) if upload.set((name.to_owned(), bytes.clone())).is_ok() => {
-            Err(Error::new(Code::Storage, "the request timed out").with("deadline", "30s"))
+            Err(in_doubt(Error::new(Code::Storage, "the request timed out")))
         }
         _ => Ok(()),
     };
     let mut log = Hooked::new(&files, hook).open(true).unwrap().log("shop").unwrap();
-    log.append(&[evaluate(&log, &note("late"), None, 0).unwrap()]).unwrap_err();
+    let error = log.append(&[evaluate(&log, &note("late"), None, 0).unwrap()]).unwrap_err();
+    assert_eq!(error.code(), Code::UnknownOutcome);
     assert_eq!(log.append(&[]).unwrap(), Appended::Committed);
 
     let (name, bytes) = delayed.get().unwrap();
     files.create_or_get(name, bytes).unwrap();
     commit(&mut log, &note("next"));
     assert_eq!(notes_in(&process(&files)), ["next"]);
+}
+
+#[test]
+fn a_full_disk_rejects_a_transaction_only_before_its_entry_exists() {
+    for (is_stored, code) in [(false, Code::DiskFull), (true, Code::UnknownOutcome)] {
+        let files = Arc::default();
+        shop(&process(&files), &[]);
+        let hook = move |call: Call<'_>| match call {
+            Call::Create(..) if !is_stored => Err(Error::new(Code::DiskFull, "no space")),
+            Call::Created(_) => Err(in_doubt(Error::new(Code::DiskFull, "no space"))),
+            _ => Ok(()),
+        };
+        let mut log = Hooked::new(&files, hook).open(true).unwrap().log("shop").unwrap();
+        let error = log.append(&[evaluate(&log, &note("mine"), None, 0).unwrap()]).unwrap_err();
+        assert_eq!(error.code(), code);
+        assert_eq!(notes_in(&process(&files)).len(), usize::from(is_stored));
+    }
 }
 
 #[test]
