@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_peer::Peer;
-use annals_transport::auth::{is_denial, unknown_outcome};
 use annals_transport::server::LocalTransactions;
 use annals_transport::{Backoff, Channel, ConnectOptions, Connections, TlsIdentity, Transactions};
+use annals_wire::internal::{in_doubt, is_undecided};
 use annals_wire::{from_status, is_broken, may_have_acted, to_status, v1};
 use futures_util::TryFutureExt;
 use futures_util::stream::BoxStream;
@@ -83,7 +83,7 @@ impl Forward {
     ///
     /// # Errors
     /// The writer's error unchanged, the error of the last attempt, or `UNREACHABLE` or `UNKNOWN_OUTCOME` if cut off.
-    /// A denial is `UNKNOWN_OUTCOME` if an earlier attempt may have taken effect.
+    /// If an attempt may have taken effect, a later error that does not decide its outcome becomes `UNKNOWN_OUTCOME`.
     pub async fn call<Q, A, F, C>(&self, message: &Q, deadline: Instant, call: C) -> Result<A, Status>
     where
         Q: Clone,
@@ -161,8 +161,8 @@ impl Forward {
                 let last = match response {
                     Some(Ok(answer)) => return Ok(answer.into_inner()),
                     Some(Err(status)) if self.is_retryable(&status) => status,
-                    Some(Err(status)) if unknown.is_some() && is_denial(&from_status(&status)) => {
-                        return Err(to_status(&unknown_outcome(&from_status(&status))));
+                    Some(Err(status)) if unknown.is_some() && is_undecided(&from_status(&status)) => {
+                        return Err(to_status(&in_doubt(from_status(&status))));
                     }
                     Some(Err(status)) => return Err(status),
                     None => to_status(&unanswered(&endpoint)),

@@ -9,9 +9,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
-use annals_transport::auth::{is_denial, unknown_outcome};
+use annals_transport::auth::is_denial;
 use annals_transport::{Backoff, TraceParent};
-use annals_wire::error::{CANCELLED_BY, REQUEST_ID};
+use annals_wire::error::CANCELLED_BY;
+use annals_wire::internal::{in_doubt, is_undecided};
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, v1};
@@ -25,7 +26,7 @@ use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES};
 use crate::connections::{Lease, Link, may_have_acted};
 use crate::pool::is_transient;
 use crate::trace_context;
-use crate::transact::{Report, TxId, is_undecided};
+use crate::transact::{Report, TxId};
 
 /// The maximum number of transactions in flight on one stream.
 pub const MAX_IN_FLIGHT: usize = 1024;
@@ -85,6 +86,8 @@ pub struct TransactStream {
     /// How many of those an earlier call may have committed.
     in_doubt: usize,
     deadline: Instant,
+    /// Whether a wait for an outcome has begun and not ended. If it is cancelled, the next one keeps its deadline.
+    is_waiting: bool,
 }
 
 struct Sent {
@@ -117,6 +120,7 @@ impl Client {
             delivered: 0,
             in_doubt: 0,
             deadline: Instant::now(),
+            is_waiting: false,
         }
     }
 }
@@ -139,7 +143,7 @@ impl TransactStream {
             return Err(Error::new(Code::Overloaded, "the transaction stream is full")
                 .hint("read an outcome before sending more transactions"));
         }
-        if self.unanswered.is_empty() {
+        if !self.is_waiting {
             self.deadline = Instant::now() + self.options.timeout;
         }
         let sent = Sent { id, tx_data: tx_data.into(), parent: trace_context::current() };
@@ -163,9 +167,15 @@ impl TransactStream {
     /// was sent; `UNREACHABLE` if none could be sent; or an error that rejects the whole stream, such as a missing
     /// permission or database. The transactions remain in flight, and calling it again retries them.
     pub async fn next(&mut self) -> Result<Option<(TxId, Outcome)>> {
-        if self.deadline <= Instant::now() {
+        if !std::mem::replace(&mut self.is_waiting, true) {
             self.deadline = Instant::now() + self.options.timeout;
         }
+        let outcome = self.receive().await;
+        self.is_waiting = false;
+        outcome
+    }
+
+    async fn receive(&mut self) -> Result<Option<(TxId, Outcome)>> {
         loop {
             if self.unanswered.is_empty() {
                 return Ok(None);
@@ -192,7 +202,7 @@ impl TransactStream {
                 Err(status) if is_denial(&from_status(&status)) => self.give_up_call().await,
                 Err(status) if self.in_doubt > 0 && is_undecided(&from_status(&status)) => {
                     self.give_up_call().await;
-                    return Err(outcomes_unknown(&from_status(&status)));
+                    return Err(in_doubt(from_status(&status)));
                 }
                 Err(status) => return Ok(self.refused(from_status(&status))),
             }
@@ -231,7 +241,6 @@ impl TransactStream {
         self.delivered = self.delivered.saturating_sub(1);
         self.in_doubt = self.in_doubt.saturating_sub(1);
         self.cut &= !self.unanswered.is_empty();
-        self.deadline = Instant::now() + self.options.timeout;
         Some(sent.id)
     }
 
@@ -247,14 +256,16 @@ impl TransactStream {
 
     /// Opens a call and resends all transactions in flight.
     async fn open(&mut self) -> Result<()> {
-        match self.open_anywhere().await {
-            Err(error) if self.delivered > 0 && is_denial(&error) => Err(unknown_outcome(&error)),
-            Err(error) if self.delivered > 0 && is_undecided(&error) => Err(outcomes_unknown(&error)),
-            opened => opened,
-        }
+        self.open_anywhere().await.map_err(|error| if self.delivered > 0 { in_doubt(error) } else { error })
     }
 
     async fn open_anywhere(&mut self) -> Result<()> {
+        // A caller that cancels every wait would never let an attempt reach its own timeout.
+        if self.deadline <= Instant::now() {
+            let message =
+                format!("no peer server accepted the transaction stream in {:?}", self.options.timeout);
+            return Err(Error::new(Code::Unreachable, message));
+        }
         let client = self.client.clone();
         let mut attempts = client.shared.peers.attempts(self.deadline.into_std());
         loop {
@@ -322,13 +333,4 @@ fn breaks_only_the_call(status: &Status) -> bool {
 fn unheard(timeout: Duration) -> Error {
     Error::new(Code::UnknownOutcome, format!("the transaction stream received no response for {timeout:?}"))
         .hint(RETRY_HINT)
-}
-
-fn outcomes_unknown(cause: &Error) -> Error {
-    if cause.code() == Code::UnknownOutcome {
-        return cause.clone();
-    }
-    let remedy = cause.hint_text().map_or_else(String::new, |hint| format!("{hint}; "));
-    let unknown = Error::new(Code::UnknownOutcome, cause.message()).hint(format!("{remedy}{RETRY_HINT}"));
-    cause.detail(REQUEST_ID).into_iter().fold(unknown, |unknown, id| unknown.with(REQUEST_ID, id))
 }

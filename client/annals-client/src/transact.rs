@@ -3,10 +3,11 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use annals_edn::{Code, Edn, Error, Kind};
+use annals_edn::{Code, Edn, Error};
 use annals_transport::Transactions;
 use annals_wire::error::REQUEST_ID;
 use annals_wire::error_location::FIELD;
+use annals_wire::internal::is_undecided;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::{MaybeApplied, v1};
 use tonic::Request;
@@ -208,12 +209,6 @@ pub(crate) fn has_dropped_state(error: &Error) -> bool {
     error.detail(FIELD) == Some("tx_data")
 }
 
-/// Whether the error of an attempt says nothing about the outcome of earlier ones.
-pub(crate) fn is_undecided(error: &Error) -> bool {
-    matches!(error.kind(), Kind::Unavailable | Kind::Fault)
-        || matches!(error.code(), Code::Overloaded | Code::Unauthenticated | Code::RoleMissing)
-}
-
 /// Converts the error of the last attempt to `UNKNOWN_OUTCOME` if it is a timeout, or if it decides nothing and an
 /// earlier attempt may have been applied.
 pub(crate) fn outcome(error: Error, id: TxId, maybe_applied: bool) -> Error {
@@ -241,6 +236,7 @@ mod tests {
         assert_eq!(of(Code::Unreachable, false).code(), Code::Unreachable);
         assert_eq!(of(Code::Storage, false).code(), Code::Storage);
         assert_eq!(of(Code::Storage, true).code(), Code::UnknownOutcome);
+        assert_eq!(of(Code::DiskFull, true).code(), Code::UnknownOutcome);
         assert_eq!(of(Code::CasFailed, true).code(), Code::CasFailed);
         assert_eq!(of(Code::Unauthenticated, false).code(), Code::Unauthenticated);
         assert_eq!(of(Code::Unauthenticated, true).code(), Code::UnknownOutcome);

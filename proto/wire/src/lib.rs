@@ -2,7 +2,7 @@
 //! one per file. This is the only crate that uses prost. It does not use sockets or TLS.
 //!
 //! Modules: [`error`] (errors as gRPC statuses), [`error_location`] (the position of an error in a request),
-//! [`maybe_applied`] (retried requests), [`sizes`] (response size limits), [`footprint`] (the memory of parsed
+//! [`maybe_applied`] and `outcome` (retried requests), [`sizes`] (response size limits), [`footprint`] (the memory of parsed
 //! requests), [`lag`] (replication lag), [`value`] (EDN as protobuf values),
 //! [`rows`] (reading chunks), [`services`] (service and method names) and [`v1`] (generated code,
 //! checked in so that the build needs no protobuf compiler). The feature `db` adds [`db`] (database values, columns and
@@ -19,6 +19,7 @@ pub mod footprint;
 pub mod lag;
 #[cfg(feature = "grpc")]
 pub mod maybe_applied;
+mod outcome;
 pub mod rows;
 pub mod services;
 pub mod sizes;
@@ -37,6 +38,7 @@ pub use services::{method_names, service_names};
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::outcome::{in_doubt, is_undecided};
     pub use crate::value::vector::{convert_vectors, vector};
 }
 

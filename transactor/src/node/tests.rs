@@ -493,6 +493,29 @@ impl Drop for Disk {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forwarded_transaction_whose_leader_dies_has_an_unknown_outcome() {
+    use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+
+    // One of two members cannot elect another leader.
+    let cluster = Cluster::new(2);
+    let members = [cluster.spawn(1), cluster.spawn(2)];
+    cluster.create(1).await;
+    let leader = cluster.leader().await;
+    let mut follower = [TransactServiceClient::new(cluster.channel(3 - leader))];
+    transact(&mut follower, 1).await;
+
+    let pid = Pid::from_child(&members[leader - 1].0);
+    kill_process(pid, Signal::STOP).unwrap();
+    waitpid(Some(pid), WaitOptions::UNTRACED).unwrap();
+    let mut call = Box::pin(follower[0].transact(v1::TransactRequest { timeout_ms: 5_000, ..add_one(2) }));
+    assert!(tokio::time::timeout(Duration::from_secs(1), &mut call).await.is_err());
+    // The retries find no leader, which says nothing about the first attempt.
+    kill_process(pid, Signal::KILL).unwrap();
+    let status = call.await.unwrap_err();
+    assert!(annals_wire::may_have_acted(&status), "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_is_told_and_loses_nothing() {
     let cluster = Cluster::new(1);
     let mut config = cluster.config(1);

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use annals_edn::{Code, Error, Kind};
-use annals_transport::auth::{is_denial, unknown_outcome};
 use annals_transport::{Caller, RequestContext, child_span};
+use annals_wire::internal::in_doubt;
 use annals_wire::{from_status, may_have_acted, to_status};
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -95,8 +95,8 @@ pub(super) fn forwarded_without_deadline<T>(message: T) -> Request<T> {
 /// Runs `local` if this member is the writer, and `remote` if another one is.
 ///
 /// # Errors
-/// The operation's error, or at the deadline the error of the last attempt. A denial is `UNKNOWN_OUTCOME` if an earlier
-/// attempt may have taken effect.
+/// The operation's error, or at the deadline the error of the last attempt. If an attempt may have taken effect, an
+/// error that does not decide its outcome becomes `UNKNOWN_OUTCOME`.
 pub(super) async fn on_leader<E, T, L, R>(
     group: &GroupMember<E>,
     deadline: Instant,
@@ -112,12 +112,10 @@ where
     if group.parts().raft.is_outside() {
         return Err(outside());
     }
-    let mut before: Option<Error> = None;
     let mut maybe_applied = false;
-    loop {
+    let error = loop {
         if let Err(fault) = group.sound() {
-            // If the outcome of an earlier attempt is unknown, it remains unknown.
-            return Err(before.filter(|error| error.code() == Code::UnknownOutcome).unwrap_or(fault));
+            break fault;
         }
         let phase = *group.parts().intake.phase().borrow();
         let attempt = match (phase, group.leader_elsewhere()) {
@@ -133,7 +131,8 @@ where
                     }
                 };
                 let answer = tokio::time::timeout_at(deadline, call).await;
-                maybe_applied |= matches!(&answer, Ok(Err(status)) if may_have_acted(status));
+                maybe_applied |=
+                    answer.is_err() || matches!(&answer, Ok(Err(status)) if may_have_acted(status));
                 answer.map_or_else(
                     |_| Err(no_leader()),
                     |answer| answer.map(Response::into_inner).map_err(|status| from_status(&status)),
@@ -145,16 +144,16 @@ where
             (Phase::Opening | Phase::Serving(_), _) => local().await,
         };
         match attempt {
-            Err(error) if undecided(&error) && may_forward && Instant::now() + PAUSE < deadline => {
+            Err(error) if is_retryable(&error) && may_forward && Instant::now() + PAUSE < deadline => {
                 tracing::debug!(%error, "retrying the request");
                 maybe_applied |= error.code() == Code::UnknownOutcome;
-                before = Some(error);
                 tokio::time::sleep(PAUSE).await;
             }
-            Err(error) if maybe_applied && is_denial(&error) => return Err(unknown_outcome(&error)),
-            decided => return decided,
+            Err(error) => break error,
+            Ok(response) => return Ok(response),
         }
-    }
+    };
+    Err(if maybe_applied { in_doubt(error) } else { error })
 }
 
 /// Waits until another member has taken over from `leader`, and the requests in flight have had time to complete.
@@ -169,7 +168,7 @@ pub(super) async fn replaced<E: Engine>(group: &GroupMember<E>, leader: NodeId) 
 }
 
 /// Whether to retry: there was no leader, or the outcome is unknown.
-fn undecided(error: &Error) -> bool {
+fn is_retryable(error: &Error) -> bool {
     // These errors already followed a wait, and waiting longer does not recover a lost segment.
     let tried = matches!(error.code(), Code::BasisNotReached | Code::SegmentUnavailable);
     // The client retries this one itself, and can show what it is waiting for.

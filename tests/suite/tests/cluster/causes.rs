@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use annals_client::Code;
 use annals_suite::harness::{Folder, Process, annals, errors, free_addresses};
 
 #[test]
@@ -16,20 +17,41 @@ fn adding_a_member_at_a_dead_address_names_that_address_while_it_waits() {
     );
 }
 
-#[test]
-fn a_log_that_cannot_grow_is_reported_with_the_error_of_the_system() {
-    let folder = Folder::empty();
+/// Starts a server whose files cannot exceed 1 MB, with the database `notes`.
+fn serve_with_small_files(folder: &Folder) -> Process {
     // 2,000 blocks of 512 bytes. With SIGXFSZ ignored, a write past the limit fails with EFBIG.
     let script = "trap '' XFSZ; ulimit -f 2000; exec \"$0\" dev --listen 127.0.0.1:0 --data \"$1\"";
     let mut dev = folder.shell().command_of("sh", &["-c", script]);
-    let _dev =
+    let dev =
         Process::spawn(dev.arg(annals()).arg(folder.path())).and_then(Process::ready).expect("it starts");
     folder.ok(&["db", "create", "notes"]);
+    dev
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_log_rejects_only_the_transactions_that_did_not_reach_it() {
+    let folder = Folder::empty();
+    let _dev = serve_with_small_files(&folder);
     let mut random = fastrand::Rng::with_seed(1);
-    let mut note =
-        || format!("[{{:db/doc \"{}\"}}]", (0..100_000).map(|_| random.alphanumeric()).collect::<String>());
-    let notes: String = (0..40).map(|_| note()).collect();
+    let notes: String = (0..15).map(|_| note(&mut random)).collect();
+    for (forms, code) in [(notes.as_str(), Code::UnknownOutcome), ("", Code::Storage)] {
+        let error = folder.client().transact("notes", &format!("[{forms}]")).await.unwrap_err();
+        assert_eq!(error.code(), code, "{error}");
+        assert!(error.message().contains("File too large"), "{error}");
+    }
+}
+
+/// An entity of 100 kB that does not compress.
+fn note(random: &mut fastrand::Rng) -> String {
+    format!("{{:db/doc \"{}\"}}", (0..100_000).map(|_| random.alphanumeric()).collect::<String>())
+}
+
+#[test]
+fn a_log_that_cannot_grow_is_reported_with_the_error_of_the_system() {
+    let folder = Folder::empty();
+    let _dev = serve_with_small_files(&folder);
+    let mut random = fastrand::Rng::with_seed(1);
+    let notes: String = (0..40).map(|_| format!("[{}]", note(&mut random))).collect();
     let error = errors(&folder.run(&["transact", "notes"], &notes));
     assert!(error.contains("File too large"), "{error}");
 }

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use annals_client::{Client, Code, Outcome, Read, StreamOptions, TransactStream, TxId};
-use annals_suite::harness::{Folder, Signal, errors, printed, signal};
+use annals_suite::harness::{Folder, Signal, errors, eventually, printed, signal};
+use futures_util::FutureExt;
 
 use crate::load::{self, DATABASE};
 
@@ -25,6 +26,12 @@ async fn write(
         sent.push(n);
     }
     sent
+}
+
+/// Cancels every wait for an outcome, so that the deadline passes between two calls.
+async fn poll_until_failure(stream: &mut TransactStream) -> Code {
+    let outcome = eventually("the timeout", async || stream.next().now_or_never().ok_or("pending")).await;
+    outcome.expect_err("no server responds").code()
 }
 
 /// Takes an outcome, if there is one to wait for.
@@ -82,6 +89,7 @@ async fn a_stream_that_cannot_reconnect_reports_whether_it_has_sent_a_transactio
     write(&mut stream, &mut (1..), 1).await;
     peers.into_iter().for_each(|peer| signal(Signal::KILL, peer));
     assert_eq!(stream.next().await.unwrap_err().code(), Code::UnknownOutcome);
+    assert_eq!(poll_until_failure(&mut stream).await, Code::UnknownOutcome);
 
     let options = StreamOptions { timeout: Duration::from_secs(1), ..options };
     let unsent = new_client.transact_stream(DATABASE, options).send(TxId::random(), "[]").await;
@@ -89,7 +97,7 @@ async fn a_stream_that_cannot_reconnect_reports_whether_it_has_sent_a_transactio
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_waits_again_after_it_has_timed_out() {
+async fn a_polled_stream_times_out_and_then_waits_again() {
     let (folder, client) = load::serve(&["--peers", "2"]).await;
     let peers = [load::peer_pid(&folder, 0).await, load::peer_pid(&folder, 1).await];
     let options = StreamOptions { timeout: Duration::from_secs(10), ..StreamOptions::default() };
@@ -99,7 +107,7 @@ async fn a_stream_waits_again_after_it_has_timed_out() {
 
     peers.into_iter().for_each(|peer| signal(Signal::STOP, peer));
     write(&mut stream, &mut (1..), 1).await;
-    assert_eq!(stream.next().await.unwrap_err().code(), Code::UnknownOutcome);
+    assert_eq!(poll_until_failure(&mut stream).await, Code::UnknownOutcome);
     peers.into_iter().for_each(|peer| signal(Signal::CONT, peer));
     assert!(committed(&mut stream).await);
 }
