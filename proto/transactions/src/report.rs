@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use annals_db::{Db, EntityId, Incarnation, Lineage, TxBody};
-use annals_edn::Error;
+use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
 use annals_wire::db::{datoms_of, incarnation_to_wire};
 use annals_wire::v1;
@@ -96,8 +96,23 @@ pub fn report(value: &Db, receipt: &Receipt, datoms: bool) -> Result<v1::Transac
 /// Like [`report`], with only what `author` can read.
 ///
 /// # Errors
-/// As [`report`].
+/// `UNKNOWN_OUTCOME` if the report cannot be built. Any other code would imply that the transaction had no effect.
 pub fn report_as(
+    policies: &Policies,
+    value: &Db,
+    receipt: &Receipt,
+    author: &Author,
+    datoms: bool,
+) -> Result<v1::TransactionReport, Error> {
+    readable_report(policies, value, receipt, author, datoms).map_err(|cause| {
+        let (t, cause) = (receipt.t, cause.message());
+        let message =
+            format!("the transaction was committed at t {t}, but its report is unavailable: {cause}");
+        Error::new(Code::UnknownOutcome, message).with("t", t).hint("retry only with the same transaction id")
+    })
+}
+
+fn readable_report(
     policies: &Policies,
     value: &Db,
     receipt: &Receipt,

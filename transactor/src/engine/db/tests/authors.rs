@@ -49,6 +49,19 @@ async fn ids_and_reports_are_scoped_to_the_principal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_report_that_cannot_be_built_is_not_a_rejection() {
+    let (running, ann) = (people().await, restricted("key:ann"));
+    let (engine, slot) = (&*running.parts().engine, running.database("people", None).unwrap());
+    let mut receipt = send(&running, &ann, 1, ANNS).await.unwrap();
+    receipt.body.truncate(1);
+    for author in [ann, Author::of_key("key:ann", None)] {
+        let error = engine.report_as(&slot.tip().value, &receipt, &author, true).unwrap_err();
+        assert_eq!((error.code(), error.detail("t")), (Code::UnknownOutcome, Some("3")));
+    }
+    stop(running).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resend_is_recognized_after_the_policy_changed() {
     let (running, ann, free) = (people().await, restricted("key:ann"), Author::of_key("key:ann", None));
     let first = send(&running, &ann, 10, ANNS).await.unwrap();
