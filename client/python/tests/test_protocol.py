@@ -120,6 +120,9 @@ def test_a_resend_keeps_its_id_and_a_retry_does_not(server, db):
         ([LOST, OLD_SERVER], 9, "UNKNOWN_OUTCOME"),
         ([status("STORAGE", "fault")], 9, "STORAGE"),
         ([LOST, status("STORAGE", "fault")], 9, "UNKNOWN_OUTCOME"),
+        ([status("DISK_FULL", "busy")], 9, "DISK_FULL"),
+        ([LOST, status("DISK_FULL", "busy")], 9, "UNKNOWN_OUTCOME"),
+        ([LOST, status("ROLE_MISSING", "forbidden")], 9, "UNKNOWN_OUTCOME"),
     ],
 )
 def test_final_errors_of_a_commit(server, db, errors, timeout, code):

@@ -223,7 +223,9 @@ export class Database<S extends Schema = Untyped> extends View {
 
   /** Returns the error for a failed write, which may have been committed if an attempt got no response. */
   #outcome(error: unknown, call: Call, hint: string, details: Record<string, string>): unknown {
-    const isUndecided = error instanceof AnnalsError && (isTransient(error) || ["interrupted", "fault"].includes(error.kind));
+    const isUndecided =
+      error instanceof AnnalsError &&
+      (isTransient(error) || ["interrupted", "fault"].includes(error.kind) || ["DISK_FULL", "ROLE_MISSING"].includes(error.code));
     return call.inDoubt && (isUndecided || isAbort(error, this.options.signal)) ? unknownOutcome(error, hint, details) : error;
   }
 

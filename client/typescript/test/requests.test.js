@@ -95,11 +95,13 @@ test("a commit that an earlier server rejects is unsupported, unless a response 
   await assert.rejects(db.runTransaction(write), { code: "UNKNOWN_OUTCOME" });
 });
 
-test("a server fault does not decide the outcome of a commit whose response was lost", async () => {
-  const fault = new AnnalsError("fault", "STORAGE", "access denied");
-  const { db } = scripted([fault, (call) => (call.inDoubt = true) && fault]);
-  await assert.rejects(db.transact([]), { code: "STORAGE" });
-  await assert.rejects(db.transact([]), { code: "UNKNOWN_OUTCOME" });
+test("a retry that is not evaluated does not decide the outcome of a commit whose response was lost", async () => {
+  for (const [code, kind] of Object.entries({ STORAGE: "fault", DISK_FULL: "busy", ROLE_MISSING: "forbidden" })) {
+    const error = new AnnalsError(kind, code, "not evaluated");
+    const { db } = scripted([error, (call) => (call.inDoubt = true) && error]);
+    await assert.rejects(db.transact([]), { code });
+    await assert.rejects(db.transact([]), { code: "UNKNOWN_OUTCOME" });
+  }
 });
 
 test("no read escapes its transaction", async () => {

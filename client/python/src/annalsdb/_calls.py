@@ -310,8 +310,8 @@ def new_tx_id() -> bytes:
 
 
 def _unknown_outcome(call: Call[Any], error: AnnalsError, hint: str, details: dict[str, str]) -> AnnalsError:
-    undecided = isinstance(error, Unavailable | Interrupted | Fault) or error.code in ("OVERLOADED", "UNAUTHENTICATED")
-    if call.in_doubt and undecided:
+    not_evaluated = error.code in ("OVERLOADED", "DISK_FULL", "UNAUTHENTICATED", "ROLE_MISSING")
+    if call.in_doubt and (not_evaluated or isinstance(error, Unavailable | Interrupted | Fault)):
         if error.request_id:
             details = {**details, "request_id": error.request_id}
         return Unavailable("UNKNOWN_OUTCOME", f"the write may have been committed: {error.message}", hint, details)
