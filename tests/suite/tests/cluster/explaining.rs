@@ -52,8 +52,13 @@ async fn the_time_of_a_query_is_a_limit_that_names_its_step() {
         let error = refused.expect("27 thousand million rows take longer");
         assert_eq!(error.code(), Code::DeadlineExceeded, "{error:?}");
         assert_eq!(error.detail("limit"), Some("400 ms"));
-        let [operator, clause] = ["operator", "clause"].map(|name| error.detail(name).expect(name));
-        assert!(plan.text.contains(operator) && PRODUCT.contains(clause), "{error:?}\n{}", plan.text);
+        let operator = error.detail("operator").expect("the step that was running");
+        assert!(plan.text.contains(operator), "{error:?}\n{}", plan.text);
+        match error.detail("clause") {
+            Some(clause) => assert!(PRODUCT.contains(clause), "{error:?}"),
+            // The planner adds this step, so it has no clause.
+            None => assert!(operator.starts_with("distinct"), "{error:?}"),
+        }
         assert!(error.hint_text().is_some_and(|hint| hint.contains("--timeout")), "{error:?}");
     }
 }
