@@ -15,6 +15,7 @@ use reqwest::{Method, RequestBuilder};
 use ring::{digest, hmac};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::sync::Semaphore;
 
 use super::Needs::{self, Credential, Named, Nothing, Somewhere, Unrestricted};
 use super::{OTHER, OWN, PAIR, Subject, expected, start};
@@ -193,6 +194,9 @@ fn rows(database: &Database) -> Vec<Row> {
 
 /// Sends every request, and describes each outcome that the rights of `subject` do not explain.
 async fn run(caller: Caller, subject: Subject, databases: Arc<[Database; 2]>) -> Vec<String> {
+    // The servers share the threads of the test. On a busy host, all callers at once would make reads time out.
+    static CALLERS: Semaphore = Semaphore::const_new(4);
+    let _turn = CALLERS.acquire().await.expect("it is never closed");
     let mut wrong = Vec::new();
     for database in databases.iter() {
         let is_relevant = |(needs, line, _): &Row| {
