@@ -155,12 +155,13 @@ impl TransactStream {
         }
         self.unanswered.push_back(sent);
         if self.call.is_none() && !self.cut {
-            self.open().await?;
+            self.open().await.inspect_err(|_| self.is_waiting = false)?;
         }
         Ok(())
     }
 
-    /// Returns the outcome of the oldest transaction in flight, or `None` if there is none.
+    /// Returns the outcome of the oldest transaction in flight, or `None` if there is none. If it is cancelled, its
+    /// timeout keeps running, and applies to the next call.
     ///
     /// # Errors
     /// `UNKNOWN_OUTCOME` if no response arrives within the timeout, or if the caller loses access after a transaction
@@ -212,6 +213,7 @@ impl TransactStream {
     /// Ends the call normally, so that servers do not count it as cancelled. Read all outcomes first: the transactions
     /// still in flight may or may not be committed. A later [`TransactStream::send`] opens a new call.
     pub async fn close(&mut self) {
+        self.is_waiting = false;
         if let Some(Call { requests, mut responses, .. }) = self.call.take() {
             drop(requests);
             // Every outcome is known, so a failure here is of no consequence.
