@@ -410,8 +410,8 @@ where
     retry_each(pool, timeout, timeout, request, call).await
 }
 
-/// Like [`retry`], for calls that any endpoint can serve immediately. Fails over to the next endpoint after
-/// `max_attempt_time` without a response.
+/// Like [`retry`], for calls that any endpoint normally serves at once. Fails over to the next endpoint after
+/// `max_attempt_time` without a response. That time doubles once all endpoints have exceeded it.
 pub(crate) async fn retry_each<Q, A, F, C>(
     pool: &Pool,
     timeout: Duration,
@@ -431,7 +431,7 @@ where
 pub(crate) async fn retry_over<Q, A, W, F, C>(
     pool: &Pool,
     timeout: Duration,
-    max_attempt_time: Duration,
+    mut max_attempt_time: Duration,
     request: &Q,
     way: fn(&Link) -> W,
     call: C,
@@ -442,16 +442,28 @@ where
     C: Fn(W, Request<Q>) -> F,
 {
     let (mut attempts, mut lease) = (pool.attempts(Instant::now() + timeout), Lease::default());
+    let mut slow_attempts = 0;
     loop {
         let link = attempts.connect(&mut lease, max_attempt_time).await?;
         let attempt_timeout = attempts.left().min(max_attempt_time) + GRACE;
         let mut message = pool.authorized(traced(request.clone()))?;
         message.set_timeout(attempt_timeout);
         // The request's own timeout starts only once the connection is established.
-        match tokio::time::timeout(attempt_timeout + GRACE, link.watch(call(way(&link), message))).await {
+        let started = Instant::now();
+        let response =
+            tokio::time::timeout(attempt_timeout + GRACE, link.watch(call(way(&link), message))).await;
+        let needs_more_time = started.elapsed() >= max_attempt_time && !attempts.left().is_zero();
+        slow_attempts += usize::from(needs_more_time);
+        if slow_attempts >= pool.endpoints().len().max(1) {
+            (slow_attempts, max_attempt_time) = (0, 2 * max_attempt_time);
+        }
+        match response {
             Ok(Ok(answer)) => {
                 attempts.succeeded();
                 return Ok(answer.into_inner());
+            }
+            Ok(Err(status)) if needs_more_time && status.code() == tonic::Code::DeadlineExceeded => {
+                attempts.elsewhere(&status).await?
             }
             Ok(Err(status)) => attempts.failed(status).await?,
             Err(_) => {

@@ -3,12 +3,13 @@
 //! The transactors are authoritative. If none of them responds, the peer servers can still report the databases that
 //! they follow. Each peer server knows only its own state, so all of them are queried.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use annals_edn::{Code, Error};
 use annals_transport::Channel;
 use annals_transport::client::LINEARIZABLE;
 use annals_wire::lag::knowledge;
+use annals_wire::v1::access_service_client::AccessServiceClient;
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{fill_lag, v1};
 use tonic::metadata::MetadataValue;
@@ -16,7 +17,7 @@ use tonic::{Request, Response};
 
 use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, MAX_REPORT_BYTES, databases, retry_each};
-use crate::pool::Pool;
+use crate::pool::{Pool, is_transient};
 
 /// How long to wait for one process before trying the next, so that a hung process does not hide the others.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,12 +32,7 @@ impl Client {
     /// # Errors
     /// `UNREACHABLE`.
     pub async fn list_databases(&self) -> Result<Vec<v1::DatabaseInfo>> {
-        let (pool, request) = (self.shared.catalog(), v1::ListDatabasesRequest {});
-        let answer =
-            retry_each(pool, DEFAULT_TIMEOUT, ATTEMPT_TIMEOUT, &request, |channel, request| async move {
-                databases(channel).list_databases(request).await
-            });
-        Ok(answer.await?.databases)
+        list_from(self.shared.catalog()).await
     }
 
     /// Lists the databases with every transaction that was acknowledged before the call. Returns `None` if the
@@ -127,7 +123,14 @@ impl Client {
         let ask = |channel, head: Request<()>| async move {
             databases(channel).list_databases(head.map(|()| v1::ListDatabasesRequest {})).await
         };
-        let answers = self.shared.peers.ask_all(ATTEMPT_TIMEOUT, ask).await?;
+        let (pool, started) = (&self.shared.peers, Instant::now());
+        let answers = match pool.ask_all(ATTEMPT_TIMEOUT, ask).await {
+            // A server takes longer if it must open the databases of a store.
+            Err(_) if started.elapsed() >= ATTEMPT_TIMEOUT && is_alive(pool).await => {
+                return list_from(pool).await;
+            }
+            answers => answers?,
+        };
         let mut found: Vec<_> = answers
             .into_iter()
             .filter_map(|(_, answer)| answer)
@@ -167,6 +170,24 @@ impl Client {
         fill_lag(&mut whole);
         Ok(whole)
     }
+}
+
+async fn list_from(pool: &Pool) -> Result<Vec<v1::DatabaseInfo>> {
+    let list = |channel, request| async move { databases(channel).list_databases(request).await };
+    Ok(retry_each(pool, DEFAULT_TIMEOUT, ATTEMPT_TIMEOUT, &v1::ListDatabasesRequest {}, list)
+        .await?
+        .databases)
+}
+
+/// Whether any server of `pool` responds to a trivial call, even with an error.
+async fn is_alive(pool: &Pool) -> bool {
+    let ask = |channel, head: Request<()>| async move {
+        match AccessServiceClient::new(channel).who_am_i(head.map(|()| v1::WhoAmIRequest::default())).await {
+            Err(status) if is_transient(&status) => Err(status),
+            _ => Ok(Response::new(())),
+        }
+    };
+    pool.ask_all(ATTEMPT_TIMEOUT, ask).await.is_ok()
 }
 
 fn admin(channel: Channel) -> AdminServiceClient<Channel> {

@@ -3,6 +3,8 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
+use std::process::Output;
+use std::time::Duration;
 
 use annals_db::segment::{Hash, Segment};
 use annals_suite::harness::{Cli, Folder, errors, one_line, printed, wait_until};
@@ -40,12 +42,15 @@ fn has_secret(path: &Path) -> bool {
 }
 
 /// Serves the files below `root` like Cloud CDN, until the process ends. Returns its URL.
-fn start_cdn(root: PathBuf) -> String {
+fn start_cdn(root: PathBuf, latency: Duration) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
     let base = url.clone();
     std::thread::spawn(move || {
-        listener.incoming().flatten().for_each(|stream| drop(serve(&stream, &base, &root)))
+        for stream in listener.incoming().flatten() {
+            std::thread::sleep(latency);
+            drop(serve(&stream, &base, &root));
+        }
     });
     url
 }
@@ -69,6 +74,25 @@ fn serve(mut stream: &TcpStream, base: &str, root: &Path) -> std::io::Result<()>
     stream.write_all(&[head.as_bytes(), &body].concat())
 }
 
+/// Publishes `shop` on a new CDN. The output is its signed URL.
+fn publish_shop(folder: &Folder, latency: Duration) -> Output {
+    folder.write("key", URL_SAFE.encode(KEY));
+    let base = start_cdn(folder.path().join("www"), latency);
+    folder.output(
+        format!("publish shop www/shop --url {base}/shop --cdn-key-name k --cdn-key-file key").as_str(),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_databases_of_a_slow_store_are_listed() {
+    let folder = Folder::serving(&[]);
+    create(&folder, "shop", "Ann");
+    let url = printed(&publish_shop(&folder, Duration::from_millis(600)));
+    assert_eq!(folder.store(url.trim()).ok(&["db", "list"]), "shop\n");
+    let client = annalsdb::connect(url.trim()).await.expect("a store");
+    assert_eq!(client.databases_of_peers().await.expect("a listing")[0].name, "shop");
+}
+
 #[test]
 fn a_signed_url_reads_clones_and_follows_one_database_and_nothing_else() {
     let folder = Folder::serving(&[]);
@@ -77,19 +101,7 @@ fn a_signed_url_reads_clones_and_follows_one_database_and_nothing_else() {
     create(admin, "shop", "Ann");
     create(admin, "payroll", SECRET);
     admin.ok(&["publish", "payroll", "www/shop-2"]);
-    folder.write("key", URL_SAFE.encode(KEY));
-    let base = start_cdn(folder.path().join("www")) + "/shop";
-    let published = admin.output(&[
-        "publish",
-        "shop",
-        "www/shop",
-        "--url",
-        &base,
-        "--cdn-key-name",
-        "k",
-        "--cdn-key-file",
-        "key",
-    ]);
+    let published = publish_shop(&folder, Duration::ZERO);
     let (url, notes) = (String::from_utf8_lossy(&published.stdout).trim().to_owned(), errors(&published));
     assert!(notes.contains("including its history and log: policies do not apply"), "{notes}");
     let signature = url.split_once("&Signature=").expect("it is signed").1.trim_end_matches('=');
