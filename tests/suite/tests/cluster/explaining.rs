@@ -7,8 +7,9 @@ use annals_wire::v1;
 
 use crate::load::{self, DATABASE, ITEMS};
 
-/// Makes 27 thousand million rows of 3,000 items and keeps none, so that time is what runs out.
-const PRODUCT: &str = "[:find ?a :where [?a :item/n ?x] [?b :item/n ?y] [?c :item/n ?z]
+/// Makes 27 thousand million rows of 3,000 items and keeps none, so that time is what runs out. It finds all three
+/// entities, because the planner would otherwise add a `distinct` step, which has no clause.
+const PRODUCT: &str = "[:find ?a ?b ?c :where [?a :item/n ?x] [?b :item/n ?y] [?c :item/n ?z]
                                 [(+ ?x ?y ?z) ?s] [(< ?s 0)]]";
 
 fn entry<'a>(map: &'a Edn, name: &str) -> &'a Edn {
@@ -52,13 +53,8 @@ async fn the_time_of_a_query_is_a_limit_that_names_its_step() {
         let error = refused.expect("27 thousand million rows take longer");
         assert_eq!(error.code(), Code::DeadlineExceeded, "{error:?}");
         assert_eq!(error.detail("limit"), Some("400 ms"));
-        let operator = error.detail("operator").expect("the step that was running");
-        assert!(plan.text.contains(operator), "{error:?}\n{}", plan.text);
-        match error.detail("clause") {
-            Some(clause) => assert!(PRODUCT.contains(clause), "{error:?}"),
-            // The planner adds this step, so it has no clause.
-            None => assert!(operator.starts_with("distinct"), "{error:?}"),
-        }
+        let [operator, clause] = ["operator", "clause"].map(|name| error.detail(name).expect(name));
+        assert!(plan.text.contains(operator) && PRODUCT.contains(clause), "{error:?}\n{}", plan.text);
         assert!(error.hint_text().is_some_and(|hint| hint.contains("--timeout")), "{error:?}");
     }
 }
