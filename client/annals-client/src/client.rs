@@ -448,8 +448,8 @@ where
         let attempt_timeout = attempts.left().min(max_attempt_time) + GRACE;
         let mut message = pool.authorized(traced(request.clone()))?;
         message.set_timeout(attempt_timeout);
-        // The request's own timeout starts only once the connection is established.
         let started = Instant::now();
+        // The request's own timeout starts only once the connection is established.
         let response =
             tokio::time::timeout(attempt_timeout + GRACE, link.watch(call(way(&link), message))).await;
         let needs_more_time = started.elapsed() >= max_attempt_time && !attempts.left().is_zero();

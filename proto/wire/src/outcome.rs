@@ -1,5 +1,5 @@
-//! What the error of a retry says about a request that an earlier attempt may have applied. Every layer that retries
-//! writes uses this rule, because an application that is told of a rejection writes again under a new id.
+//! What the error of a retry says about a request that an earlier attempt may have applied. It must not look like a
+//! rejection, because the application would then write again under a new id.
 
 use annals_edn::{Code, Error, Kind};
 
