@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from bucket import Healthy, bucket, finish, next_line
+from bucket import WARNINGS, Healthy, bucket, finish, next_line
 from server import Request
 from test_frozen import begin, create
 from test_workload import check_store
@@ -47,6 +47,7 @@ def test_a_commit_is_acknowledged_once_after_an_outage(fault: str, cause: str, t
         write.end = time.monotonic()
         assert code == 0, warning + write.report
         assert cause in warning
+        assert WARNINGS.sub("", warning + write.report).startswith("{:t ")
         assert check_store(store, history) == 1
 
 

@@ -10,7 +10,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
-from bucket import SLOW_STORE, Bucket, Healthy, bucket, finish, next_line
+from bucket import SLOW_STORE, WARNINGS, Bucket, Healthy, bucket, finish, next_line
 from history import QUERY, SCHEMA, History, Read, Write, check
 from launcher import TIMEOUT_SECONDS
 from server import Request
@@ -91,7 +91,7 @@ class Workload:
     def conclude(self, write: Write, code: int, output: str) -> bool:
         """Records the outcome of an attempt, and returns whether it is final."""
         if code == 0:
-            write.end, write.report = time.monotonic(), output
+            write.end, write.report = time.monotonic(), WARNINGS.sub("", output)
             self.register = write.name if write.expected else self.register
             self.outcomes.append("acknowledged")
         elif "error CAS_FAILED" in output:
@@ -114,8 +114,9 @@ class Workload:
                 if self.stopped.is_set():
                     return
             if write.report and self.random.random() < 0.2:
-                code, report = finish(self.start(client, *command), write.text())
-                assert (code, report) == (0, write.report), f"{write} was repeated: exit code {code}: {report}"
+                code, output = finish(self.start(client, *command), write.text())
+                report = WARNINGS.sub("", output)
+                assert (code, report) == (0, write.report), f"{write} was repeated: exit code {code}: {output}"
                 self.outcomes.append("repeated")
 
     def write_warm(self, client: str) -> None:
@@ -153,14 +154,14 @@ class Workload:
 
 
 def ask(shell: subprocess.Popen[str], statement: str) -> str:
-    """The first line that a shell prints for a statement, which is empty if it has ended."""
+    """The first line that a shell prints for a statement, apart from warnings. It is empty if the shell has ended."""
     assert shell.stdin
     watchdog = threading.Timer(TIMEOUT_SECONDS, shell.terminate)
     watchdog.start()
     try:
         shell.stdin.write(statement)
         shell.stdin.flush()
-        return next_line(shell)
+        return next_line(shell, WARNINGS)
     except BrokenPipeError:
         return ""
     finally:
