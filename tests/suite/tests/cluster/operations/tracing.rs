@@ -146,7 +146,9 @@ async fn requests_are_traced_across_a_cluster_without_their_data() {
     let (folder, mut collector) = (Folder::empty(), Collector::start(true));
     let endpoint = format!("--set=tracing.endpoint={}", collector.url);
     let cap = format!("--set=tracing.forced_per_second={FORCED_PER_SECOND}");
-    let arguments = ["--nodes=3", "--peers=2", "--set=tracing.sample_ratio=0", &endpoint, &cap];
+    // An election on a busy host would repeat a transaction, and with it the spans that are counted.
+    let heartbeat = "--set=raft.heartbeat_ms=1000";
+    let arguments = ["--nodes=3", "--peers=2", "--set=tracing.sample_ratio=0", &endpoint, &cap, heartbeat];
     let (_cluster, client) = dev(&folder, &arguments, &[]).await;
     for peer in 0..2 {
         folder.client_of(peer).sync("shop", Some(1), PATIENCE).await.expect("every peer has the schema");
