@@ -18,7 +18,7 @@ from server import Faults, Request, proxy
 NUMBERS = count()
 # A command prints this if the store is very slow. Its result is checked all the same.
 SLOW_STORE = re.compile(r"^the result may be stale: .*\n", re.MULTILINE)
-# A writer also warns before it resends a transaction, for example after a collector has removed a segment that it needs.
+# A writer also warns before it resends a transaction, for example if a segment that it needs was collected.
 WARNINGS = re.compile(rf"{SLOW_STORE.pattern}|^\S+ +WARN \S+ cannot confirm a commit: .*\n", re.MULTILINE)
 
 
