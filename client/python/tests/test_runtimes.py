@@ -44,12 +44,14 @@ with annalsdb.connect(sys.argv[1], timeout=10) as client:
     assert os.waitpid(child, 0)[1] == 0 and subscription.next(20).rows
 """
 EXIT = f"""
-import asyncio, gc, sys, annalsdb
+import asyncio, gc, sys, time, annalsdb
 async def main():
     async with annalsdb.connect_async(sys.argv[1]) as client:
         subscriptions = [client.database(sys.argv[2]).subscribe({DOCS!r}) for _ in range(1000)]
         for subscription in subscriptions:
             await subscription.next(30)
+        # A faster clock simulates a slow host, where the loop gets little done before a timer expires.
+        asyncio.get_running_loop().time = lambda: time.monotonic() * int(sys.argv[3])
 asyncio.run(main())
 gc.collect()
 """
@@ -80,8 +82,10 @@ def test_a_thousand_subscriptions_block_no_call(annals_server, annals_db):
     asyncio.run(main())
 
 
-def test_a_program_exits_after_closing_a_thousand_subscriptions(annals_server, annals_db):
-    subprocess.run([sys.executable, "-c", EXIT, annals_server.profile, annals_db.name], check=True, timeout=60)
+@pytest.mark.parametrize("slowdown", ["1", "1000"])
+def test_a_program_exits_after_closing_a_thousand_subscriptions(annals_server, annals_db, slowdown):
+    command = [sys.executable, "-c", EXIT, annals_server.profile, annals_db.name, slowdown]
+    subprocess.run(command, check=True, timeout=60)
 
 
 def test_a_thousand_blocking_subscriptions_share_sessions(annals_server, annals_db):

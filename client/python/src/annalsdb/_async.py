@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import (
     AsyncGenerator,
     AsyncIterable,
@@ -49,8 +50,10 @@ T = TypeVar("T")
 U = TypeVar("U")
 
 _END_OF_STREAM = grpc.aio.EOF
-# Closing a client with more calls than this waits for the given time per call.
-_FEW_CALLS, _CANCELLATION_S = 32, 0.001
+# Closing a client with more calls than this waits for the given events and time per call.
+_FEW_CALLS, _CANCELLATION_EVENTS, _CANCELLATION_S = 32, 4, 0.001
+# Limits the wait for those events on an event loop that other tasks keep busy.
+_DRAIN_TIMEOUT_S = 5.0
 
 
 def connect_async(
@@ -96,9 +99,8 @@ class AsyncClient:
             await channel.close()
         if tasks:
             await asyncio.wait(tasks, timeout=END_TIMEOUT_S)
-        # Older versions of grpc.aio hang at exit if the event loop ends before it has seen hundreds of cancellations.
         if calls > _FEW_CALLS:
-            await asyncio.sleep(min(calls * _CANCELLATION_S, END_TIMEOUT_S))
+            await _drain_cancellations(calls)
 
     def database(self, name: str) -> AsyncDatabase:
         """Returns a handle to a database, without checking that it exists."""
@@ -436,6 +438,17 @@ class AsyncRows(Generic[T]):
 async def _commit(pool: Pool, call: Call[Report]) -> Report:
     with committing() as record, call.cancellable():
         return record(await _run(pool, call))
+
+
+async def _drain_cancellations(calls: int) -> None:
+    """Older versions of grpc.aio hang at exit if the event loop ends with hundreds of their events pending."""
+    await asyncio.sleep(min(calls * _CANCELLATION_S, END_TIMEOUT_S))
+    # Each iteration of the loop consumes one event, and a slow host runs few of them during that sleep.
+    deadline = time.monotonic() + _DRAIN_TIMEOUT_S
+    for _ in range(calls * _CANCELLATION_EVENTS):
+        if time.monotonic() > deadline:
+            break
+        await asyncio.sleep(0)
 
 
 async def _run(pool: Pool, call: Call[T]) -> T:
