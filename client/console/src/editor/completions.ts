@@ -1,7 +1,7 @@
 // Completes attributes from the schema, variables from the text, and the names of functions.
 import type { Completion, CompletionContext, CompletionResult } from "@codemirror/autocomplete";
 // A test of the interactive shell keeps this list current.
-import functions from "../../../annals/src/commands/repl/functions.txt?raw";
+import functions from "../../../../cli/annals/src/commands/repl/functions.txt?raw";
 import type { Schema } from "../model/schema.ts";
 import { SECTIONS } from "./language.ts";
 

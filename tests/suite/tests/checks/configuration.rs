@@ -152,7 +152,7 @@ fn the_definitions_have_the_actual_defaults() {
 #[test]
 fn the_page_has_the_fixed_limits() {
     let mut constants = Vec::new();
-    for folder in ["engine", "proto", "transactor", "peer", "peer-server", "client"] {
+    for folder in ["engine", "proto", "service", "transactor", "peer", "peer-server", "client", "cli"] {
         collect(&root().join(folder), &mut constants);
     }
     let text = section("Fixed limits");

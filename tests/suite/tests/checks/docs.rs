@@ -13,8 +13,18 @@ use annals_suite::engine::Engine;
 use annals_suite::system::{Database, Options, Source, System};
 
 /// Folders whose files documents name by their whole path.
-const TOP: [&str; 8] =
-    ["client/", "docs/", "engine/", "peer/", "peer-server/", "proto/", "tests/", "transactor/"];
+const TOP: [&str; 10] = [
+    "cli/",
+    "client/",
+    "docs/",
+    "engine/",
+    "peer/",
+    "peer-server/",
+    "proto/",
+    "service/",
+    "tests/",
+    "transactor/",
+];
 
 /// A block: its number of line, what it is, and its text.
 struct Block {

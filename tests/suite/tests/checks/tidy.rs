@@ -86,6 +86,7 @@ const TOP_LEVEL: &[&str] = &[
     "Cargo.toml",
     "LICENSE",
     "README.md",
+    "cli",
     "client",
     "clippy.toml",
     "deploy",
@@ -96,6 +97,7 @@ const TOP_LEVEL: &[&str] = &[
     "peer-server",
     "proto",
     "rustfmt.toml",
+    "service",
     "tests",
     "transactor",
 ];

@@ -33,7 +33,7 @@ const LAYERS: &[(&str, &str)] = &[
         "config < flags < scheduler < activity < forward < api < grpc < http < metrics < server < compat",
     ),
     (
-        "client/annals-files",
+        "cli/files",
         "messages < record < spelling < reading < text < json < cell < schema < names < sheet < workbook < source < \
          evidence < plan < precision",
     ),
