@@ -74,9 +74,10 @@ var lowStock = statement{
 	  :where [?d :district/id ?district] [?d :district/next ?next] [(- ?next 20) ?first]
 	         [?o :sale/id ?id] [(>= ?id ?first)] [(< ?id ?next)]
 	         [?l :line/sale ?o] [?l :line/stock ?s] [?s :stock/quantity ?q] [(< ?q ?threshold)]]`,
-	`select count(distinct s.id) from line l join stock s on s.id = l.stock
+	// The planner expects a fixed share of all lines instead of 200. With a join, it scans all stock once they have grown.
+	`select count(distinct l.stock) from line l
 	 where l.sale >= (select next - 20 from district where id = $1) and l.sale < (select next from district where id = $1)
-	   and s.quantity < $2`,
+	   and (select quantity from stock where id = l.stock) < $2`,
 }
 
 func mixedTransaction(s session, r *rand.Rand) int64 {

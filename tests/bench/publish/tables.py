@@ -31,7 +31,7 @@ def policy(label: str, read: str) -> Row:
 
 OLTP_COLUMNS = "Clients|Annals|PostgreSQL|p99, ms|CPU, µs"
 ONE_NODE = [
-    *oltp("TPC-C mix", "tpcc", "wholesale/mixed", 16),
+    *oltp("TPC-C-like mix", "tpcc", "wholesale/mixed", 16),
     *oltp("Transfers", "ledger", "ledger/transfers", 1, 16),
     *oltp("Job queue", "mixes", "queue/jobs", 8),
     *oltp("Point reads", "ledger", "ledger/point-reads", 1, 16),
@@ -153,7 +153,7 @@ BENCHMARKS = [
 README = Table(
     "Measurement|Compared with|Annals|Baseline|Result for Annals",
     [
-        Row("TPC-C mix, 16 clients, per second|PostgreSQL", "tpcc", judged("wholesale/mixed, 16", POSTGRES)),
+        Row("TPC-C-like mix, 16 clients, per second|PostgreSQL", "tpcc", judged("wholesale/mixed, 16", POSTGRES)),
         Row("Transfers, 16 clients, per second|PostgreSQL", "ledger", judged("ledger/transfers, 16", POSTGRES)),
         Row("The same with three copies|PostgreSQL", "replicated", judged("ledger/transfers, 16", POSTGRES)),
         Row("Point reads, 1 client, per second|PostgreSQL", "ledger", judged("ledger/point-reads, 1", POSTGRES)),

@@ -14,7 +14,8 @@ create index on article (brand);
 create index on article (category);
 create index on purchase (member);
 create index on purchase (article);
-create index on purchase (status);
+-- No row is paid when the table is analyzed, so `ship` prefers this index. Without `member`, it would scan all paid rows.
+create index on purchase (status, member);
 create index on purchase (placed);
 create index on purchase (tracking);
 
