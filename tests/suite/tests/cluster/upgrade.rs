@@ -1,5 +1,5 @@
 //! Rolling upgrades, rollbacks and finalization under write load: from the previous release, and from the last releases of
-//! cluster versions 2 and 1. tests/upgrade/run builds those releases and runs these tests.
+//! cluster versions 3, 2 and 1. tests/upgrade/run builds those releases and runs these tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,6 +20,15 @@ struct Cluster {
     processes: [Option<Process>; 5],
     client: Client,
     folder: Folder,
+}
+
+/// The binary that `variable` names. Without one, the test is reported as skipped.
+fn release_binary(variable: &str) -> Option<PathBuf> {
+    let binary = std::env::var_os(variable).map(PathBuf::from);
+    if binary.is_none() {
+        skip_test(&format!("{variable} does not name an earlier release; run tests/upgrade/run"));
+    }
+    binary
 }
 
 fn launch(folder: &Folder, binary: &Path, server: &str) -> Process {
@@ -199,25 +208,25 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_previous_release_is_upgraded_and_rolled_back_one_server_at_a_time() {
-    let Some(old) = std::env::var_os("ANNALS_PREVIOUS").map(PathBuf::from) else {
-        return skip_test("ANNALS_PREVIOUS does not name the previous release; run tests/upgrade/run");
-    };
+    let Some(old) = release_binary("ANNALS_PREVIOUS") else { return };
+    upgrade_one_server_at_a_time(&old).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_version_3_is_upgraded_and_rolled_back_one_server_at_a_time() {
+    let Some(old) = release_binary("ANNALS_VERSION_3") else { return };
     upgrade_one_server_at_a_time(&old).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_version_2_is_upgraded_and_rolled_back_one_server_at_a_time() {
-    let Some(old) = std::env::var_os("ANNALS_VERSION_2").map(PathBuf::from) else {
-        return skip_test("ANNALS_VERSION_2 does not name a release of that version; run tests/upgrade/run");
-    };
+    let Some(old) = release_binary("ANNALS_VERSION_2") else { return };
     upgrade_one_server_at_a_time(&old).await;
 }
 
 #[tokio::test]
-async fn the_previous_release_cannot_write_to_a_standalone_database_with_checked_references() {
-    let Some(old) = std::env::var_os("ANNALS_PREVIOUS").map(PathBuf::from) else {
-        return skip_test("ANNALS_PREVIOUS does not name the previous release; run tests/upgrade/run");
-    };
+async fn cluster_version_3_cannot_write_to_a_standalone_database_with_checked_references() {
+    let Some(old) = release_binary("ANNALS_VERSION_3") else { return };
     let folder = Folder::empty();
     let client = annalsdb::connect(&folder.file("store")).await.expect("a store");
     folder.write("empty.edn", "[]");
@@ -252,9 +261,7 @@ async fn upgrade_one_server_at_a_time(old: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upgrade_from_cluster_version_1_can_be_rolled_back_until_it_is_finalized() {
-    let Some(old) = std::env::var_os("ANNALS_VERSION_1").map(PathBuf::from) else {
-        return skip_test("ANNALS_VERSION_1 does not name a release of that version; run tests/upgrade/run");
-    };
+    let Some(old) = release_binary("ANNALS_VERSION_1") else { return };
     let mut cluster = Cluster::start(&old).await;
     cluster.upgrade_and_roll_back(&old, annals()).await;
     cluster.finalize(annals()).await;
