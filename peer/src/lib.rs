@@ -34,6 +34,7 @@ mod unserved;
 pub use annals_db as db;
 pub use annals_query as query;
 pub use annals_store as store;
+pub use annals_transport::{TlsFiles, TlsIdentity};
 pub use databases::{Database, Databases, Roots};
 pub use loading::Loading;
 pub use peer::{Config, Peer, Selection};

@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Profile};
-use annals_peer::{Config, Selection};
-use annals_transport::{TlsFiles, TlsIdentity};
+use annals_peer::{Config, Selection, TlsFiles, TlsIdentity};
 use annals_wire::v1;
 
 use super::{Cli, PATIENCE, Process};
