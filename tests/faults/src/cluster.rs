@@ -84,7 +84,7 @@ impl Cluster {
     pub fn start(folder: &Path, transactors: u8, peers: u8, setup: Setup) -> Result<Cluster> {
         let sibling = std::env::current_exe()?.with_file_name("annals");
         let binary = std::env::var_os("ANNALS").map_or(sibling, PathBuf::from);
-        ensure!(binary.exists(), "{} is missing: cargo build --bin annals", binary.display());
+        ensure!(binary.exists(), "{} is missing: cargo build -p annals", binary.display());
         if setup.shares_store {
             config::make_disk(&folder.join("store"), Some(config::LARGE_DISK))?;
         }
