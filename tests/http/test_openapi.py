@@ -10,6 +10,7 @@ from launcher import ENVIRONMENT, ROOT, command
 from plugin import program
 
 FILE = ROOT / "docs/openapi.json"
+SEED = os.environ.get("ANNALS_SEED", "1")
 SCHEMATHESIS = """
 hooks = "hooks"
 
@@ -131,6 +132,6 @@ def test_schemathesis_finds_no_failure(start, tmp_path):
     (tmp_path / "schemathesis.toml").write_text(SCHEMATHESIS)
     (tmp_path / "hooks.py").write_text(HOOKS)
     arguments = ["run", f"{web.url}/v1/openapi.json", "--header", f"Authorization: Bearer {web.key}"]
-    arguments += ["--max-examples", "25", "--seed", "1", "--max-redirects", "0", "--no-color"]
+    arguments += ["--max-examples", "25", "--seed", SEED, "--max-redirects", "0", "--no-color"]
     print(command(schemathesis, *arguments, cwd=tmp_path, env=ENVIRONMENT | {"no_proxy": "*"}, seconds=None))
     assert web.get("/v1/databases/sample/query", params={"query": "[:find ?e :where [?e :label/name]]"}).json["result"]

@@ -18,7 +18,7 @@ let tabs = [];
 /** The edits that each browser has stored, in order, and the notes that they must result in. */
 const made = { travel: [], office: [] };
 const expected = new Map();
-let seed = 40;
+let seed = Number(process.env.ANNALS_SEED) || 40;
 const random = (n) => (seed = (seed * 48271) % 2147483647) % n;
 
 /** Creates, changes or deletes one of the author's notes. A new note can refer to one that is not committed yet. */

@@ -7,9 +7,8 @@
 //! [`partial_faults`] checks that the group keeps committing while a fault persists.
 //!
 //! ```text
-//! tests/run simulation                                                # 5,000 seeds, optimized
-//! ANNALS_SIMULATION_SEEDS=200 tests/run simulation                    # this many seeds
-//! ANNALS_SIMULATION_SEED=17 cargo test --workspace --lib simulation   # one seed
+//! tests/run simulation                          # 5,040 new seeds, optimized
+//! ANNALS_SEED=17 cargo test --lib simulation    # 24 seeds, starting with this one
 //! ```
 
 mod calls;
@@ -26,42 +25,34 @@ mod planted;
 mod process;
 mod world;
 
+use annals_seeds::seeds;
+
 use planted::Planted;
 
-/// Seeds that the gate runs.
+/// The default number of seeds.
 const SEEDS: u64 = 24;
 
 /// Seeds within which a planted fault must be found.
 const PLANTED_SEEDS: u64 = 300;
 
-/// A number that whoever runs the tests may set.
-fn setting(name: &str) -> Option<u64> {
-    let text = std::env::var(name).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name} is a number, not {text}")))
-}
-
 #[test]
 fn no_misfortune_breaks_a_promise() {
-    let seeds = match setting("ANNALS_SIMULATION_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..setting("ANNALS_SIMULATION_SEEDS").unwrap_or(SEEDS),
-    };
-    let (started, mut committed, mut built_by_followers) = (std::time::Instant::now(), 0, 0);
-    for seed in seeds.clone() {
-        let (mut outcome, panics) = process::count_panics(|| world::run(seed, None));
-        outcome.broken.extend((panics > 0).then(|| format!("{panics} tasks panicked")));
-        committed += outcome.committed;
-        assert!(outcome.roots > 0, "seed {seed}: no index was published");
-        built_by_followers += outcome.built_by_followers;
-        assert!(
-            outcome.broken.is_empty(),
-            "seed {seed}\n{}\n{}\nto run it again: ANNALS_SIMULATION_SEED={seed} cargo test --workspace --lib simulation",
-            outcome.story,
-            outcome.broken.join("\n"),
-        );
-    }
+    let workers = std::thread::available_parallelism().map_or(1, usize::from);
+    let check_share = |worker| seeds(0..SEEDS).skip(worker).step_by(workers).map(check_seed).sum::<usize>();
+    let built_by_followers: usize = std::thread::scope(|scope| {
+        let threads = Vec::from_iter((0..workers).map(|worker| scope.spawn(move || check_share(worker))));
+        threads.into_iter().map(|thread| thread.join().expect("no seed fails")).sum()
+    });
     assert!(built_by_followers > 0, "leaders wrote all indexes themselves");
-    println!("{} seeds, {committed} transactions, {:?}", seeds.end - seeds.start, started.elapsed());
+}
+
+/// Checks the invariants in one run. Returns the number of indexes that followers built.
+fn check_seed(seed: u64) -> usize {
+    let (mut outcome, panics) = process::count_panics(|| world::run(seed, None));
+    outcome.broken.extend((panics > 0).then(|| format!("{panics} tasks panicked")));
+    assert!(outcome.broken.is_empty(), "seed {seed}\n{}\n{}", outcome.story, outcome.broken.join("\n"));
+    assert!(outcome.roots > 0, "seed {seed}: no index was published for {} transactions", outcome.committed);
+    outcome.built_by_followers
 }
 
 #[test]

@@ -216,6 +216,11 @@ impl Net {
         self.lock().narrow.insert(from);
     }
 
+    /// Ends [`Net::narrow`] for one member.
+    pub(super) fn widen(&self, from: Id) {
+        self.lock().narrow.remove(&from);
+    }
+
     pub(super) fn is_narrow(&self, from: Id) -> bool {
         self.lock().narrow.contains(&from)
     }

@@ -1,5 +1,7 @@
 //! Faults that leave a member running and in contact. The group must keep committing while they persist.
 
+use annals_seeds::seeds;
+
 use super::faults::Faults;
 use super::net::Id;
 use super::world::{self, World, wall_ms};
@@ -32,6 +34,12 @@ impl World {
             PartialFault::ClockAhead => place.skew_ms = 20 * DAY_MS,
             PartialFault::ClockBehind => place.skew_ms = -20 * DAY_MS,
         }
+    }
+
+    fn repair_disk_and_link(&mut self, id: Id) {
+        self.note(format_args!("member {id} is repaired"));
+        self.places[&id].seat.disk.set_hung(false);
+        self.net.widen(id);
     }
 
     fn committed(&self) -> usize {
@@ -97,7 +105,7 @@ fn a_faulty_leader_gives_way_and_a_faulty_follower_changes_nothing() {
 
 #[test]
 fn the_group_commits_under_pairs_of_faults_that_leave_it_a_leader_and_a_majority() {
-    for seed in 0..super::setting("ANNALS_SIMULATION_SEEDS").map_or(8, |seeds| seeds / 10) {
+    for seed in seeds(0..8) {
         run(seed, |world, leader, follower| {
             let mut random = fastrand::Rng::with_seed(seed);
             let first = random.choice(ALL).unwrap();
@@ -106,7 +114,7 @@ fn the_group_commits_under_pairs_of_faults_that_leave_it_a_leader_and_a_majority
             world.inject(first, leader);
             world.run_for(random.u64(..400));
             // A leader that could not replicate has the longest log and refuses its vote, and a hung disk cannot store
-            // one. With two such members, Raft elects nobody, so the second fault spares the successor.
+            // one. With two such members, Raft elects nobody, so this test spares the successor. The next does not.
             let affects_votes = |fault| matches!(fault, PartialFault::HungDisk | PartialFault::LostEntries);
             let mut follower = follower;
             if affects_votes(first) && affects_votes(*second) {
@@ -116,6 +124,33 @@ fn the_group_commits_under_pairs_of_faults_that_leave_it_a_leader_and_a_majority
             }
             world.inject(*second, follower);
             // The second member may have taken over from the first, and then has to give way in turn.
+            world.run_for(RECOVERY_MS);
+            keeps_committing(world)
+        });
+    }
+}
+
+/// There may be no leader while both faults persist.
+#[test]
+fn faults_of_a_leader_and_its_successor_lose_nothing_and_writes_resume_when_either_ends() {
+    use PartialFault::{HungDisk, LostEntries};
+    let pairs = [(HungDisk, LostEntries), (LostEntries, HungDisk), (LostEntries, LostEntries)];
+    for seed in seeds(0..12) {
+        run(seed, |world, leader, follower| {
+            let (first, second) = pairs[seed as usize % 3];
+            let (repairs_leader, waits_for_successor) = (seed / 3 % 2 == 0, seed / 6 % 2 == 0);
+            world.inject(first, leader);
+            let other = if waits_for_successor {
+                world.run_for(RECOVERY_MS);
+                world.leader().map(|(_, id)| id).filter(|id| *id != leader).ok_or("there is no successor")?
+            } else {
+                world.run_for(fastrand::Rng::with_seed(seed).u64(..400));
+                follower
+            };
+            world.inject(second, other);
+            world.run_for(2 * RECOVERY_MS);
+            world.repair_disk_and_link(if repairs_leader { leader } else { other });
+            // The member that is still faulty may be elected first.
             world.run_for(RECOVERY_MS);
             keeps_committing(world)
         });

@@ -88,7 +88,7 @@ mod tests {
         let values = r#"1|1.5|true|"t"|"1,5"|"1.234"|"12E34"|"01/02/2026"|"2026-01-02 03:04:05.6789"|"1.2.3.4"|"x"|[1,2]|[1,1,3]|
             [1]|{"a":1}|{"b":"y"}|123456789012345678901|"9fd3b1c0-0000-4000-8000-000000000000""#;
         let values: Vec<&str> = values.split('|').collect();
-        for seed in 0..200 {
+        for seed in annals_seeds::seeds(0..200) {
             let mut random = fastrand::Rng::with_seed(seed);
             let mut record = || {
                 let text = format!("{{\"{}\": {}}}", random.char('a'..='b'), random.choice(&values).unwrap());

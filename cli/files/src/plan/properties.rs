@@ -5,6 +5,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use annals_edn::Node;
+use annals_seeds::seeds;
 use bigdecimal::BigDecimal;
 use fastrand::Rng;
 
@@ -70,7 +71,7 @@ fn assert_names_a_flag(error: &Error) {
 
 #[test]
 fn inferred_numbers_keep_every_digit() {
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let mut rng = Rng::with_seed(seed);
         let numbers: Vec<String> = (0..rng.usize(1..4)).map(|_| number(&mut rng)).collect();
         let point = Choices { decimal: Some(Decimal::Point), ..Choices::default() };
@@ -85,7 +86,7 @@ fn inferred_numbers_keep_every_digit() {
 
 #[test]
 fn inferred_instants_keep_the_date_and_every_digit() {
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let mut rng = Rng::with_seed(seed);
         let date = format!("{:04}-{:02}-{:02}", rng.u32(1..3000), rng.u8(1..=12), rng.u8(1..=28));
         let written = format!("{date}T{:02}:30:15.{}", rng.u8(..24), digits(&mut rng, 6));
@@ -102,7 +103,7 @@ fn inferred_instants_keep_the_date_and_every_digit() {
 
 #[test]
 fn addresses_are_strings_and_dotted_codes_are_not_guessed() {
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let mut rng = Rng::with_seed(seed);
         let address = [(); 4].map(|()| rng.u8(100..).to_string()).join(".");
         let imported = fresh("t.csv", &format!("v;price\n{address};12,5\n")).unwrap();
@@ -123,7 +124,7 @@ fn distinct_keys_stay_distinct() {
     ];
     let choices = Choices { key: Some("v".into()), ..Choices::default() };
     let mut accepted = 0;
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let mut rng = Rng::with_seed(seed);
         let family = families[rng.usize(..families.len())];
         let keys: Vec<String> = (0..3).map(|_| family[rng.usize(..family.len())].to_owned()).collect();
@@ -143,7 +144,7 @@ fn distinct_keys_stay_distinct() {
 #[test]
 fn columns_keep_their_attributes_in_any_order() {
     let names = ["Price ($)", "Price (€)", "Price 2", "%", "#", "A+", "A-", "Size"];
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let mut rng = Rng::with_seed(seed);
         let (mut declared, mut columns) = (Vec::new(), BTreeMap::new());
         for _ in 0..3 {
@@ -181,7 +182,7 @@ fn two_columns_that_fit_one_attribute_are_rejected() {
 
 #[test]
 fn lists_are_kept_or_the_plan_warns() {
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let mut rng = Rng::with_seed(seed);
         let items: &[&str] = if rng.bool() { &["1", "2", "3"] } else { &["\"a\"", "\"b\"", "\"c\""] };
         let mut list = || {

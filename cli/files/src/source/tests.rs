@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use annals_seeds::seeds;
 use fastrand::Rng;
 use serde_json::{Value, json};
 
@@ -51,7 +52,7 @@ fn awkward(rng: &mut Rng) -> String {
 #[test]
 fn every_row_of_a_generated_table_is_read_rejected_or_listed() {
     let mut detected = 0;
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let rng = &mut Rng::with_seed(seed);
         let (separator, end) = (pick(rng, &[',', ';', '\t', '|']), pick(rng, &["\n", "\r\n", "\r"]));
         let (between, width) = (format!("{separator}{}", pick(rng, &["", " "])), rng.usize(2..6));
@@ -95,7 +96,7 @@ fn every_row_of_a_generated_table_is_read_rejected_or_listed() {
 
 #[test]
 fn stray_quotes_never_join_rows() {
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let rng = &mut Rng::with_seed(seed);
         let (separator, end) = (pick(rng, &[",", "\t"]), pick(rng, &["\n", "\r\n"]));
         let mut rows = vec![["no", "title", "year"].join(separator)];
@@ -135,7 +136,7 @@ fn stray_quotes_are_found_whatever_surrounds_them() {
 
 #[test]
 fn a_single_column_keeps_its_separators() {
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let rng = &mut Rng::with_seed(seed);
         let (separator, inner) = (pick(rng, &[',', '\t']), pick(rng, &[",", ";", "\t", "|"]));
         let values: Vec<String> =
@@ -153,7 +154,7 @@ fn a_single_column_keeps_its_separators() {
 
 #[test]
 fn every_record_of_generated_json_is_read() {
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let rng = &mut Rng::with_seed(seed);
         let texts: Vec<String> = (0..rng.usize(1..8)).map(|_| awkward(rng)).collect();
         let expected: Vec<String> =

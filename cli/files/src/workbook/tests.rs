@@ -3,6 +3,8 @@
 use std::io::Write;
 use std::path::Path;
 
+use annals_seeds::seeds;
+
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
@@ -241,7 +243,7 @@ fn long_identifiers_in_numeric_cells_are_not_merged() {
 
 #[test]
 fn every_cell_of_a_generated_sheet_is_read_or_listed() {
-    for seed in 0..60 {
+    for seed in seeds(0..60) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut xml = [text("A1", "group"), text("B1", "no"), text("C1", "value")].concat();
         let (mut merges, mut expected, mut group_end, mut group, mut formulas) =

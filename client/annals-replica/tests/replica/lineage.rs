@@ -2,6 +2,7 @@
 
 use annals_edn::Code;
 use annals_replica::v1::{QueueEntry, Settings, Transact};
+use annals_seeds::seeds;
 use annals_wire::Message;
 
 use crate::model::{
@@ -251,7 +252,7 @@ fn an_edit_of_a_draft_is_set_aside_with_its_entity() {
 #[test]
 fn no_edit_reaches_another_entity_whatever_the_order_of_rollbacks_crashes_and_tabs() {
     let (mut applied, mut set_aside) = (0, 0);
-    for seed in 0..40 {
+    for seed in seeds(0..40) {
         let (mut random, server, store) =
             (fastrand::Rng::with_seed(seed), server_with_a_task(), Store::default());
         let open = || offline(&server, &store, Settings::default());

@@ -2,7 +2,6 @@
 //!
 //! A seed determines the [`workload`], the [`faults`], and the order of all messages and store writes. The
 //! [`invariants`] are checked after every step. Then the faults end, and all replicas must equal the server.
-//! `ANNALS_ROUNDS` sets the number of seeds, and `ANNALS_SEED` the first one.
 
 mod faults;
 mod invariants;
@@ -13,6 +12,7 @@ use std::collections::{BTreeSet, HashMap};
 use annals_edn::Code;
 use annals_replica::v1::input::Input;
 use annals_replica::v1::{Read, Scopes, Settings};
+use annals_seeds::{scaled, seeds};
 use annals_wire::v1;
 use bytes::Bytes;
 
@@ -83,7 +83,6 @@ const EVENTS: [&str; 31] = [
 ];
 
 struct World {
-    seed: u64,
     random: fastrand::Rng,
     /// The most events in one step. With few, queues grow long and faults overlap.
     pace: usize,
@@ -122,9 +121,7 @@ struct Observed {
 
 #[test]
 fn replicas_converge_under_faults() {
-    let setting = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    let (first, rounds) = (setting("ANNALS_SEED").unwrap_or(0), setting("ANNALS_ROUNDS").unwrap_or(ROUNDS));
-    for seed in first..first + rounds {
+    for seed in seeds(0..ROUNDS) {
         let mut world = World::new(seed);
         (0..STEPS).for_each(|step| world.step(step));
         world.heal();
@@ -133,7 +130,7 @@ fn replicas_converge_under_faults() {
     let events = events();
     println!("{events:#?}");
     let missing: Vec<_> = EVENTS.iter().filter(|event| !events.contains_key(**event)).collect();
-    assert!(rounds < FULL_ROUNDS || missing.is_empty(), "these never happened: {missing:?}");
+    assert!(scaled(ROUNDS) < FULL_ROUNDS || missing.is_empty(), "these never happened: {missing:?}");
 }
 
 impl World {
@@ -141,7 +138,6 @@ impl World {
         let (outcomes, decided_in, excised, draft_titles, trace, devices) = Default::default();
         let (random, server) = (fastrand::Rng::with_seed(seed), Server::new());
         let mut world = World {
-            seed,
             random,
             pace: [12, 24, 48][seed as usize % 3],
             server,
@@ -247,10 +243,6 @@ impl Drop for World {
     fn drop(&mut self) {
         if std::thread::panicking() {
             println!("{}", self.trace.join("\n"));
-            println!(
-                "ANNALS_SEED={} ANNALS_ROUNDS=1 cargo test --workspace --test replica converge",
-                self.seed
-            );
         }
     }
 }

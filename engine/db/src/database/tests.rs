@@ -12,18 +12,18 @@ mod recording;
 mod smoke;
 mod threads;
 
+use annals_seeds::seeds;
+
 use random::Walk;
 
 use super::Options;
 
-/// Seeds of the random walks; `ANNALS_SEEDS` sets another number.
-fn seeds() -> u64 {
-    std::env::var("ANNALS_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(60)
-}
+/// The default number of random walks.
+const WALKS: u64 = 60;
 
 #[test]
 fn every_read_agrees_with_the_model_in_every_view() {
-    for seed in 0..seeds() {
+    for seed in seeds(0..WALKS) {
         let mut walk = Walk::new(seed, Options::default());
         walk.run(40);
         walk.check_all(6);
@@ -32,7 +32,7 @@ fn every_read_agrees_with_the_model_in_every_view() {
 
 #[test]
 fn a_speculation_before_the_root_sees_no_later_transaction() {
-    for seed in 0..seeds() / 2 {
+    for seed in seeds(0..WALKS / 2) {
         let mut walk = Walk::new(3_000_000 + seed, Options::default());
         walk.run(30);
         walk.branch_from_the_past();
@@ -41,7 +41,7 @@ fn a_speculation_before_the_root_sees_no_later_transaction() {
 
 #[test]
 fn what_was_excised_is_in_no_view_before_and_after_index_jobs() {
-    for seed in 0..seeds() / 3 {
+    for seed in seeds(0..WALKS / 3) {
         let options = Options { keep_history: seed % 5 > 0, ..Options::default() };
         let mut walk = Walk::new(2_000_000 + seed, options);
         walk.excises = true;
@@ -52,7 +52,7 @@ fn what_was_excised_is_in_no_view_before_and_after_index_jobs() {
 
 #[test]
 fn without_history_every_read_agrees_with_the_model() {
-    for seed in 0..seeds() / 4 {
+    for seed in seeds(0..WALKS / 4) {
         let mut walk = Walk::new(1_000_000 + seed, Options { keep_history: false, ..Options::default() });
         walk.run(40);
         walk.check_all(4);

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use annals_db::Db;
 use annals_edn::Code;
 use annals_live::{Answer, Context, Limits, evaluate};
+use annals_seeds::seeds;
 
 use crate::client::{Session, Subscription};
 use crate::data::{self, Domain, is_no_identifier};
 use crate::random::Random;
 use crate::spec::{Kind, Lens, Observed, Outcome, Spec};
-use crate::{application, generate, queries, seeds};
+use crate::{application, generate, queries};
 
 const SUBSCRIPTIONS: usize = 24;
 const STEPS: usize = 30;
@@ -51,19 +52,17 @@ fn application_queries_of_skewed_databases_stay_fresh() {
 fn pulls_scopes_functions_and_the_log_stay_fresh() {
     let listed = |domain, db: &Db, random: &mut Random| generate::listed(domain, db.basis(), random);
     let counts = run(data::ENTITIES, 8, listed);
-    assert!(seeds(8).count() < 8 || counts.of("an error").min(counts.of("a recovery")) > 0, "{counts:?}");
+    assert!(counts.of("an error").min(counts.of("a recovery")) > 0, "{counts:?}");
     run(24, 2, listed);
 }
 
 fn run(entities: usize, rounds: u64, subject: impl Fn(Domain, &Db, &mut Random) -> Spec) -> Counts {
     let mut counts = Counts::default();
-    seeds(rounds).for_each(|seed| round(seed, entities, &subject, &mut counts));
+    seeds(1..1 + rounds).for_each(|seed| round(seed, entities, &subject, &mut counts));
     println!("{counts:?}");
     assert!(counts.of("not comparable") * 20 < counts.of("compared"), "{counts:?}");
-    if seeds(rounds).count() as u64 >= rounds {
-        let is_rare = |event: &&str| counts.of(event) * 400 < counts.of("compared");
-        assert_eq!(EVENTS.into_iter().filter(is_rare).collect::<Vec<_>>(), [""; 0], "{counts:?}");
-    }
+    let is_rare = |event: &&str| counts.of(event) * 400 < counts.of("compared");
+    assert_eq!(EVENTS.into_iter().filter(is_rare).collect::<Vec<_>>(), [""; 0], "{counts:?}");
     counts
 }
 

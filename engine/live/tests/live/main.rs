@@ -1,8 +1,7 @@
 //! Tests of live queries against ordinary runs: after every transaction, a client that has only applied differences
 //! must have what a fresh query returns.
 //!
-//! The databases and most queries come from the differential tests of the query engine. `ANNALS_ROUNDS=n` runs n seeds
-//! in each randomized test, and `ANNALS_SEED=s` starts at seed s.
+//! The databases and most queries come from the differential tests of the query engine.
 
 #![allow(clippy::print_stdout)]
 
@@ -27,10 +26,3 @@ mod simulation;
 mod spec;
 mod timeline;
 mod work;
-
-/// The seeds of a randomized test that has `rounds` rounds by default.
-fn seeds(rounds: u64) -> std::ops::Range<u64> {
-    let setting = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let first = setting("ANNALS_SEED").unwrap_or(1);
-    first..first + setting("ANNALS_ROUNDS").unwrap_or(rounds)
-}

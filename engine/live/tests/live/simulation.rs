@@ -8,13 +8,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use annals_db::{Db, T};
 use annals_live::{Changes, Context, Evaluation, Limits, Progress, Registry, StreamId, Update};
+use annals_seeds::{scaled, seeds};
 
 use crate::client::Subscription;
 use crate::data::{self, Domain};
+use crate::generate;
 use crate::random::Random;
 use crate::spec::{Observed, Outcome, Spec};
 use crate::timeline::Timeline;
-use crate::{generate, seeds};
 
 const ROUNDS: u64 = 50;
 const STREAMS: usize = 4;
@@ -62,7 +63,7 @@ struct Stream {
 #[test]
 fn streams_that_share_views_get_fresh_updates_in_any_interleaving() {
     let mut counts = BTreeMap::new();
-    for seed in seeds(ROUNDS) {
+    for seed in seeds(1..1 + ROUNDS) {
         let mut simulation = Simulation::new(seed, &mut counts);
         for _ in 0..STEPS {
             simulation.step();
@@ -72,7 +73,7 @@ fn streams_that_share_views_get_fresh_updates_in_any_interleaving() {
         simulation.end();
     }
     println!("{counts:?}");
-    let is_rare = |event: &&str| counts.get(event).is_none_or(|count| *count < seeds(ROUNDS).count() / 8);
+    let is_rare = |event: &&str| counts.get(event).is_none_or(|count| *count < scaled(ROUNDS) as usize / 8);
     assert_eq!(EVENTS.into_iter().filter(is_rare).collect::<Vec<_>>(), [""; 0], "{counts:?}");
 }
 

@@ -9,6 +9,7 @@ use annals_db::reads::Recorder;
 use annals_db::{AttrId, Columns, Db, Error, Filter, Incarnation, NoFunctions, Options, T};
 use annals_edn::Code;
 use annals_query::{Prepared, QueryCtx};
+use annals_seeds::seeds;
 
 use crate::random::Random;
 use crate::support::{all, answer, apply, arguments, counted, index, prepared, rest, try_apply};
@@ -233,7 +234,7 @@ fn random_pages_agree_with_the_whole_result() {
         );
     }
     let db = with_changes(&index(&with_changes(&db, random, 0..120, false)), random, 0..40, true);
-    for seed in 0..300 {
+    for seed in seeds(0..300) {
         let (key, _, values) = KEYS[random.below(4)];
         let mut clauses = random
             .pick(&[
@@ -298,7 +299,7 @@ fn a_point_query_never_uses_a_composite() {
     let query = "[:find ?t ?i :in $ ?key ?s :where [?p :i/no ?k] [(= ?k ?key)] [?p :i/parts ?i]
                   [?i :i/state ?s] [?i :i/at ?t] :order-by ?t :limit 5]";
     let page = prepared(query, &args);
-    for seed in 0..16 {
+    for seed in seeds(0..16) {
         let mut rows = page.run_any_plan(&args, QueryCtx::default(), seed).expect("it starts");
         assert_eq!(rest(&mut rows).expect("it runs").len(), 5);
         assert!(!rows.explanation().to_string().contains(" under "));

@@ -9,8 +9,8 @@
 //! One test asks arbitrary queries of tiny databases, and the other asks the typical queries of applications of larger,
 //! skewed ones. Both check that the operators that they are meant for have run.
 //!
-//! `ANNALS_ROUNDS=n` runs n databases, `ANNALS_SEED=s` starts at seed s, and `ANNALS_ENTITIES=n` sets the size of the
-//! larger databases. To minimize a failure, `ANNALS_QUERY='[:find ..] [] ARGUMENT..'` replaces the generated queries.
+//! `ANNALS_ENTITIES=n` sets the size of the larger databases. To minimize a failure,
+//! `ANNALS_QUERY='[:find ..] [] ARGUMENT..'` replaces the generated queries.
 
 #![allow(clippy::print_stdout)]
 
@@ -25,6 +25,7 @@ use annals_edn::{Code, Error, Forms, read_one};
 use annals_query::functions::compare::equal;
 use annals_query::internal::without_optimizations;
 use annals_query::{Argument, Datum, Position, Prepared, QueryCtx, Resources, Rows};
+use annals_seeds::{first_seed, seeds};
 
 use coverage::Coverage;
 use data::{Domain, Seen, is_no_identifier};
@@ -297,10 +298,8 @@ fn ask_all(
     generate: fn(Domain, &mut Random) -> queries::Asked,
     operators: &[&'static str],
 ) {
-    let (first, mut counts) = (setting("ANNALS_SEED", 1), Counts::default());
-    let seeds = first..first + setting("ANNALS_ROUNDS", rounds);
-    for seed in seeds.clone() {
-        println!("seed {seed}");
+    let mut counts = Counts::default();
+    for seed in seeds(1..1 + rounds) {
         let mut random = Random(seed);
         let world = data::world(entities, &mut random);
         for seen in data::views(&world, &mut random) {
@@ -322,7 +321,7 @@ fn ask_all(
         "of {ordered} queries {uneven} depend on the order of their clauses"
     );
     let missing = coverage.missing(operators);
-    assert!(seeds != (1..1 + rounds) || missing.is_empty(), "no query has run {missing:?}");
+    assert!(first_seed(1) != 1 || missing.is_empty(), "no query has run {missing:?}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use annals_db::Db;
 use annals_edn::Code;
 use annals_query::{Operator, QueryCtx, Rows};
+use annals_seeds::seeds;
 
 use crate::support::{all, answer, apply, arguments, by_every_plan, counted, people, prepared};
 
@@ -129,7 +130,7 @@ fn a_branch_that_fails_is_an_error_whatever_others_find() {
                   (or-join [?s] [?x :p/size ?s] (and [?f :p/size ?s] [(quot 10 0) ?z]))]";
     let args = arguments(&people(40), "");
     let prepared = prepared(query, &args);
-    for seed in 0..40 {
+    for seed in seeds(0..40) {
         let rows = all(prepared.run_any_plan(&args, QueryCtx::default(), seed).expect("it starts"));
         assert_eq!(rows.map_err(|error| error.code()), Err(Code::DivisionByZero), "seed {seed}");
     }

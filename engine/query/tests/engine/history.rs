@@ -1,6 +1,4 @@
 //! Questions about time: plans that read the log give the rows of a scan, and read little more than those rows.
-//!
-//! `ANNALS_ROUNDS=n` generates n histories.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,6 +9,7 @@ use annals_edn::{Code, Edn, Node, read_all, read_one};
 use annals_query::internal::without_optimizations;
 use annals_query::policy::Policies;
 use annals_query::{Datalog, Datum, QueryCtx};
+use annals_seeds::seeds;
 
 use crate::random::Random;
 use crate::support::{all, answer, arguments, context, counted, index, prepared, rest};
@@ -142,14 +141,12 @@ fn scanned(db: &Db, question: &str) -> Vec<Vec<Datum>> {
         .unwrap_or_else(|error| panic!("{question}: {error:?}"))
 }
 
-fn rounds() -> u64 {
-    std::env::var("ANNALS_ROUNDS").map_or(12, |count| count.parse().expect("a number"))
-}
+const HISTORIES: u64 = 12;
 
 #[test]
 fn every_plan_of_a_question_about_time_gives_the_rows_of_a_scan() {
     let (mut used, mut rows) = (BTreeSet::new(), 0);
-    for seed in 0..rounds() {
+    for seed in seeds(0..HISTORIES) {
         let random = &mut Random(seed);
         let db = history(random);
         for _ in 0..40 {
@@ -179,7 +176,7 @@ fn every_plan_of_a_question_about_time_gives_the_rows_of_a_scan() {
 #[test]
 fn a_transaction_that_changes_an_answer_is_in_its_read_set() {
     let (mut changed, mut spared) = (0, 0);
-    for seed in 0..rounds() {
+    for seed in seeds(0..HISTORIES) {
         let random = &mut Random(1000 + seed);
         let db = history(random);
         for plan in 0..40 {

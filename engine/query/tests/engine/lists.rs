@@ -2,6 +2,7 @@
 
 use annals_db::Db;
 use annals_query::QueryCtx;
+use annals_seeds::seeds;
 
 use crate::random::Random;
 use crate::support::{all, answer, apply, arguments, counted, people, prepared};
@@ -43,7 +44,7 @@ fn condition(random: &mut Random, entity: &str, attribute: usize) -> String {
 fn literal_lists_agree_with_computed_ones() {
     let (db, random, mut with_rows) = (staff(40), &mut Random(54), 0);
     let args = arguments(&db, "");
-    for seed in 0..200 {
+    for seed in seeds(0..200) {
         let (own, other) = (random.below(5), random.below(5));
         let [x, y] = [(); 2].map(|()| condition(random, "?e", own) + &condition(random, "?b", other));
         let pattern = format!("[?e :p/{} ?e{own}]", VALUES[own].0);

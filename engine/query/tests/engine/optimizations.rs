@@ -1,6 +1,4 @@
 //! Each optimization is triggered by a generated query, and no subset of them changes its rows.
-//!
-//! `ANNALS_ROUNDS=n` generates each query n times.
 
 #![allow(clippy::print_stdout)]
 
@@ -11,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use annals_edn::{Code, Error};
 use annals_query::internal::{OPTIMIZATIONS, without_optimizations};
 use annals_query::{Datum, Prepared};
+use annals_seeds::seeds;
 
 use crate::random::Random;
 use crate::support::{all, row_budget};
@@ -46,7 +45,7 @@ fn each_optimization_is_triggered_and_none_changes_the_rows() {
     let (shop, mut untriggered) =
         (Shop::with_history(ORDERS, ORDERS / 20), BTreeSet::from_iter(OPTIMIZATIONS.iter().copied()));
     let (mut compared, mut over_limit) = (0, BTreeMap::<String, usize>::new());
-    for seed in 0..std::env::var("ANNALS_ROUNDS").map_or(4, |count| count.parse().expect("a number")) {
+    for seed in seeds(0..4) {
         let random = &mut Random(seed);
         for example in shop.examples(random) {
             let (name, query) = (example.optimization.as_str(), &example.query);

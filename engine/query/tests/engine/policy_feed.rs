@@ -6,6 +6,7 @@ use annals_db::database::is_public;
 use annals_db::{AttrId, Datom, Db, EntityId, Incarnation, Index, Options, Partition, Range, T, Value};
 use annals_edn::read_all;
 use annals_query::policy::{FeedReader, Policies};
+use annals_seeds::{scaled, seeds};
 
 use crate::policies::{actor, commit, datoms, try_commit};
 use crate::random::Random;
@@ -118,9 +119,9 @@ fn lists(options: Options) -> Db {
 
 #[test]
 fn a_consumer_holds_exactly_what_it_can_read() {
-    let seeds = std::env::var("ANNALS_SEEDS").map_or(60, |seeds| seeds.parse().expect("a number"));
+    const SEEDS: u64 = 60;
     let mut deletions = 0;
-    for seed in 0..seeds {
+    for seed in seeds(0..SEEDS) {
         let (random, policy) = (&mut Random(seed), POLICIES[seed as usize % POLICIES.len()]);
         let mut db = lists(Options { keep_history: seed % 4 != 0, ..Options::default() });
         let mut consumer = Consumer::new(policy, &db);
@@ -149,7 +150,7 @@ fn a_consumer_holds_exactly_what_it_can_read() {
             }
         }
     }
-    assert!(deletions > seeds as usize, "only {deletions} retractions were sent");
+    assert!(deletions > scaled(SEEDS) as usize, "only {deletions} retractions were sent");
 }
 
 #[test]

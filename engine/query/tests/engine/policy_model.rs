@@ -10,6 +10,7 @@ use annals_db::{
 };
 use annals_edn::{Error, read_one};
 use annals_query::policy::Policies;
+use annals_seeds::{scaled, seeds};
 
 use crate::policies::{actor, commit, datoms, outcome, try_commit};
 use crate::random::Random;
@@ -342,9 +343,9 @@ fn check(seed: u64, policies: &Policies) -> bool {
 
 #[test]
 fn random_policies_agree_with_a_naive_filter() {
-    let seeds = std::env::var("ANNALS_SEEDS").map_or(40, |seeds| seeds.parse().expect("a number"));
+    const SEEDS: u64 = 40;
     // All databases have the same incarnation and basis, so a stale compiled predicate would be noticed.
     let policies = Policies::default();
-    let selective = (0..seeds).filter(|seed| check(*seed, &policies)).count() as u64;
-    assert!(selective * 3 > seeds, "only {selective} policies were selective");
+    let selective = seeds(0..SEEDS).filter(|seed| check(*seed, &policies)).count() as u64;
+    assert!(selective * 3 > scaled(SEEDS), "only {selective} policies were selective");
 }

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use annals_edn::Edn;
+use annals_seeds::seeds;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bigdecimal::BigDecimal;
@@ -28,7 +29,7 @@ const FLOATS: [f32; 10] = [0.0, -0.0, 2.0, 1.1, 1e14, 1e30, 1e-45, f32::MAX, f32
 
 /// `count` forms, each from its own seed.
 pub fn forms(count: u64) -> impl Iterator<Item = Edn> {
-    (0..count).map(|seed| form(&mut Rng::with_seed(seed), 3))
+    seeds(0..count).map(|seed| form(&mut Rng::with_seed(seed), 3))
 }
 
 fn form(random: &mut Rng, depth: usize) -> Edn {

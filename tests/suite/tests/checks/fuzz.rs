@@ -1,6 +1,5 @@
 //! Fuzzing on stable Rust: each target on its corpus (tests/fuzz/corpus), and on seeded mutations of it.
 //!
-//! `ANNALS_FUZZ_RUNS=1000000 cargo test --workspace --test checks fuzz` runs more mutations, `ANNALS_FUZZ_SEED` others.
 //! tests/fuzz is a package for cargo-fuzz with the same targets. `ANNALS_REGENERATE=1` writes the corpus of values.
 
 mod mutate;
@@ -10,6 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use annals_edn::{Edn, read_one};
+use annals_seeds::{first_seed, scaled};
 use annals_suite::harness::files;
 use annals_wire::value::from_edn;
 use prost::Message;
@@ -17,8 +17,8 @@ use prost::Message;
 use fastrand::Rng;
 use mutate::mutated;
 
-/// Mutations a target, unless told otherwise.
-const RUNS: usize = 500_000;
+/// The default number of mutations per target.
+const RUNS: u64 = 500_000;
 
 fn corpus_of(target: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus").join(target)
@@ -27,10 +27,6 @@ fn corpus_of(target: &str) -> PathBuf {
 fn read_corpus(target: &str) -> Vec<(String, Vec<u8>)> {
     let read = |path: PathBuf| (path.display().to_string(), std::fs::read(&path).expect("a file reads"));
     files(corpus_of(target)).into_iter().map(read).collect()
-}
-
-fn number(variable: &str, default: usize) -> usize {
-    std::env::var(variable).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
 /// Runs `target` on every file of its corpus and on mutations; an input that fails is shown as text and as bytes.
@@ -42,10 +38,10 @@ fn run(name: &str, target: fn(&[u8])) {
         assert!(answered.is_ok(), "{name} failed on {from}: {:?} {input:?}", String::from_utf8_lossy(input));
     };
     corpus.iter().for_each(|(file, input)| check(input, file));
-    let mut random = Rng::with_seed(number("ANNALS_FUZZ_SEED", 1) as u64);
+    let mut random = Rng::with_seed(first_seed(1));
     let mut pool: Vec<Vec<u8>> = corpus.into_iter().map(|(_, input)| input).collect();
     let first = pool.len();
-    for at in 0..number("ANNALS_FUZZ_RUNS", RUNS) {
+    for at in 0..scaled(RUNS) {
         let known = if random.usize(..4) == 0 { pool.len() } else { first };
         let (one, other) = (random.usize(..known), random.usize(..known));
         let input = mutated(&mut random, &pool[one], &pool[other]);

@@ -41,7 +41,8 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Packages of tests: anything goes, nothing depends on them.
-const TEST_PACKAGES: &[&str] = &["annals-suite", "annals-bench", "annals-faults", "annals-wasm-conformance"];
+const TEST_PACKAGES: &[&str] =
+    &["annals-seeds", "annals-suite", "annals-bench", "annals-faults", "annals-wasm-conformance"];
 
 /// What the engine's core must not know, at any depth.
 const CORE: &[&str] = &["annals-edn", "annals-db", "annals-query", "annals-live"];
@@ -199,6 +200,35 @@ fn arrows_between_crates() {
 }
 
 #[test]
+fn plain_cargo_test_covers_exactly_the_product_crates() {
+    let metadata = Metadata::read();
+    let defaults = metadata.0["workspace_default_members"].as_array().expect("the default members");
+    for package in metadata.workspace() {
+        let name = text(&package["name"]);
+        assert_eq!(defaults.contains(&package["id"]), !TEST_PACKAGES.contains(&name), "{name}");
+    }
+}
+
+/// Otherwise, the tiers would compile that dependency twice, and every crate above it.
+#[test]
+fn test_packages_enable_no_feature_that_the_product_tests_do_not() {
+    let crates = |selection: &[&str]| -> BTreeSet<String> {
+        let tree = cargo_tree(&[selection, &["--format", "{p} {f}"]].concat());
+        tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+    };
+    let changed = &crates(&[]) - &crates(&["--workspace"]);
+    assert!(changed.is_empty(), "these have more features with --workspace: {changed:#?}");
+}
+
+fn cargo_tree(flags: &[&str]) -> String {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["tree", "--prefix", "none", "--color", "never", "--locked"]).args(flags);
+    let output = cargo.current_dir(root()).output().expect("cargo tree runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[test]
 fn the_core_knows_no_runtime_clock_or_randomness() {
     let metadata = Metadata::read();
     for name in CORE {
@@ -229,10 +259,7 @@ fn is_core(file: &Path) -> bool {
 
 /// Asserts that `package` is built without the crates in `absent`, when it is selected with `flags`.
 fn assert_absent(package: &str, flags: &[&str], absent: &[&str]) {
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["tree", "-p", package, "-e", "normal", "--prefix", "none", "--locked"]).args(flags);
-    let tree = cargo.current_dir(root()).output().expect("cargo tree runs").stdout;
-    let tree = String::from_utf8_lossy(&tree);
+    let tree = cargo_tree(&[&["-p", package, "-e", "normal"], flags].concat());
     assert!(tree.starts_with(package), "cargo tree printed {tree:?}");
     let found: BTreeSet<&str> =
         tree.lines().filter_map(|line| line.split(' ').next()).filter(|name| absent.contains(name)).collect();

@@ -3,8 +3,6 @@
 //! [`model`] and [`schema`] say what a database must contain. [`operations`] change the database and the model, through
 //! a [`life`] on a [`site`]: a server, or for every fourth seed a standalone store. [`observer`] and [`feed`] compare
 //! what an admin and two tenants can read, and [`replica`] what a device has. To cover a new feature, add a function to the table in [`operations`].
-//!
-//! `ANNALS_LIFECYCLE_SEEDS` is a number of seeds, or a range such as `40..41`.
 
 mod feed;
 mod life;
@@ -19,10 +17,12 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 
+use annals_seeds::seeds;
+
 use life::Life;
 use site::{RUNTIME, Server};
 
-const GATE_SEEDS: Range<u64> = 0..8;
+const SEEDS: Range<u64> = 0..8;
 const STEPS: usize = 30;
 /// The number of seeds that run at once. Each worker has one server for all its seeds, so that a seed can restart it.
 const WORKERS: usize = 4;
@@ -31,7 +31,7 @@ const MAX_FAILURES: usize = 3;
 
 #[test]
 fn every_reader_agrees_with_the_model_throughout_the_life_of_a_database() {
-    let (seeds, failures) = (Mutex::new(seeds()), Mutex::new(Vec::new()));
+    let (seeds, failures) = (Mutex::new(seeds(SEEDS)), Mutex::new(Vec::new()));
     let next_seed = || {
         let goes_on = failures.lock().expect("not poisoned").len() < MAX_FAILURES;
         seeds.lock().expect("not poisoned").next().filter(|_| goes_on)
@@ -51,13 +51,6 @@ fn every_reader_agrees_with_the_model_throughout_the_life_of_a_database() {
     assert!(failures.is_empty(), "\n{}", failures.join("\n\n"));
 }
 
-fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var("ANNALS_LIFECYCLE_SEEDS") else { return GATE_SEEDS };
-    let (start, end) = text.split_once("..").unwrap_or(("0", &text));
-    let number = |text: &str| text.parse().expect("ANNALS_LIFECYCLE_SEEDS is N or A..B");
-    number(start)..number(end)
-}
-
 /// Runs one seed. The error has its steps, the failure, and the command that repeats it.
 fn run(seed: u64, server: Option<&mut Server>) -> Result<(), String> {
     let mut steps = Vec::new();
@@ -74,9 +67,8 @@ fn run(seed: u64, server: Option<&mut Server>) -> Result<(), String> {
         let why = panic.downcast_ref::<String>().map(String::as_str).or(text).unwrap_or_default();
         format!(
             "seed {seed}:\n  {}\nseed {seed} failed: {why}\n\
-             to repeat it: ANNALS_LIFECYCLE_SEEDS={seed}..{} cargo test --workspace --test cluster lifecycle",
+             to repeat it: ANNALS_SEED={seed} cargo test --workspace --test cluster lifecycle",
             steps.join("\n  "),
-            seed + 1
         )
     })
 }

@@ -1,4 +1,4 @@
-//! Live queries with real servers. `ANNALS_LIVE_ROUNDS` and `ANNALS_LIVE_SEED` control the randomized tests.
+//! Live queries with real servers.
 
 mod access;
 mod commands;
@@ -14,6 +14,7 @@ mod stream;
 mod transactions;
 
 use annals_client::{Client, Subject};
+use annals_seeds::first_seed;
 use annals_suite::harness::{Folder, Process, free_addresses};
 use annals_wire::v1;
 
@@ -29,16 +30,8 @@ const NUMBERS: &str = "[:find ?e ?n :where [?e :item/n ?n]]";
 /// Fails while an item has the number 0.
 const QUOTIENTS: &str = "[:find ?q :where [_ :item/n ?n] [(quot 100 ?n) ?q]]";
 
-fn rounds(default: u64) -> u64 {
-    variable("ANNALS_LIVE_ROUNDS").unwrap_or(default)
-}
-
 fn random() -> fastrand::Rng {
-    fastrand::Rng::with_seed(variable("ANNALS_LIVE_SEED").unwrap_or(1))
-}
-
-fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().expect("the variable is a number"))
+    fastrand::Rng::with_seed(first_seed(1))
 }
 
 /// A cluster with one member.

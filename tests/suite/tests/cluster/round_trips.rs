@@ -5,6 +5,7 @@ mod schemas;
 use std::collections::{BTreeSet, HashMap};
 
 use annals_edn::{Edn, Node, read_one};
+use annals_seeds::seeds;
 use annals_suite::harness::{Folder, errors, ok};
 use fastrand::Rng;
 
@@ -165,8 +166,7 @@ fn facts(folder: &Folder, database: &str) -> (BTreeSet<String>, usize) {
 #[test]
 fn generated_databases_survive_every_format() {
     let folder = Folder::serving(&["--memory"]);
-    let seeds = std::env::var("ANNALS_ROUND_TRIP_SEEDS").ok().and_then(|seeds| seeds.parse().ok());
-    for seed in 0..seeds.unwrap_or(3) {
+    for seed in seeds(0..3) {
         let (mut rng, database) = (Rng::with_seed(seed), format!("seed{seed}"));
         let entities: String = (0..ENTITIES).map(|at| entity(&mut rng, at)).collect();
         folder.create(&database, &format!("{}\n[{entities}]", schema()));

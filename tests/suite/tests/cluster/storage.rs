@@ -1,11 +1,12 @@
 //! A query at a given t and view returns the same result at any time and on any server, while storage operations run in
-//! a random order. `ANNALS_SEED` selects another order.
+//! a random order.
 
 use std::time::{Duration, Instant};
 
 use annals_client::Client;
 use annals_db::segment::Hash;
 use annals_peer::Peer;
+use annals_seeds::first_seed;
 use annals_suite::harness::{Cli, Folder, PATIENCE, Process};
 use fastrand::Rng;
 
@@ -135,7 +136,7 @@ impl Trial {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_stay_whatever_storage_does() {
     use Event::{Clone, Collect, Crash, Follow, Fork, Index, Restore};
-    let seed = std::env::var("ANNALS_SEED").map_or(1, |seed| seed.parse().expect("a number"));
+    let seed = first_seed(1);
     let (mut trial, mut dev) = Trial::start(seed);
     let client = trial.folder.client();
     load::create(&client).await;

@@ -5,6 +5,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use annals_db::Options;
+use annals_seeds::seeds;
 use annals_wire::Message as _;
 use fastrand::Rng;
 
@@ -352,8 +353,7 @@ fn run(seed: u64) {
 
 #[test]
 fn every_subscriber_comes_to_the_tip_whatever_happened_before() {
-    for seed in 1..=300 {
-        println!("seed {seed}");
+    for seed in seeds(1..301) {
         run(seed);
     }
 }

@@ -1,6 +1,7 @@
 //! Tests that a bulk load equals the same transactions, or is declined.
 
 use annals_edn::read_one;
+use annals_seeds::seeds;
 
 use super::*;
 use crate::build::bulk::{Loader, Scratch};
@@ -118,7 +119,7 @@ fn assert_same(loaded: &Db, expected: &Db, seed: u64) {
 #[test]
 fn a_load_equals_its_transactions_or_is_declined() {
     let (mut declined, mut most_levels) = (0, 0);
-    for seed in 0..60 {
+    for seed in seeds(0..60) {
         let scratch = Memory { port: Arc::default() };
         let mut records = Records { state: seed, count: 0, collides: seed % 2 == 1 };
         let mut expected = commit(&declared(), "[{:db/id 2000 :b/text \"old fox\"}]");

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use annals_seeds::seeds;
+
 use super::excisions::with_word;
 use super::*;
 use crate::database::search::SearchScope;
@@ -263,9 +265,8 @@ fn check_view(view: &Db, random: &mut Random, context: &str) {
 
 #[test]
 fn searches_equal_their_definition_in_every_view() {
-    let seeds = std::env::var("ANNALS_SEEDS").map_or(24, |seeds| seeds.parse().unwrap());
     let mut kinds = BTreeSet::new();
-    for seed in 0..seeds {
+    for seed in seeds(0..24) {
         let (mut random, port) = (Random(seed), Arc::default());
         let mut db = empty(Options { keep_history: seed % 4 != 0, ..Options::default() });
         let limits = NodeLimits { weight: [16, 256][seed as usize % 2], rows: 16, ..SMALL };

@@ -3,8 +3,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use annals_seeds::{scaled, seeds};
+
+use super::WALKS;
 use super::random::{Walk, attrs};
-use super::seeds;
 use crate::build::contents::{Contents, Difference};
 use crate::build::rebuild::{Rebuild, Rebuilt};
 use crate::build::replay::Replay;
@@ -58,7 +60,7 @@ fn facts(db: &Db, attributes: impl Iterator<Item = AttrId>) -> HashSet<(EntityId
 #[test]
 fn rebuilt_indexes_equal_the_originals() {
     let (mut excised, mut cut_off) = (0, 0);
-    for seed in 0..seeds() * 2 {
+    for seed in seeds(0..WALKS * 2) {
         let mut walk = walked(seed);
         let (latest, _) = walk.held.iter().max_by_key(|(db, _)| db.basis()).unwrap();
         let old = indexed(latest, &walk.port);
@@ -79,14 +81,14 @@ fn rebuilt_indexes_equal_the_originals() {
         excised += u64::from(new.last_excision().unwrap() > T(0));
     }
     assert!(
-        excised > seeds() / 2 && cut_off > seeds() / 6,
+        excised > scaled(WALKS) / 2 && cut_off > scaled(WALKS) / 6,
         "{excised} with excisions, {cut_off} with cutoffs"
     );
 }
 
 #[test]
 fn a_replay_up_to_any_t_has_the_facts_of_that_t_that_were_not_excised() {
-    for seed in (0..seeds()).step_by(2) {
+    for seed in seeds(0..WALKS).filter(|seed| seed % 2 == 0) {
         let walk = walked(seed);
         let (latest, model) = walk.held.iter().max_by_key(|(db, _)| db.basis()).unwrap();
         for source in [latest, &indexed(latest, &walk.port)] {

@@ -5,6 +5,8 @@ use std::fmt::Debug;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
+use annals_seeds::seeds;
+
 use super::random::{Random, Walk, attrs, entity, range, value};
 use crate::database::restriction::Restriction;
 use crate::internal::{LogSelection, Transactions, scan_in_any_order, scan_log};
@@ -81,7 +83,7 @@ struct Thirds;
 fn a_read_whose_result_changes_has_recorded_a_datom_of_the_transaction() {
     // By read: how often its result changed, and how often its read set showed that it could not have.
     let mut counts: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
-    for seed in 0..super::seeds() / 3 {
+    for seed in seeds(0..super::WALKS / 3) {
         let mut walk =
             Walk::new(3_000_000 + seed, Options { keep_history: seed % 4 > 0, ..Options::default() });
         walk.run(15);
@@ -103,7 +105,7 @@ fn a_read_whose_result_changes_has_recorded_a_datom_of_the_transaction() {
 #[test]
 fn a_recorded_value_offers_no_direct_access_and_passes_its_recorder_on() {
     let mut offered = [0; 3];
-    for seed in 0..10 {
+    for seed in seeds(0..10) {
         let mut walk = Walk::new(4_000_000 + seed, Options::default());
         walk.run(30);
         for (db, _) in &walk.held {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use annals_seeds::seeds;
+
 use super::*;
 use crate::datoms::split_mix;
 
@@ -73,7 +75,7 @@ fn evaluate(before: &Model, forms: &[Form]) -> Option<Model> {
 #[test]
 fn random_transactions_agree_with_a_model_in_any_order() {
     let (mut accepted, mut rejected) = (0, 0);
-    for seed in 0..60 {
+    for seed in seeds(0..60) {
         let (mut random, mut world, mut model) = (seed, World::new(SCHEMA), Model::new());
         for _ in 0..80 {
             let mut below = |count: u64| split_mix::next(&mut random) % count;

@@ -1,6 +1,7 @@
 //! Several writes in one transaction, and patches.
 
 use annals_edn::Subcode;
+use annals_seeds::seeds;
 
 use super::*;
 use crate::datoms::order::Index;
@@ -56,7 +57,7 @@ fn random_write(state: &mut u64) -> String {
 
 #[test]
 fn writes_in_one_transaction_have_the_effect_of_separate_ones() {
-    for seed in 0..40 {
+    for seed in seeds(0..40) {
         let options = Options { schema_on_write: seed % 2 == 0, ..Options::default() };
         let (mut together, mut state) =
             (World { db: Db::empty(Incarnation(7), options), ..World::new("[]") }, seed);

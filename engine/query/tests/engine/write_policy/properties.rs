@@ -1,6 +1,7 @@
 //! Random transactions on random databases: hidden values never affect a response, and forbidden facts never change.
 
 use annals_db::{Db, EntityId, Keyword, Options, Value};
+use annals_seeds::seeds;
 
 use super::support::{ANY, APPEND, OPEN, OWN, PAIR, Writer, empty, with};
 use crate::random::Random;
@@ -74,7 +75,7 @@ fn bases() -> [Db; 2] {
 fn hidden_values_do_not_affect_any_response() {
     let (bases, writers) = (bases(), [OWN, OPEN, APPEND].map(|write| Writer::new(&[OPEN], &[write])));
     let mut accepted = 0;
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let (base, writer) = (&bases[seed as usize % 2], &writers[seed as usize % 3]);
         let (one, two) = (database(base, seed, 100 + seed), database(base, seed, 200 + seed));
         let mut random = Random(300 + seed);
@@ -91,7 +92,7 @@ fn hidden_values_do_not_affect_any_response() {
 #[test]
 fn no_accepted_transaction_changes_a_forbidden_fact() {
     let (bases, mut changed) = (bases(), 0);
-    for seed in 0..SEEDS {
+    for seed in seeds(0..SEEDS) {
         let (read, write) = ([OPEN, ANY][seed as usize / 2 % 2], [OWN, OPEN, APPEND][seed as usize % 3]);
         let (writer, mut random) = (Writer::new(&[read], &[write]), Random(400 + seed));
         let mut db = database(&bases[seed as usize % 2], seed, 100 + seed);

@@ -1,13 +1,14 @@
 //! Writers, readers, indexers and collectors on one store, in an order that a seed chooses. At every backend call a
 //! process may pause, freeze or crash, and a request may fail, lose its response or arrive much later.
 //!
-//! The oracle is the first file that was ever created at each log position. `ANNALS_SEEDS` sets the number of seeds.
+//! The oracle is the first file that was ever created at each log position.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 use annals_db::{Incarnation, Lineage, Options, TxBody};
 use annals_edn::{Code, Error};
+use annals_seeds::{scaled, seeds};
 use bytes::Bytes;
 
 use super::hooked::{Call, Hooked};
@@ -264,10 +265,9 @@ fn check_store(world: &World) {
 
 #[test]
 fn no_schedule_of_pauses_and_crashes_loses_or_forks_history() {
-    let seeds = std::env::var("ANNALS_SEEDS").map_or(60, |seeds| seeds.parse().unwrap());
+    const SEEDS: u64 = 60;
     let (mut strays, mut outcomes) = (0, Vec::new());
-    for seed in 0..seeds {
-        println!("seed {seed}");
+    for seed in seeds(0..SEEDS) {
         let world = simulate(seed);
         check_store(&world);
         strays += world.lock().strays;
@@ -276,5 +276,5 @@ fn no_schedule_of_pauses_and_crashes_loses_or_forks_history() {
     let count = |wanted| outcomes.iter().filter(|outcome| **outcome == wanted).count();
     let counts = [count(Appended::Committed), count(Appended::Lost), count(Appended::Unknown), strays];
     println!("committed, lost, unknown, strays: {counts:?}");
-    assert!(counts.iter().all(|count| *count as u64 >= seeds / 4), "{counts:?}");
+    assert!(counts.iter().all(|count| *count as u64 >= scaled(SEEDS) / 4), "{counts:?}");
 }

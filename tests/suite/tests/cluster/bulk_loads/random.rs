@@ -1,10 +1,11 @@
-//! Random inputs give the same database and the same rejections by both paths. `ANNALS_SEEDS=N` runs more.
+//! Random inputs give the same database and the same rejections by both paths.
 //!
 //! A server that runs in memory accepts no bulk load, and is the reference.
 
 use std::collections::{BTreeSet, HashMap};
 
 use annals_edn::{Edn, Node, read_one};
+use annals_seeds::seeds;
 use annals_suite::harness::{Folder, errors, printed};
 use fastrand::Rng;
 
@@ -150,10 +151,6 @@ fn compare(folders: &[Folder; 2], database: &str, arguments: &[&str]) -> bool {
     is_loaded(&import)
 }
 
-fn seeds(default: usize) -> std::ops::Range<usize> {
-    0..std::env::var("ANNALS_SEEDS").map_or(default, |count| count.parse().expect("a number"))
-}
-
 fn folders() -> [Folder; 2] {
     [Folder::serving(&[]), Folder::serving(&["--memory"])]
 }
@@ -170,7 +167,7 @@ fn write(folder: &Folder, seed: usize, format: &str, defect: Defect) -> String {
 #[test]
 fn random_files_have_the_same_outcome_by_both_paths() {
     let folders = folders();
-    for seed in seeds(5) {
+    for seed in seeds(0..5).map(|seed| seed as usize) {
         let ((format, defect), database) = (CASES[seed % CASES.len()], format!("seed-{seed}"));
         folders.iter().for_each(|folder| folder.create(&database, SCHEMA));
         let file = write(&folders[0], seed, format, defect);
@@ -184,7 +181,7 @@ fn random_files_have_the_same_outcome_by_both_paths() {
 #[test]
 fn random_exports_have_the_same_outcome_by_both_paths() {
     let (folders, formats) = (folders(), ["edn", "json", "csv"]);
-    for seed in seeds(2) {
+    for seed in seeds(0..2).map(|seed| seed as usize) {
         let (source, copy) = (format!("seed-{seed}"), format!("copy-{seed}"));
         folders[0].create(&source, SCHEMA);
         folders[0].ok(&["import", &source, &write(&folders[0], seed, "edn", Defect::None)]);
@@ -198,8 +195,8 @@ fn random_exports_have_the_same_outcome_by_both_paths() {
 #[test]
 fn random_tables_have_the_same_outcome_by_both_paths() {
     let folders = folders();
-    for seed in seeds(1) {
-        let (rng, file) = (&mut Rng::with_seed(seed as u64), folders[0].file(&format!("{seed}.sqlite")));
+    for seed in seeds(0..1) {
+        let (rng, file) = (&mut Rng::with_seed(seed), folders[0].file(&format!("{seed}.sqlite")));
         let mut script = "BEGIN; CREATE TABLE h (code TEXT PRIMARY KEY, g_id INTEGER REFERENCES g);
             CREATE TABLE g (id INTEGER PRIMARY KEY, label TEXT, serial DECIMAL(9, 1) UNIQUE, n INTEGER, text TEXT,
                             next INTEGER REFERENCES g, UNIQUE (n, label));"

@@ -1,5 +1,4 @@
-//! A random history and its copy are equal at every instant, and for odd seeds so is the copy of that. `ANNALS_SEEDS` is
-//! the number of seeds.
+//! A random history and its copy are equal at every instant, and for odd seeds so is the copy of that.
 //!
 //! Transactions are generated blindly, and those that the database rejects are dropped. Entities are compared by the first
 //! value of `:g/label`, which is not unique.
@@ -8,6 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use annals_client::{Client, Db, Edn, Row};
 use annals_edn::Node;
+use annals_seeds::seeds;
 use annals_suite::harness::{Folder, errors};
 use annals_wire::v1;
 use fastrand::Rng;
@@ -50,7 +50,7 @@ struct Generator {
 async fn a_copy_is_equal_at_every_instant() {
     let folder = Folder::serving(&["--memory"]);
     let client = folder.client();
-    for seed in 0..std::env::var("ANNALS_SEEDS").map_or(4, |count| count.parse().expect("a number")) {
+    for seed in seeds(0..4) {
         let (is_schema_on_read, keeps_history, excises) = (seed % 4 == 2, seed % 5 != 3, seed % 3 == 1);
         let flexibility = if is_schema_on_read { "read" } else { "write" };
         let [original, first, second] = ["original", "first", "second"].map(|name| format!("{name}-{seed}"));

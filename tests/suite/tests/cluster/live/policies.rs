@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use annals_client::{Client, Code, Read, Subject};
+use annals_seeds::scaled;
 use annals_suite::harness::PATIENCE;
 use annals_transport::auth::keys;
 use annals_wire::v1::access_change::Change;
@@ -10,7 +11,7 @@ use annals_wire::{Message, v1};
 use tonic::Streaming;
 
 use super::stream::{Caller, Stream};
-use super::{Cluster, query, random, rounds};
+use super::{Cluster, query, random};
 use crate::messages::{history, latest};
 use crate::policies::grant;
 
@@ -202,7 +203,7 @@ async fn no_response_has_a_hidden_value_under_random_policies() {
     for (name, caller) in callers {
         observers.push(Observer::new(name, caller).await);
     }
-    for step in 0..rounds(2) * 2 {
+    for step in 0..scaled(2) * 2 {
         let t = commit_at(admin, DOCS, step + 2, &changes(&mut random, step)).await;
         for observer in &mut observers {
             seen += observer.check(t).await;
@@ -313,7 +314,7 @@ async fn transcript(cluster: &Cluster, caller: &Caller, twin: u64) -> Vec<String
     let mut witness = Caller::admin(&cluster.folder, 0).open(latest(&name), &subjects()[..1]).await;
     let mut lines: Vec<String> =
         stream.frames.iter().flat_map(|frame| &frame.changes).map(without_identity).collect();
-    for step in 0..rounds(6) as usize {
+    for step in 0..scaled(6) as usize {
         // Two of three transactions change only hidden documents.
         let ids = [1, 2 * step % 600 + 3, if step % 3 == 2 { 2 * step % 600 } else { COUNT - 1 }];
         let t = commit_at(admin, &name, step as u64 + 3, &ids.map(&mut edit).concat()).await;

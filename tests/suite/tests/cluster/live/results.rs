@@ -3,12 +3,13 @@
 use std::time::{Duration, Instant};
 
 use annals_client::{Client, Code, Read, Subject};
+use annals_seeds::scaled;
 use annals_suite::harness::PATIENCE;
 use annals_wire::v1;
 use tokio::task::JoinSet;
 
 use super::stream::{Caller, Stream, Subscription, first_request};
-use super::{Cluster, NUMBERS, QUOTIENTS, SHOP, create_shop, query, random, rounds};
+use super::{Cluster, NUMBERS, QUOTIENTS, SHOP, create_shop, query, random};
 use crate::messages::{as_of, history, latest, time_point};
 
 const ITEMS: usize = 2_000;
@@ -129,7 +130,7 @@ async fn every_update_equals_fresh_reads_under_concurrent_writes() {
     ] {
         streams.push(Caller::admin(&cluster.folder, peer).open(database, subjects).await);
     }
-    for round in 0..rounds(4) {
+    for round in 0..scaled(4) {
         let readers: JoinSet<Stream> =
             streams.drain(..).map(|stream| follow(stream, random.fork(), t)).collect();
         t = t.max(write(admin.clone(), random.fork(), 4).await);
@@ -154,7 +155,7 @@ async fn a_change_wakes_a_stream_that_has_nothing_else_to_send() {
         stream.half_close();
         streams.push(stream);
     }
-    for _ in 0..rounds(3) * 3 {
+    for _ in 0..scaled(3) * 3 {
         let Ok(report) = cluster.admin.transact(SHOP, &transaction(&mut random)).await else { continue };
         for stream in &mut streams {
             let expected = stream.fresh(&stream.subscriptions[&0], report.t).await;

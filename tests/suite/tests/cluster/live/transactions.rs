@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use annals_client::{Code, Kind, TxId};
+use annals_seeds::scaled;
 use annals_suite::harness::{Folder, PATIENCE, Signal, signal};
 use annals_wire::v1::access_change::Change;
 use annals_wire::v1::live_outcome::Outcome;
@@ -126,7 +127,7 @@ async fn transactions_commit_once_across_reconnects_and_the_death_of_the_leader(
     let callers = vec![Caller::admin(&folder, 0), Caller::admin(&folder, 1)];
     let mut bystander = callers[1].open(latest(SHOP), &[query(NUMBERS)]).await;
     let mut writer = Writer::open(callers).await;
-    for _ in 0..super::rounds(3) {
+    for _ in 0..scaled(3) {
         writer.write(40, false).await;
         writer.reconnect().await;
     }

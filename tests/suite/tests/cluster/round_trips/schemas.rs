@@ -1,10 +1,11 @@
 //! A copy by export and import has the facts of its original, and accepts the same transactions, whatever the batch size and
-//! the attributes that it has declared before. `ANNALS_SEEDS=N` runs more.
+//! the attributes that it has declared before.
 
 use std::collections::{BTreeSet, HashSet};
 
 use annals_client::{Client, Read, With};
 use annals_edn::{Code, read_one};
+use annals_seeds::seeds;
 use annals_suite::harness::{Folder, errors, one_line};
 use fastrand::Rng;
 
@@ -169,7 +170,7 @@ fn declare_some(rng: &mut Rng, folder: &Folder, original: &str, copy: &str, seed
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_is_equivalent_to_its_original() {
     let (folder, mut seen) = (Folder::serving(&["--memory"]), HashSet::new());
-    for seed in 0..std::env::var("ANNALS_SEEDS").map_or(12, |count| count.parse().expect("a number")) {
+    for seed in seeds(0..12) {
         let (rng, original) = (&mut Rng::with_seed(seed), format!("seed-{seed}"));
         let (text, rows) = generate(rng, seed % 12 >= 9);
         folder.create(&original, &text);

@@ -1,6 +1,6 @@
-//! For random pairs of schemas, `apply` leaves an empty `diff`, or says why it cannot and changes nothing. `ANNALS_SEEDS=N`
-//! runs more.
+//! For random pairs of schemas, `apply` leaves an empty `diff`, or says why it cannot and changes nothing.
 
+use annals_seeds::seeds;
 use annals_suite::harness::{Folder, ok, printed};
 use fastrand::Rng;
 
@@ -75,7 +75,7 @@ fn schema(rng: &mut Rng, is_second: bool) -> (String, Vec<String>) {
 #[test]
 fn apply_leaves_an_empty_diff_or_says_why_it_cannot() {
     let (folder, mut outcomes) = (Folder::serving(&["--memory"]), [0, 0]);
-    for seed in 0..std::env::var("ANNALS_SEEDS").map_or(8, |count| count.parse().expect("a number")) {
+    for seed in seeds(0..8) {
         let (rng, database) = (&mut Rng::with_seed(seed), format!("seed-{seed}"));
         let ((first, _), (second, attributes)) = (schema(rng, false), schema(rng, true));
         let run = |command: &str, database: &str, input: &str| {

@@ -1,6 +1,7 @@
 //! Random versions of a schema file rename attributes and reuse their names. Applied to a database that has skipped some, a
-//! version puts all values under the right names, or changes nothing. `ANNALS_SEEDS=N` runs more.
+//! version puts all values under the right names, or changes nothing.
 
+use annals_seeds::seeds;
 use annals_suite::harness::{Folder, ok, one_line, printed};
 use fastrand::Rng;
 
@@ -103,8 +104,7 @@ fn a_name_that_is_taken_back_must_be_declared() {
 fn values_follow_their_renames_from_any_earlier_version() {
     let (folder, mut outcomes) = (Folder::serving(&["--memory"]), [0, 0]);
     // About one seed in seven has an ambiguous version. The first two of these do.
-    for seed in (8..).take(std::env::var("ANNALS_SEEDS").map_or(6, |count| count.parse().expect("a number")))
-    {
+    for seed in seeds(8..14) {
         let rng = &mut Rng::with_seed(seed);
         let mut databases =
             ["current", "skipping", "forgetful", "late"].map(|kind| (kind, format!("{kind}-{seed}"), 0));

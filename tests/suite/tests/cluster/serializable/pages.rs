@@ -1,5 +1,6 @@
 //! A read with an order and a limit conflicts with the changes that alter its page, and not with those after it.
 
+use annals_seeds::seeds;
 use fastrand::Rng;
 
 use super::*;
@@ -94,7 +95,7 @@ async fn a_change_after_the_page_is_no_conflict_whatever_the_length_of_the_queue
 #[tokio::test]
 async fn every_change_of_the_page_is_a_conflict() {
     let (client, mut changed) = (&annalsdb::connect("memory:").await.expect("a store"), [0; READS]);
-    for seed in 0..12 {
+    for seed in seeds(0..12) {
         let (name, mut random) = (&format!("seed-{seed}"), Rng::with_seed(seed));
         let random_job =
             |random: &mut Rng, id| job(id, random.u64(..30), ["queued", "done"][random.usize(..2)]);

@@ -1,10 +1,11 @@
-//! Random schemas and rows. After an import, every value and every join is as in the source. `ANNALS_SEEDS=N` runs more.
+//! Random schemas and rows. After an import, every value and every join is as in the source.
 //!
 //! Each row has a distinct `tag`, by which the results of both sides are compared.
 
 use std::collections::BTreeSet;
 
 use annals_client::{Db, Edn};
+use annals_seeds::seeds;
 use annals_suite::harness::Folder;
 use fastrand::Rng;
 
@@ -224,7 +225,7 @@ async fn check(folder: &Folder, source: &Sql, seed: u64) -> usize {
 
 async fn check_seeds(default: u64, source: impl Fn(&Folder, u64) -> Sql) {
     let (folder, mut compared) = (Folder::serving(&["--memory"]), 0);
-    for seed in 0..std::env::var("ANNALS_SEEDS").map_or(default, |count| count.parse().expect("a number")) {
+    for seed in seeds(0..default) {
         compared += check(&folder, &source(&folder, seed), seed).await;
     }
     assert!(compared > 50, "only {compared} joined rows were compared");

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use annals_seeds::seeds;
 use fastrand::Rng;
 
 use super::*;
@@ -102,7 +103,7 @@ fn rights_are_those_of_a_scan_of_all_grants() {
     let (key, record) = keys::generate("app", "key:app", 0);
     let records = [v1::AccessKey { claims: vec![claim("org", "1"), claim("groups", "[2 3]")], ..record }];
     let (ann, bob) = (grant("", Admin, &[], ""), grant("", Writer, &["a", "c"], ""));
-    for seed in 0..300 {
+    for seed in seeds(0..300) {
         let mut rng = Rng::with_seed(seed);
         let grants: Vec<v1::Grant> =
             (0..rng.usize(..20)).map(|number| random_grant(&mut rng, number)).collect();
