@@ -1,4 +1,4 @@
-# `tests/run` checks by these rules, against each contract that is frozen in tests/compatibility; the build needs no buf.
+# `tests/run contract` checks by these rules, against each contract that is frozen in tests/compatibility; the build needs no buf.
 version: v2
 lint:
   use: [STANDARD]

@@ -17,14 +17,16 @@ concurrency:
 
 jobs:
   tests:
-    # Every change runs the gate. The nightly run and manual runs add the long steps.
+    # Every change runs the short tiers. The nightly run and manual runs add a job for each long group.
     strategy:
       fail-fast: false
       matrix:
-        tier: ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name) && '["quick", "gate"]' || '["full"]') }}
+        tier: >-
+          ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name) && '["quick", "ci"]' ||
+          '["ci", "long simulation", "long seeds", "long faults", "long protocols", "long clients", "long compatibility", "long deployment"]') }}
     name: ${{ matrix.tier }}
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.tier == 'full' && 300 || 60 }}
+    timeout-minutes: ${{ startsWith(matrix.tier, 'long') && 120 || 60 }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -43,18 +45,27 @@ jobs:
       - name: Let the browser tests use the runner's Chrome
         run: command -v chromium || sudo ln -s "$(command -v google-chrome)" /usr/local/bin/chromium
       - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ startsWith(matrix.tier, 'long') && 'long' || matrix.tier }}
+      - name: Cache the binaries of earlier releases
+        if: matrix.tier == 'long compatibility'
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/annals/releases
+          key: releases-${{ hashFiles('tests/upgrade/run') }}
+          restore-keys: releases-
       - name: Allow the fault and deployment tests to create namespaces
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: tests/run ${{ matrix.tier != 'gate' && matrix.tier || '' }}
+      - run: ${{ matrix.tier == 'ci' && '.ci/run' || format('tests/run {0}', matrix.tier) }}
         env:
-          ANNALS_STRICT: ${{ matrix.tier == 'full' && '1' || '0' }}
+          ANNALS_STRICT: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '1' || '0' }}
       - if: failure()
         uses: actions/upload-artifact@v6
         with:
           name: logs-${{ matrix.tier }}
           path: target/logs
 
-  # The steps of the full tier that a change should not wait a night for.
+  # The long steps that a change should not wait a night for.
   dependencies-and-api:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
@@ -82,4 +93,4 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: tests/run
+      - run: .ci/run

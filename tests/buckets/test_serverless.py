@@ -1,6 +1,7 @@
 """The example of AWS Lambda handlers, against a mock of the Lambda runtime API."""
 
 import json
+import os
 import signal
 import subprocess
 import time
@@ -13,7 +14,7 @@ from typing import Any
 from bucket import Bucket, Healthy, bucket
 from launcher import ROOT, TIMEOUT_SECONDS, Handler, serve
 
-EXAMPLE = ROOT / "target/debug/examples/lambda"
+EXAMPLE = ROOT / os.environ.get("ANNALS_BUILD", "target/debug") / "examples/lambda"
 API = "/2018-06-01/runtime"
 SCHEMA = """[{:db/ident :note/author :db/valueType :db.type/string :db/cardinality :db.cardinality/one :db/index true}
              {:db/ident :note/text :db/valueType :db.type/string :db/cardinality :db.cardinality/one}]"""

@@ -11,7 +11,9 @@ passed=0 failed=0 skipped=0
 
 absolute() { if [[ $1 = /* ]]; then echo "$1"; else echo "$PWD/$1"; fi; }
 
-ANNALS=$(absolute "${ANNALS:-$root/target/debug/annals}")
+# The output directory of Cargo, which also has the examples.
+ANNALS_BUILD=${ANNALS_BUILD:-$root/target/debug}
+ANNALS=$(absolute "${ANNALS:-$ANNALS_BUILD/annals}")
 export ANNALS PATH=$PATH:/usr/sbin:$root/target/programs/bin PYTHONPYCACHEPREFIX=$root/target/python/bytecode
 
 step() { # NAME COMMAND...: prints the output of the command only if it fails, except for what it skipped
