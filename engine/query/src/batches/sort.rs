@@ -61,6 +61,8 @@ pub(crate) fn sorted(
 
 /// As [`sorted`], for rows that may have failed. The row that is kept gets the lowest mark of its duplicates.
 ///
+/// If a row has failed, duplicates are always removed, because failed rows pass the steps that make a plan distinct.
+///
 /// # Errors
 /// Errors of `check`.
 pub(crate) fn sorted_frame(
@@ -70,7 +72,7 @@ pub(crate) fn sorted_frame(
     check: Check<'_>,
 ) -> Result<Vec<u32>, Error> {
     let DataFrame { cols, rows, marks } = frame;
-    if marks.is_empty() || !distinct {
+    if marks.is_empty() {
         return sorted(cols, *rows, keys, distinct, check);
     }
     let mut kept: Vec<u32> = Vec::with_capacity(*rows);

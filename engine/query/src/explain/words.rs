@@ -151,7 +151,7 @@ impl<'a> VariableNames<'a> {
             StepKind::Same(x, y) => format!("same {} {}", self.of(*x), self.of(*y)),
             StepKind::Filter(call) => format!("filter {}", self.call(call)),
             StepKind::Bind(bind) => self.bind(bind),
-            StepKind::Distinct(vars) => format!("distinct {}", self.list(vars)),
+            StepKind::Distinct { vars, .. } => format!("distinct {}", self.list(vars)),
             StepKind::Sort(key) => format!("sort by {}", self.of(*key)),
             StepKind::Order(page) => {
                 let descending = if page.descending { " descending" } else { "" };
@@ -291,7 +291,7 @@ impl<'a> VariableNames<'a> {
             StepKind::Exists(exists) => self.all(exists.join.iter().copied()),
             StepKind::Union(union) => self.all(union.bound.iter().copied()),
             StepKind::Table(table) => self.all(table.keys.iter().copied()),
-            StepKind::Distinct(vars) => self.all(vars.iter().copied()),
+            StepKind::Distinct { vars, .. } => self.all(vars.iter().copied()),
             StepKind::Fixpoint(fix) => {
                 let bound = fix.args.iter().zip(&fix.bound).filter(|(_, bound)| **bound);
                 self.all(bound.map(|(var, _)| *var))
@@ -331,7 +331,9 @@ fn vars(kind: &StepKind) -> Vec<VarId> {
         StepKind::Fixpoint(fix) => fix.args.clone(),
         StepKind::Closure(closure) => vec![closure.from, closure.to],
         StepKind::Table(table) => table.args.clone(),
-        StepKind::Filter(_) | StepKind::Distinct(_) | StepKind::Sort(_) | StepKind::Order(_) => Vec::new(),
+        StepKind::Filter(_) | StepKind::Distinct { .. } | StepKind::Sort(_) | StepKind::Order(_) => {
+            Vec::new()
+        }
         StepKind::Not(_) | StepKind::Exists(_) | StepKind::Extremum(_) => Vec::new(),
     }
 }
@@ -358,7 +360,7 @@ pub(crate) fn kind(kind: &StepKind) -> &'static str {
         StepKind::Filter(_) => "filter",
         StepKind::Bind(bind) if bind.call.search().is_some() => "search",
         StepKind::Bind(..) => "function",
-        StepKind::Distinct(_) => "distinct",
+        StepKind::Distinct { .. } => "distinct",
         StepKind::Sort(_) => "sort-by-entity",
         StepKind::Order(_) => "order",
         StepKind::Not(_) => "not",

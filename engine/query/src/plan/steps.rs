@@ -5,13 +5,14 @@
 //! pipelines: the build side of a hash join, the body of a `not`, the branches of an `or` and the rules of a fixpoint.
 //!
 //! Reading order: [`build`] (steps from an order of nodes), [`intersections`] (cyclic patterns), [`seeded`] (nested bodies), [`unread`] (columns that an aggregate ignores), [`distinctness`]
-//! (proofs that rows are distinct), and [`magic_sets`], [`counters`] and [`tail_recursion`] (recursive rules).
+//! (proofs that rows are distinct), [`scales`] (equal decimals), and [`magic_sets`], [`counters`] and [`tail_recursion`] (recursive rules).
 
 mod build;
 mod counters;
 mod distinctness;
 mod intersections;
 mod magic_sets;
+mod scales;
 mod seeded;
 mod tail_recursion;
 pub(crate) mod unread;
@@ -121,8 +122,8 @@ pub(crate) enum StepKind {
     Filter(Arc<Call>),
     /// binds what a function returns
     Bind(Arc<BindStep>),
-    /// removes rows that are duplicates on these variables
-    Distinct(Arc<[VarId]>),
+    /// removes rows that are duplicates on `vars`; with `by_scale`, only if their decimals have the same scales
+    Distinct { vars: Arc<[VarId]>, by_scale: bool },
     /// sorts rows by an entity, for the lookups that follow
     Sort(VarId),
     /// keeps the first rows in result order

@@ -48,7 +48,7 @@ impl ResultBuilder<'_, '_> {
     /// Sorts and deduplicates a frame that contains all rows for each of its lead values.
     pub(crate) fn part(&self, frame: DataFrame) -> Result<OrderedRows, Error> {
         let mut basis = self.shape.basis_of(frame);
-        if matches!(self.shape.mode, Mode::Pass(_)) {
+        if matches!(self.shape.mode, Mode::Pass(_)) && basis.marks.is_empty() {
             let DataFrame { cols, rows, marks } = basis;
             return Ok(OrderedRows {
                 cols: cols.into_iter().map(|col| col.into_data(rows)).collect(),

@@ -66,7 +66,7 @@ impl EarlyDistinct {
             (self.taken, self.look) = (frame.rows, try_out(&cols, frame.rows.min(TRIED)));
         }
         let DistinctState::Among(seen) = &mut self.look else { return Ok(frame) };
-        let rows = paced::unseen(budget, seen, basis, &frame)?;
+        let rows = paced::unseen(budget, seen, &cols, &frame)?;
         if seen.len() * 2 > self.taken || !budget.is_available(seen.bytes()) {
             self.look = DistinctState::NoMore;
         }

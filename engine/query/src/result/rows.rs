@@ -364,6 +364,8 @@ impl<'a> Rows<'a> {
         }
         let cut = match self.shape.mode {
             Mode::ByLead(lead) if !ended => last_change(&frame, &self.lead_key(lead), held),
+            // The next batch can have duplicates of a failed row.
+            Mode::Pass(lead) if !ended && has_failed => last_change(&frame, &self.lead_key(lead), held),
             _ => frame.rows,
         };
         if cut == 0 {

@@ -172,25 +172,24 @@ pub(crate) fn copy(budget: &Budget<'_>, from: &DatumColumn, more: usize) -> Resu
     Ok(all.into())
 }
 
-/// The rows of `frame` whose `vars` are not yet in `seen`, plus every row in which a call failed. A failed row must not
+/// The rows of `frame` whose `cols` are not yet in `seen`, plus every row in which a call failed. A failed row must not
 /// replace a valid duplicate.
 pub(crate) fn unseen(
     budget: &Budget<'_>,
     seen: &mut KeyTable,
-    vars: &[VarId],
+    cols: &[&FrameColumn],
     frame: &DataFrame,
 ) -> Result<Vec<u32>, Error> {
     let mut rows = Vec::with_capacity(frame.rows);
-    let cols = frame.all_bound(vars)?;
     if frame.marks.is_empty() {
-        pace::insert(&budget.pace(), seen, &cols, frame.rows, |row, _, new| {
+        pace::insert(&budget.pace(), seen, cols, frame.rows, |row, _, new| {
             rows.extend(new.then_some(row as u32))
         })?;
         return Ok(rows);
     }
     let (failed, sound): (Vec<u32>, Vec<u32>) =
         (0..frame.rows as u32).partition(|row| frame.marked(*row as usize));
-    let cols: Vec<FrameColumn> = cols.into_iter().map(|col| col.gather(&sound)).collect();
+    let cols: Vec<FrameColumn> = cols.iter().map(|col| col.gather(&sound)).collect();
     let cols: Vec<&FrameColumn> = cols.iter().collect();
     pace::insert(&budget.pace(), seen, &cols, sound.len(), |row, _, new| {
         rows.extend(new.then_some(sound[row]))

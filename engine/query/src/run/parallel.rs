@@ -142,7 +142,7 @@ fn morsels(
 /// True for a step that must see all its rows, or whose work every thread would repeat.
 fn runs_alone(step: &Step) -> bool {
     use StepKind::{Closure, Distinct, Extremum, Fixpoint, Scan};
-    matches!(step.kind, Scan(_) | Distinct(_) | Extremum(_) | Closure(_) | Fixpoint(_)) || is_nested(step)
+    matches!(step.kind, Scan(_) | Distinct { .. } | Extremum(_) | Closure(_) | Fixpoint(_)) || is_nested(step)
 }
 
 impl<S: Sink> Crew<'_, S> {

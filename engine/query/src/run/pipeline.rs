@@ -403,7 +403,7 @@ fn operator(step: &Step) -> Box<dyn BatchOperator> {
         StepKind::Same(x, y) => Box::new(UnifyVariables::new(*x, *y)),
         StepKind::Filter(call) => Box::new(FilterRows::new(call.clone())),
         StepKind::Bind(bind) => Box::new(BindResults::new(step.id, bind.clone())),
-        StepKind::Distinct(vars) => Box::new(DistinctRows::new(vars.clone())),
+        StepKind::Distinct { vars, by_scale } => Box::new(DistinctRows::new(vars.clone(), *by_scale)),
         StepKind::Sort(key) => Box::new(SortByEntity::new(*key)),
         StepKind::Order(page) => Box::new(FirstRows::new(*page)),
         StepKind::Not(not) => Box::new(AntiJoin::new(not.clone())),

@@ -9,7 +9,7 @@ use annals_edn::{Code, Error};
 use smallvec::SmallVec;
 
 use crate::batches::frame::{DataFrame, FrameColumn, is_identity};
-use crate::batches::identity::{identical_rows, shared_tuples};
+use crate::batches::identity::{identical_rows, scales, shared_tuples};
 use crate::batches::key_table::KeyTable;
 use crate::batches::selection::filtered;
 use crate::functions::kernels::TypedOperand;
@@ -70,22 +70,26 @@ impl BatchOperator for UnifyVariables {
 /// Removes rows that are duplicates on some variables.
 pub(crate) struct DistinctRows {
     vars: Arc<[VarId]>,
+    by_scale: bool,
     seen: KeyTable,
 }
 
 impl DistinctRows {
-    /// Creates an operator that deduplicates on `vars`.
-    pub(crate) fn new(vars: Arc<[VarId]>) -> DistinctRows {
-        let seen = KeyTable::new(vars.len());
-        DistinctRows { vars, seen }
+    /// Creates an operator that deduplicates on `vars`, and optionally on the scales of their decimals.
+    pub(crate) fn new(vars: Arc<[VarId]>, by_scale: bool) -> DistinctRows {
+        let seen = KeyTable::new(vars.len() + usize::from(by_scale));
+        DistinctRows { vars, by_scale, seen }
     }
 }
 
 impl BatchOperator for DistinctRows {
     fn apply(&mut self, run: Execution<'_, '_>, frame: DataFrame, keep: &VarSet) -> Result<DataFrame, Error> {
-        let rows = paced::unseen(run.budget, &mut self.seen, &self.vars, &frame)?;
+        let cols = frame.all_bound(self.vars.iter())?;
+        let scales = self.by_scale.then(|| scales(&cols, frame.rows));
+        let keys: Vec<&FrameColumn> = cols.iter().copied().chain(&scales).collect();
+        let rows = paced::unseen(run.budget, &mut self.seen, &keys, &frame)?;
         if run.context.tolerates_repeats && !run.budget.may_keep(self.seen.bytes()) {
-            self.seen = KeyTable::new(self.vars.len());
+            *self = DistinctRows::new(self.vars.clone(), self.by_scale);
         }
         run.budget.check_bytes(self.seen.bytes())?;
         Ok(frame.select(&rows, keep))

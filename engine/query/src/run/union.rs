@@ -176,7 +176,7 @@ impl BatchOperator for UnionJoin {
         }
         let mut vars = vec![union.seed];
         vars.extend(&union.outs);
-        let rows = paced::unseen(run.budget, &mut KeyTable::new(vars.len()), &vars, &all)?;
+        let rows = paced::unseen(run.budget, &mut KeyTable::new(vars.len()), &all.all_bound(&vars)?, &all)?;
         let all = paced::gather(run.budget, &all, &rows, &outs)?;
         run.budget.check_bytes(all.bytes())?;
         let seeds = seeds_of(&all, union.seed)?;

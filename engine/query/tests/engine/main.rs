@@ -7,6 +7,7 @@ mod composites;
 mod depths;
 mod differential;
 mod disk;
+mod duplicates;
 mod equal;
 mod errors;
 mod exists;

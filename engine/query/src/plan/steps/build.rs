@@ -9,6 +9,7 @@ use annals_edn::{Code, Error};
 
 use super::distinctness::{Distinctness, FactRepetition};
 use super::intersections::side;
+use super::scales;
 use super::{
     BindStep, ClosureStep, Edge, EdgeBody, ExistsStep, ExtremumStep, FixpointStep, HashStep, IntersectStep,
     LookupBy, LookupStep, NotStep, Page, Pipeline, RangeStep, ScanMethod, ScanPattern, ScanStep, Step,
@@ -200,11 +201,23 @@ impl Search<'_, '_> {
         if !Optimization::IntermediateDistinct.applies(!at.distinct.proven(&kept)) {
             return;
         }
-        at.distinct.reset(&kept);
+        let (mut equal, mut varying) = (kept.clone(), VarSet::default());
+        equal.join(&self.fixed);
+        for node in &at.done {
+            scales::add_varying(node, self.facts(node) == FactRepetition::Events, &equal, &mut varying);
+        }
+        let by_scale = varying.meets(&kept);
+        at.distinct.reset(&kept, by_scale);
         at.bound = kept.clone();
         let cost = at.rows * DISTINCT_ROW;
         at.rows = at.rows.min(distinct);
-        self.push(at, StepKind::Distinct(kept.iter().collect()), kept, cost, ClauseId::NONE);
+        self.push(
+            at,
+            StepKind::Distinct { vars: kept.iter().collect(), by_scale },
+            kept,
+            cost,
+            ClauseId::NONE,
+        );
     }
 
     /// True for a semi-join: it binds nothing that is `needed` later, so each row passes at most once.

@@ -86,9 +86,12 @@ impl Distinctness {
         self.all = all;
     }
 
-    /// Records that a step has made the rows distinct on `kept`.
-    pub(crate) fn reset(&mut self, kept: &VarSet) {
+    /// Records that a step has made the rows distinct on `kept`, or with `by_scale`, on `kept` and its scales.
+    pub(crate) fn reset(&mut self, kept: &VarSet, by_scale: bool) {
         self.all = kept.clone();
+        if by_scale {
+            self.blank();
+        }
     }
 
     /// True if rows are distinct on `kept`. Linear in the number of dependencies reachable from it.

@@ -43,7 +43,7 @@ struct Scope<'c> {
 /// True if the bodies consist only of calls, equalities and tests of the same kind.
 pub(super) fn are_conditions(bodies: &[Pipeline]) -> bool {
     bodies.iter().flat_map(|body| &body.steps).all(|step| match &step.kind {
-        StepKind::Same(..) | StepKind::Distinct(_) => true,
+        StepKind::Same(..) | StepKind::Distinct { .. } => true,
         StepKind::Filter(call) => !call.function.reads(),
         StepKind::Bind(bind) if listed(bind).is_some() => true,
         StepKind::Bind(bind) => !bind.call.function.reads() && matches!(bind.binding, Binding::Scalar(_)),
@@ -127,7 +127,7 @@ impl Scope<'_> {
     /// Which rows pass a step; `None` if all do.
     fn step(&mut self, run: Execution<'_, '_>, kind: &StepKind) -> Result<Option<Vec<bool>>, Stop> {
         Ok(match kind {
-            StepKind::Distinct(_) => None,
+            StepKind::Distinct { .. } => None,
             StepKind::Filter(call) => {
                 let truths = self.operands(call).and_then(|args| call.function.test_kernel(&args, self.rows));
                 Some(truths.ok_or(Stop::Declined)?)
