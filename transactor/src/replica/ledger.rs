@@ -342,7 +342,8 @@ mod tests {
 
     #[test]
     fn the_totals_and_the_order_follow_any_sequence_of_writes_and_adoptions() {
-        let (mut ledger, mut rng, mut end) = (ledger(), fastrand::Rng::with_seed(52), 0);
+        let (mut ledger, mut rng, mut end) =
+            (ledger(), fastrand::Rng::with_seed(annals_seeds::first_seed(52)), 0);
         // The offset and the size of each transaction of each database.
         let mut model: [Vec<(u64, u64)>; 8] = Default::default();
         let sum = |novelty: &[(u64, u64)]| novelty.iter().map(|(_, bytes)| bytes).sum::<u64>();

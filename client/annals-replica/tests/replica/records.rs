@@ -57,7 +57,7 @@ fn an_unreadable_entry_stops_the_queue_and_is_kept() {
 #[test]
 fn no_corrupt_byte_causes_a_panic() {
     let (server, store) = filled();
-    let mut random = fastrand::Rng::with_seed(1);
+    let mut random = fastrand::Rng::with_seed(annals_seeds::first_seed(1));
     for _ in 0..300 {
         let copy = store.copy();
         let mut state = copy.0.borrow_mut();

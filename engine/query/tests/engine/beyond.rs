@@ -140,7 +140,7 @@ fn with_other_entity(clauses: &str, key: &str, test: &str) -> String {
 #[test]
 fn an_extremum_among_other_entities_agrees_with_comparing_all_pairs() {
     let schema = "[{:db/ident :t/x :db/valueType :db.type/double :db/cardinality :db.cardinality/many}]";
-    let random = &mut Random(54);
+    let random = &mut Random(annals_seeds::first_seed(54));
     let person = |_| {
         let [name, age, size] = [25, 4, 2].map(|values| random.below(values));
         let [x, y] = [(); 2].map(|()| random.pick(&["-0.0", "0.0", "1.0", "2.0", "3.0", "##NaN"]));

@@ -9,7 +9,7 @@ use annals_db::reads::Recorder;
 use annals_db::{AttrId, Columns, Db, Error, Filter, Incarnation, NoFunctions, Options, T};
 use annals_edn::Code;
 use annals_query::{Prepared, QueryCtx};
-use annals_seeds::seeds;
+use annals_seeds::{first_seed, scaled, seeds};
 
 use crate::random::Random;
 use crate::support::{all, answer, apply, arguments, counted, index, prepared, rest, try_apply};
@@ -226,7 +226,7 @@ fn with_changes(db: &Db, random: &mut Random, numbers: std::ops::Range<usize>, e
 
 #[test]
 fn random_pages_agree_with_the_whole_result() {
-    let (random, mut db, mut used) = (&mut Random(54), members(Incarnation(7)), 0);
+    let (random, mut db, mut used) = (&mut Random(first_seed(54)), members(Incarnation(7)), 0);
     for (key, ..) in KEYS {
         db = with_composite(
             &with_composite(&db, &format!(":i/state :i/{key}")),
@@ -234,7 +234,7 @@ fn random_pages_agree_with_the_whole_result() {
         );
     }
     let db = with_changes(&index(&with_changes(&db, random, 0..120, false)), random, 0..40, true);
-    for seed in seeds(0..300) {
+    for seed in 0..scaled(300) {
         let (key, _, values) = KEYS[random.below(4)];
         let mut clauses = random
             .pick(&[

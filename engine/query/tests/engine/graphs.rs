@@ -55,7 +55,7 @@ fn count(rows: usize) -> Vec<Vec<Datum>> {
 
 #[test]
 fn cycles_are_counted_in_every_view_without_enumerating_paths() {
-    let mut random = Random(1);
+    let mut random = Random(annals_seeds::first_seed(1));
     let before = skewed(600, &mut random);
     let removed: Edges = before.iter().copied().filter(|_| random.chance(10)).collect();
     let first = change(&nodes(600, |_| String::new()), "add", &before);

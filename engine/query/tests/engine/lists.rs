@@ -2,7 +2,7 @@
 
 use annals_db::Db;
 use annals_query::QueryCtx;
-use annals_seeds::seeds;
+use annals_seeds::{first_seed, scaled};
 
 use crate::random::Random;
 use crate::support::{all, answer, apply, arguments, counted, people, prepared};
@@ -42,9 +42,9 @@ fn condition(random: &mut Random, entity: &str, attribute: usize) -> String {
 
 #[test]
 fn literal_lists_agree_with_computed_ones() {
-    let (db, random, mut with_rows) = (staff(40), &mut Random(54), 0);
+    let (db, random, mut with_rows) = (staff(40), &mut Random(first_seed(54)), 0);
     let args = arguments(&db, "");
-    for seed in seeds(0..200) {
+    for seed in 0..scaled(200) {
         let (own, other) = (random.below(5), random.below(5));
         let [x, y] = [(); 2].map(|()| condition(random, "?e", own) + &condition(random, "?b", other));
         let pattern = format!("[?e :p/{} ?e{own}]", VALUES[own].0);

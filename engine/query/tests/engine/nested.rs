@@ -95,7 +95,7 @@ fn what_is_asked_at_once_is_answered_as_one_by_one() {
     let (db, other) = (people(120), people(40));
     let early = db.as_of(T(db.basis().0 - 1));
     let views: [&Db; 4] = [&db, &early, &db.history(), &other];
-    let mut random = Random(16);
+    let mut random = Random(annals_seeds::first_seed(16));
     let (mut answered, mut refused) = (0, 0);
     for _ in 0..220 {
         let (given, body) = (random.pick(GIVEN), random.pick(BODIES));
@@ -148,7 +148,7 @@ fn decimals_and_tuples_are_batched_and_keep_their_scales() {
     let schema = "[{:db/ident :amount :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/one}
                    {:db/ident :pair :db/valueType :db.type/tuple :db/tupleTypes [:db.type/bigdec :db.type/long]
                     :db/cardinality :db.cardinality/one}]";
-    let mut random = Random(38);
+    let mut random = Random(annals_seeds::first_seed(38));
     let mut amount = || format!("{}.5{}M", random.below(40), random.pick(&["", "0", "00"]));
     let rows: Vec<String> =
         (0..300).map(|_| format!("{{:amount {} :pair [{} 1]}}", amount(), amount())).collect();
@@ -176,7 +176,7 @@ fn decimals_and_tuples_are_batched_and_keep_their_scales() {
 #[test]
 fn a_result_bound_in_columns_equals_its_destructured_value() {
     let db = Argument::Db(people(120));
-    let (dbs, mut random, mut answered) = ([db.clone(), db], Random(38), 0);
+    let (dbs, mut random, mut answered) = ([db.clone(), db], Random(annals_seeds::first_seed(38)), 0);
     let forms = [
         ("?x ?y", "", "[[?u ?v]]"),
         ("?y (count ?e) (max ?x)", "", "[[?u _ ?v]]"),

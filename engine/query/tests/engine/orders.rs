@@ -143,7 +143,7 @@ pub(crate) fn shuffled(count: usize, random: &mut Random) -> Vec<usize> {
 }
 
 fn shuffles(count: usize) -> Vec<Vec<usize>> {
-    let mut random = Random(1);
+    let mut random = Random(annals_seeds::first_seed(1));
     (0..SHUFFLES).map(|_| shuffled(count, &mut random)).collect()
 }
 

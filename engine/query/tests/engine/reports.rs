@@ -82,7 +82,7 @@ fn condition(random: &mut Random, depth: usize) -> (String, Test) {
 
 #[test]
 fn nested_conditions_select_the_rows_that_satisfy_them() {
-    let ((db, sales), mut random) = (sales(), Random(1));
+    let ((db, sales), mut random) = (sales(), Random(annals_seeds::first_seed(1)));
     for _ in 0..120 {
         let (clauses, test) = condition(&mut random, 3);
         let query = format!(

@@ -163,7 +163,7 @@ fn rewrites_preserve_results_and_errors() {
     let keysets = KEYSETS.iter().map(|keyset| format!("{KEYS} {keyset}"));
     let others =
         SELECTIVE.iter().map(|(clauses, ..)| clauses).chain(OTHERS).map(|clauses| (*clauses).to_owned());
-    let (mut random, mut with_rows, mut failed) = (Random(38), 0, 0);
+    let (mut random, mut with_rows, mut failed) = (Random(annals_seeds::first_seed(38)), 0, 0);
     for clauses in keysets.chain(others) {
         let rewritten = prepared(&query(&clauses), &arguments(&databases[0], "0 0"));
         for round in 0..2 * INPUTS.len() {

@@ -75,7 +75,7 @@ fn db() -> Db {
 
 #[test]
 fn values_read_back_with_the_type_of_their_attribute() {
-    let (db, mut random) = (db(), Rng::with_seed(1));
+    let (db, mut random) = (db(), Rng::with_seed(annals_seeds::first_seed(1)));
     for _ in 0..1000 {
         let tuple =
             vec![random::scalar(&mut random, "keyword"), random::scalar(&mut random, "double"), Edn::nil()];

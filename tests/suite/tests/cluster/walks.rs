@@ -161,7 +161,7 @@ async fn every_read_ends_its_chunks_at_multiples_of_chunk_rows() {
 async fn a_reverse_seek_is_the_reverse_of_the_index_up_to_its_position() {
     use v1::IndexKind::{Aevt, Avet, Eavt, Vaet};
     let folder = Folder::serving(&[]);
-    let (client, mut random) = (folder.client(), fastrand::Rng::with_seed(37));
+    let (client, mut random) = (folder.client(), fastrand::Rng::with_seed(annals_seeds::first_seed(37)));
     load::create(&client).await;
     let schema = "[{:db/ident :item/n :db/index true}
                    {:db/ident :item/to :db/valueType :db.type/ref :db/cardinality :db.cardinality/one}

@@ -158,7 +158,10 @@ mod tests {
     /// Indexes each of 30 documents with a job of its own. Returns the bytes written, and the database.
     fn index_each(store: &Store, build: impl Fn((Db, IndexJob)) -> RootRef) -> (u64, Db) {
         let (incarnation, progress) = (Incarnation(7), Arc::<JobProgress>::default());
-        let (mut db, mut rng) = (Db::empty(incarnation, Options::default()), fastrand::Rng::with_seed(1));
+        let (mut db, mut rng) = (
+            Db::empty(incarnation, Options::default()),
+            fastrand::Rng::with_seed(annals_seeds::first_seed(1)),
+        );
         for number in 1..=30 {
             let text: String = (0..8_000).map(|_| rng.alphabetic()).collect();
             let request = Request::new(number.into(), format!("[{{:db/doc \"{text}\"}}]").into());

@@ -126,7 +126,8 @@ fn limits_reject_growth_but_never_removal() {
 
 #[test]
 fn random_changes_are_atomic_and_survive_a_snapshot() {
-    let (mut rng, mut rig, mut refused) = (fastrand::Rng::with_seed(36), Rig::finalized(), 0);
+    let (mut rng, mut rig, mut refused) =
+        (fastrand::Rng::with_seed(annals_seeds::first_seed(36)), Rig::finalized(), 0);
     for _ in 0..500 {
         let mut change = || {
             let [a, b, c] = [(); 3].map(|()| rng.u8(..6).to_string());

@@ -73,7 +73,8 @@ async fn load(admin: &Client, name: &str, twin: u64) -> String {
     let tenant =
         |id: usize| format!(r#"{{:db/id "d{id}" :doc/id {id} :doc/tenant "{}"}}"#, ["a", "b"][id % 2]);
     let created = commit(2, &(0..DOCS).map(tenant).collect::<String>()).await;
-    let mut random = [fastrand::Rng::with_seed(36), fastrand::Rng::with_seed(100 + twin)];
+    let mut random =
+        [fastrand::Rng::with_seed(annals_seeds::first_seed(36)), fastrand::Rng::with_seed(100 + twin)];
     for day in [3, 4] {
         let doc = |id: usize| {
             let (random, is_hidden) = (&mut random[id % 2], id % 2 == 1);
