@@ -46,7 +46,7 @@ jobs:
         run: command -v chromium || sudo ln -s "$(command -v google-chrome)" /usr/local/bin/chromium
       - uses: Swatinem/rust-cache@v2
         with:
-          key: ${{ startsWith(matrix.tier, 'long') && 'long' || matrix.tier }}
+          key: ${{ matrix.tier }}
       - name: Cache the binaries of earlier releases
         if: matrix.tier == 'long compatibility'
         uses: actions/cache@v4

@@ -180,7 +180,7 @@ def test_concurrent_writers_and_readers_are_linearizable(is_full: bool) -> None:
             pool.submit(load.write_warm if n < WARM_WRITERS else load.write_cold, f"w{n}") for n in range(WRITERS)
         ]
         clients += [pool.submit(load.read, f"reader{n}") for n in range(readers)]
-        # The gate has no time for a collector that is killed again and again.
+        # The short run has no time for a collector that is killed again and again.
         clients.append(pool.submit(load.collect, "collector", pause, has_faults=is_full))
         deadline = time.monotonic() + (1800 if is_full else 180)
         try:

@@ -127,15 +127,20 @@ summary() {
 }
 
 verdict() { # prints the last line, and fails unless the run has passed
-    local failed failed_steps skipped skipped_in_rust name
-    failed=$(count failed) failed_steps=$(grep -c . "$logs/failed") skipped=$(cat "$logs"/*.log | grep -ac '^SKIPPED ')
+    local failed failed_steps=() skipped skipped_in_rust name
+    # A step without a result has not passed either: it was killed, its build has failed, or the disk is full.
+    for name in $(all_steps); do
+        ! contains "$selected" "$name" || grep -qsE "^$name [0-9 ]+ ok" "$logs/times" || failed_steps+=("$name")
+    done
+    failed=$(count failed) skipped=$(cat "$logs"/*.log | grep -ac '^SKIPPED ')
     # A Rust test that cannot run here prints this and returns, which its harness counts as a pass.
     skipped_in_rust=$(cat "$logs"/*.log | grep -ac '^SKIPPED test ')
-    [ "$failed_steps" = 0 ] || printf '\nfailed steps: %s\n' "$(xargs <"$logs/failed")"
+    [ ${#failed_steps[@]} = 0 ] || printf '\nfailed or incomplete steps: %s\n' "${failed_steps[*]}"
     while read -r name; do
-        ! contains "$long_steps" "$name" || echo "to reproduce: ANNALS_SEED=$seed tests/run $name"
+        ! contains "$long_steps" "$name" ||
+            echo "to reproduce: ANNALS_SEED=$seed ${ANNALS_SCALE:+ANNALS_SCALE=$ANNALS_SCALE }tests/run $name"
     done <"$logs/failed"
     printf '\n%d passed, %d failed, %d skipped\n' \
-        $(($(count passed) - skipped_in_rust)) $((failed > failed_steps ? failed : failed_steps)) "$skipped"
-    [ "$failed_steps" = 0 ] && { [ "${ANNALS_STRICT:-}" != 1 ] || [ "$skipped" = 0 ]; }
+        $(($(count passed) - skipped_in_rust)) $((failed > ${#failed_steps[@]} ? failed : ${#failed_steps[@]})) "$skipped"
+    [ ${#failed_steps[@]} = 0 ] && { [ "${ANNALS_STRICT:-}" != 1 ] || [ "$skipped" = 0 ]; }
 }

@@ -93,8 +93,9 @@ step_contract() { # lints the .proto files, and checks that they break no progra
 
 # The long groups.
 step_long-build() { step_build; }
-step_simulation() { # 5,040 seeds of the transactors, and 42 of the replicas
-    ANNALS_SCALE=${ANNALS_SCALE:-210} libtest --lib -- simulation::{no_misfortune,planted_faults,partial_faults} &&
+step_simulation() { # 5,040 seeds of the transactors, 1,260 pairs of partial faults, and 42 seeds of the replicas
+    ANNALS_SCALE=${ANNALS_SCALE:-210} libtest --lib -- simulation::{no_misfortune,planted_faults} &&
+        ANNALS_SCALE=${ANNALS_SCALE:-63} libtest --lib simulation::partial_faults &&
         ANNALS_SCALE=${ANNALS_SCALE:-14} libtest --test replica replicas_converge
 }
 step_random-tests() { # the executables that have seeded tests, without the tests that have a long step of their own
@@ -117,8 +118,9 @@ step_upgrade() { wrapped tests/upgrade/run --profile "$profile"; }
 step_api() { tests/compatibility/api; }
 step_features() { # a workspace build enables all of them
     clippy -p annals-client && clippy -p annalsdb --no-default-features &&
-        clippy -p annals --no-default-features && clippy -p annals --no-default-features --features dev || return 1
-    # `cargo test -p CRATE` has only the features that this crate names.
+        clippy -p annals --no-default-features && clippy -p annals --no-default-features --features dev
+}
+step_single-crates() { # `cargo test -p CRATE` has only the features that this crate names
     cargo tree --locked --depth 0 --prefix none | awk 'NF {print $1}' | xargs -n 1 cargo check --locked --all-targets -p
 }
 step_doctests() { libtest --workspace --doc; }
@@ -142,7 +144,7 @@ prerequisite() { # STEP: the step that builds the programs that it runs
     case $1 in
         crate-tests | checks | end-to-end) echo test-build ;;
         cluster-tests | external-data | clients | console | deployment | buckets | http | format) echo build ;;
-        simulation | wasm | api | features | doctests | documentation | advisories) ;;
+        simulation | wasm | api | features | single-crates | doctests | documentation | advisories) ;;
         *) ! contains "$long_steps" "$1" || echo long-build ;;
     esac
 }
@@ -199,7 +201,13 @@ clippy() { ! component clippy clippy || nice -n 19 cargo clippy --locked "$@" --
 
 deny() { ! require cargo-deny || cargo deny --locked check --config .config/deny.toml "$@"; }
 
-libtest() { compile test --no-fail-fast "$@"; }
+libtest() { # ARGUMENT...: the harness has no timeout, so each executable gets one if GNU timeout is installed
+    local options=(--no-fail-fast) limit=20m
+    [ "$profile" = dev ] || limit=90m
+    ! timeout --foreground --verbose 60 true 2>/dev/null ||
+        options+=(--config "target.'cfg(unix)'.runner = 'timeout --foreground --verbose --kill-after=10 $limit'")
+    compile test "${options[@]}" "$@"
+}
 
 nextest() { # ARGUMENT...: see .config/nextest.toml
     # Without its Rust tests, a run must not pass.

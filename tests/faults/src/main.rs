@@ -3,7 +3,7 @@
 //! | Arguments | Runs |
 //! |---|---|
 //! | none | every scenario, each on its own cluster |
-//! | `short`, `NAME...` | the scenarios of the gate, or the named ones, on one cluster |
+//! | `short`, `NAME...` | the short scenarios, or the named ones, on one cluster |
 //! | `partial [FILTER...]` | the partial faults whose names start or end with a filter, each on its own cluster |
 //! | `measure [FILTER...]` | the same and etcd, with shorter deadlines and a table of figures |
 //! | `healthy` | a saturated cluster without faults, for `--minutes` |
