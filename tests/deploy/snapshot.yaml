@@ -3,7 +3,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals
   namespace: db
 ---
@@ -11,7 +11,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -33,7 +33,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-peer
   namespace: db
 spec:
@@ -52,7 +52,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-egress
   namespace: db
 spec:
@@ -77,7 +77,7 @@ kind: PersistentVolumeClaim
 metadata:
   annotations: {helm.sh/resource-policy: keep}
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-backup
   namespace: db
 spec:
@@ -89,14 +89,14 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
-  name: annals-bind-backup-108243db
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
+  name: annals-bind-backup-4bc43d3b
   namespace: db
 spec:
   template:
     metadata:
       labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
     spec:
       automountServiceAccountToken: false
       containers:
@@ -149,7 +149,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-backup
   namespace: db
 spec:
@@ -162,7 +162,7 @@ spec:
       template:
         metadata:
           labels: {app.kubernetes.io/component: backup, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-            app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+            app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
         spec:
           automountServiceAccountToken: false
           containers:
@@ -238,7 +238,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-self-signed
   namespace: db
 spec:
@@ -248,7 +248,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-ca
   namespace: db
 spec:
@@ -263,7 +263,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-ca
   namespace: db
 spec:
@@ -273,7 +273,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -293,7 +293,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-peer
   namespace: db
 spec:
@@ -313,7 +313,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-admin
   namespace: db
 spec:
@@ -330,7 +330,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-client-shop
   namespace: db
 spec:
@@ -371,7 +371,7 @@ data: {transactor.toml: '
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-transactor
   namespace: db
 ---
@@ -397,7 +397,7 @@ data: {peer.toml: '
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-peer
   namespace: db
 ---
@@ -419,7 +419,7 @@ data: {profile.toml: '
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-profile
   namespace: db
 ---
@@ -427,7 +427,7 @@ apiVersion: v1
 kind: Service
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-peer
   namespace: db
 spec:
@@ -441,7 +441,7 @@ apiVersion: v1
 kind: Service
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-peer-headless
   namespace: db
 spec:
@@ -456,7 +456,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-peer
   namespace: db
 spec:
@@ -471,7 +471,7 @@ spec:
     metadata:
       annotations: {annals.internal/configuration: 48a51957165b27e910e04a2e3a1d398e6e2ae1b72d5cc39b2bc5114310cfa570}
       labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
     spec:
       automountServiceAccountToken: false
       containers:
@@ -554,7 +554,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals,
-    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-peer
   namespace: db
 spec:
@@ -573,7 +573,7 @@ kind: ConfigMap
 metadata:
   annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation}
   labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-test
   namespace: db
 ---
@@ -582,7 +582,7 @@ kind: Pod
 metadata:
   annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation}
   labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-test
   namespace: db
 spec:
@@ -695,7 +695,7 @@ apiVersion: v1
 kind: Service
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -711,7 +711,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -726,7 +726,7 @@ spec:
     metadata:
       annotations: {annals.internal/configuration: 715b2242ff6c0955b20e703df937b82dc45f5a84f2073d7c05c7f548e12812c9}
       labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
     spec:
       automountServiceAccountToken: false
       containers:
@@ -820,7 +820,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-transactor
   namespace: db
 spec:
@@ -834,7 +834,7 @@ data: {MEMBER_1: --log-format=text, MEMBER_2: --log-format=text, MEMBER_3: --log
 kind: ConfigMap
 metadata:
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-members
   namespace: db
 ---
@@ -845,7 +845,7 @@ kind: ConfigMap
 metadata:
   annotations: {helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: before-hook-creation, helm.sh/hook-weight: '-2'}
   labels: {app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm, app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals,
-    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-hook-defaults
   namespace: db
 ---
@@ -854,7 +854,7 @@ kind: Job
 metadata:
   annotations: {helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: 'before-hook-creation,hook-succeeded', helm.sh/hook-weight: '-1'}
   labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+    app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
   name: annals-upgrade-check
   namespace: db
 spec:
@@ -863,7 +863,7 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/component: operation, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
-        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.5.0}
+        app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
     spec:
       automountServiceAccountToken: false
       containers:
