@@ -46,6 +46,15 @@ class Objects(list[Object]):
         return found + self.of("Pod")
 
 
+class UniqueKeyLoader(yaml.CSafeLoader):
+    """Rejects duplicate keys, as Kustomize does."""
+
+    def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
+        mapping = super().construct_mapping(node, deep)
+        assert len(mapping) == len(node.value), f"duplicate key in {[key.value for key, _ in node.value]}"
+        return mapping
+
+
 def annotations(item: Object) -> dict[str, str]:
     found: dict[str, str] = item["metadata"].get("annotations", {})
     return found
@@ -68,7 +77,7 @@ def render(values: Object | None = None, *, upgrade: bool = False, chart: Path =
     """The objects of release `annals` in the namespace `db`."""
     files = texts(values, upgrade=upgrade, chart=chart)
     manifests = [text for name, text in sorted(files.items()) if name.endswith(".yaml")]
-    return Objects(item for text in manifests for item in yaml.load_all(text, yaml.CSafeLoader) if item)
+    return Objects(item for text in manifests for item in yaml.load_all(text, UniqueKeyLoader) if item)
 
 
 def template(objects: Objects, part: str) -> Object:

@@ -370,6 +370,18 @@ backup:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 1Gi}
+  # -- Node selector
+  nodeSelector: {}
+  # -- Tolerations, in addition to `transactor.tolerations`
+  tolerations: []
+  # -- Affinity rules
+  affinity: {}
+  # -- Priority class name
+  priorityClassName: ""
+  # -- Additional pod labels
+  podLabels: {}
+  # -- Additional pod annotations
+  podAnnotations: {}
 
 job:
   # -- Arguments for a one-off `annals` Job, such as a restore. It runs as the administrator, with the backup volume at
@@ -378,6 +390,21 @@ job:
   args: []
   # -- Name of a transactor pod. The Job runs on the same node and mounts that pod's volume read-only at `/member`
   member: ""
+  # -- Resource requests and limits of the one-off Job, the upgrade hooks and the `helm test` pod. If empty,
+  # `backup.resources` applies
+  resources: {}
+  # -- Node selector of the same pods. If empty, `backup.nodeSelector` applies
+  nodeSelector: {}
+  # -- Tolerations of the same pods, in addition to `transactor.tolerations`. If empty, `backup.tolerations` applies
+  tolerations: []
+  # -- Affinity rules of the same pods. If empty, `backup.affinity` applies
+  affinity: {}
+  # -- Priority class name of the same pods. If empty, `backup.priorityClassName` applies
+  priorityClassName: ""
+  # -- Additional labels of the same pods. If empty, `backup.podLabels` applies
+  podLabels: {}
+  # -- Additional annotations of the same pods. If empty, `backup.podAnnotations` applies
+  podAnnotations: {}
 
 monitoring:
   serviceMonitor:
@@ -489,7 +516,7 @@ nameOverride: ""
 fullnameOverride: ""
 # -- Overrides the release namespace
 namespaceOverride: ""
-# -- Labels for all objects
+# -- Labels for all objects. They override the chart's labels, except those that selectors use
 commonLabels: {}
 # -- Annotations for all objects
 commonAnnotations: {}

@@ -27,14 +27,13 @@ A hook Job. Parameters: root, name, weight, retries, steps. A step has a name an
 {{- $root := .root }}
 {{- $values := $root.Values }}
 {{- $fullname := include "annals.fullname" $root }}
-{{- $me := dict "root" $root "name" .name "component" "operation"
-  "part" (pick $values.transactor "nodeSelector" "tolerations")
+{{- $me := dict "root" $root "name" .name "component" "operation" "upgradeHook" true
   "serviceAccount" ($values.serviceAccount.name | default "default")
   "annotations" (dict "helm.sh/hook" "pre-upgrade" "helm.sh/hook-weight" (toString .weight)
     "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") }}
 {{- $containers := list }}
 {{- range .steps }}
-{{- $containers = append $containers (include "annals.hookContainer" (merge (dict "root" $root) .) | fromYaml) }}
+{{- $containers = append $containers (include "annals.hookContainer" (merge (pick $me "root" "component") .) | fromYaml) }}
 {{- end -}}
 apiVersion: batch/v1
 kind: Job
@@ -45,8 +44,7 @@ spec:
   activeDeadlineSeconds: 600
   template:
     metadata:
-      labels:
-        {{- include "annals.labels" $me | nindent 8 }}
+      {{- include "annals.podMetadata" $me | nindent 6 }}
     spec:
       {{- include "annals.pod" $me | nindent 6 }}
       {{- include "annals.sequence" $containers | nindent 6 }}
@@ -68,7 +66,7 @@ spec:
 {{- with .ifMember }}{{ $arguments = prepend $arguments (printf "$(MEMBER_%d)" .) }}{{ end }}
 {{- include "annals.command" (dict "root" .root "name" .name "arguments" $arguments) }}
 resources:
-  {{- toYaml .root.Values.backup.resources | nindent 2 }}
+  {{- toYaml (include "annals.podValues" . | fromJson).resources | nindent 2 }}
 env:
   - {name: ANNALS_PROFILE, value: /etc/annals/profile.toml}
   {{- with .transactor }}

@@ -23,15 +23,12 @@ app.kubernetes.io/component: {{ . }}
 {{- end }}
 {{- end }}
 
+{{/* Labels, each key once. `commonLabels` cannot override the selector. Parameters: root, component, extra labels. */}}
 {{- define "annals.labels" -}}
-{{ include "annals.selector" . }}
-app.kubernetes.io/part-of: annals
-app.kubernetes.io/managed-by: {{ .root.Release.Service }}
-app.kubernetes.io/version: {{ .root.Chart.AppVersion | quote }}
-helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace "+" "_" }}
-{{- with .root.Values.commonLabels }}
-{{ toYaml . }}
-{{- end }}
+{{- $chart := .root.Chart }}
+{{- $defaults := dict "app.kubernetes.io/part-of" "annals" "app.kubernetes.io/managed-by" .root.Release.Service
+  "app.kubernetes.io/version" $chart.AppVersion "helm.sh/chart" (printf "%s-%s" $chart.Name $chart.Version | replace "+" "_") }}
+{{- toYaml (mergeOverwrite $defaults (.root.Values.commonLabels | default dict) (include "annals.selector" . | fromYaml) (.labels | default dict)) }}
 {{- end }}
 
 {{/* Object metadata. Parameters: root, name (appended to the fullname), component, extra labels and annotations. */}}
@@ -40,9 +37,6 @@ name: {{ include "annals.fullname" .root }}{{ with .name }}-{{ . }}{{ end }}
 namespace: {{ include "annals.namespace" .root }}
 labels:
   {{- include "annals.labels" . | nindent 2 }}
-  {{- with .labels }}
-  {{- toYaml . | nindent 2 }}
-  {{- end }}
 {{- with merge (dict) (.annotations | default dict) .root.Values.commonAnnotations }}
 annotations:
   {{- toYaml . | nindent 2 }}

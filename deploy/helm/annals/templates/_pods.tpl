@@ -1,6 +1,48 @@
 {{/* Settings shared by all pods. */}}
 
-{{/* Pod-level settings. Parameters: root, and optionally part (the component's values) and serviceAccount. */}}
+{{/*
+The values that configure a pod, as JSON. Every pod takes its metadata and placement from here.
+Parameters: root, component, and for an operation optionally upgradeHook, or member (the pod whose volume it mounts).
+*/}}
+{{- define "annals.podValues" -}}
+{{- $values := .root.Values }}
+{{- $sections := ternary (list "backup" "job") (list .component) (eq .component "operation") }}
+{{- $pod := dict }}
+{{- range $section := $sections }}
+{{- range $key := list "nodeSelector" "tolerations" "affinity" "priorityClassName" "podLabels" "podAnnotations" "resources" "spread" }}
+{{- with get (get $values $section | default dict) $key }}{{ $_ := set $pod $key . }}{{ end }}
+{{- end }}
+{{- end }}
+{{- $transactor := $values.transactor }}
+{{- if has .component (list "backup" "operation") }}
+{{- /* Not the transactors' node selector, which could exclude the nodes that can attach the backup volume. */}}
+{{- $_ := set $pod "tolerations" (concat ($pod.tolerations | default list) ($transactor.tolerations | default list) | uniq) }}
+{{- end }}
+{{- if .member }}
+{{- /* The member's volume can be attached to only one node at a time. */}}
+{{- $_ := set $pod "affinity" (dict "podAffinity" (include "annals.nodeRule" (dict "statefulset.kubernetes.io/pod-name" .member) | fromYaml)) }}
+{{- $_ := set $pod "nodeSelector" $transactor.nodeSelector }}
+{{- $_ := set $pod "priorityClassName" ($pod.priorityClassName | default $transactor.priorityClassName) }}
+{{- else if and .upgradeHook (not (or $pod.nodeSelector $pod.affinity)) }}
+{{- $_ := set $pod "nodeSelector" $transactor.nodeSelector }}
+{{- else if and (eq (get $pod "spread") "hard") (not $pod.affinity) }}
+{{- $_ := set $pod "affinity" (dict "podAntiAffinity" (include "annals.nodeRule" (include "annals.selector" . | fromYaml) | fromYaml)) }}
+{{- end }}
+{{- toJson $pod }}
+{{- end }}
+
+{{/* The labels and annotations of a pod. Parameters: those of annals.podValues, and the chart's own podAnnotations. */}}
+{{- define "annals.podMetadata" -}}
+{{- $pod := include "annals.podValues" . | fromJson -}}
+labels:
+  {{- toYaml (mergeOverwrite (include "annals.labels" . | fromYaml) ($pod.podLabels | default dict) (include "annals.selector" . | fromYaml)) | nindent 2 }}
+{{- with merge (dict) (.podAnnotations | default dict) ($pod.podAnnotations | default dict) }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* Pod-level settings. Parameters: those of annals.podValues, and optionally serviceAccount. */}}
 {{- define "annals.pod" -}}
 serviceAccountName: {{ .serviceAccount | default (include "annals.serviceAccount" .root) }}
 automountServiceAccountToken: {{ .root.Values.serviceAccount.automount }}
@@ -12,17 +54,9 @@ securityContext:
 imagePullSecrets:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with .part }}
-{{- with .priorityClassName }}
-priorityClassName: {{ . }}
-{{- end }}
-{{- with .nodeSelector }}
-nodeSelector:
-  {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- with .tolerations }}
-tolerations:
-  {{- toYaml . | nindent 2 }}
+{{- range $key, $value := pick (include "annals.podValues" . | fromJson) "nodeSelector" "tolerations" "affinity" "priorityClassName" }}
+{{- if $value }}
+{{ toYaml (dict $key $value) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -39,17 +73,12 @@ tolerations:
 {{- end }}
 {{- end }}
 
-{{- define "annals.affinity" -}}
-{{- if .part.affinity }}
-{{- toYaml .part.affinity }}
-{{- else if eq .part.spread "hard" -}}
-podAntiAffinity:
-  requiredDuringSchedulingIgnoredDuringExecution:
-    - topologyKey: kubernetes.io/hostname
-      labelSelector:
-        matchLabels:
-          {{- include "annals.selector" . | nindent 10 }}
-{{- end }}
+{{/* An affinity or anti-affinity rule for the nodes that run a pod with the given labels. */}}
+{{- define "annals.nodeRule" -}}
+requiredDuringSchedulingIgnoredDuringExecution:
+  - topologyKey: kubernetes.io/hostname
+    labelSelector:
+      matchLabels: {{ toJson . }}
 {{- end }}
 
 {{/* The fields that make a container run `annals`. Parameters: root, name, arguments. */}}
@@ -102,12 +131,12 @@ volumeMounts:
   {{- end }}
 {{- end }}
 
-{{/* A sequence of `annals` commands. Parameters: root, steps, mounts. */}}
+{{/* A sequence of `annals` commands. Parameters: root, component, steps, mounts. */}}
 {{- define "annals.steps" -}}
 {{- $containers := list }}
 {{- range .steps }}
 {{- $container := include "annals.container" (merge (dict "root" $.root "mounts" $.mounts) .) | fromYaml }}
-{{- $containers = append $containers (set $container "resources" $.root.Values.backup.resources) }}
+{{- $containers = append $containers (set $container "resources" (include "annals.podValues" $ | fromJson).resources) }}
 {{- end }}
 {{- include "annals.sequence" $containers }}
 {{- end }}

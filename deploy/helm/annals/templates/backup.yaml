@@ -2,11 +2,10 @@
 {{- $me := dict "root" .root "component" "backup" }}
 {{- $steps := list (dict "name" "bind" "arguments" (list "--version")) -}}
 metadata:
-  labels:
-    {{- include "annals.labels" $me | nindent 4 }}
+  {{- include "annals.podMetadata" $me | nindent 2 }}
 spec:
   {{- include "annals.pod" $me | nindent 2 }}
-  {{- include "annals.steps" (dict "root" .root "steps" $steps "mounts" (list (dict "name" "backups" "mountPath" "/backups"))) | nindent 2 }}
+  {{- include "annals.steps" (dict "root" .root "component" $me.component "steps" $steps "mounts" (list (dict "name" "backups" "mountPath" "/backups"))) | nindent 2 }}
   volumes:
     {{- include "annals.volumes" (dict "root" .root "identity" "admin") | nindent 4 }}
     - name: backups
@@ -72,11 +71,10 @@ spec:
       backoffLimit: 2
       template:
         metadata:
-          labels:
-            {{- include "annals.labels" $me | nindent 12 }}
+          {{- include "annals.podMetadata" $me | nindent 10 }}
         spec:
           {{- include "annals.pod" $me | nindent 10 }}
-          {{- include "annals.steps" (dict "root" $ "steps" $steps "mounts" $mounts) | nindent 10 }}
+          {{- include "annals.steps" (dict "root" $ "component" $me.component "steps" $steps "mounts" $mounts) | nindent 10 }}
           volumes:
             {{- include "annals.volumes" (dict "root" $ "identity" "admin") | nindent 12 }}
             {{- if $claim }}

@@ -1,5 +1,5 @@
 {{- with (.Values.job).args }}
-{{- $me := dict "root" $ "name" "job" "component" "operation" "part" (and $.Values.job.member $.Values.transactor) }}
+{{- $me := dict "root" $ "name" "job" "component" "operation" "member" $.Values.job.member }}
 {{- $member := $.Values.job.member }}
 {{- $claims := dict "backups" (include "annals.backupClaim" $) "member" (and $member (printf "data-%s" $member)) }}
 {{- $mounts := list }}
@@ -18,20 +18,10 @@ spec:
   backoffLimit: 0
   template:
     metadata:
-      labels:
-        {{- include "annals.labels" $me | nindent 8 }}
+      {{- include "annals.podMetadata" $me | nindent 6 }}
     spec:
       {{- include "annals.pod" $me | nindent 6 }}
-      {{- include "annals.steps" (dict "root" $ "steps" (list $step) "mounts" $mounts) | nindent 6 }}
-      {{- with $member }}
-      # The member's volume can be attached to only one node at a time.
-      affinity:
-        podAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {statefulset.kubernetes.io/pod-name: {{ . }}}
-      {{- end }}
+      {{- include "annals.steps" (dict "root" $ "component" $me.component "steps" (list $step) "mounts" $mounts) | nindent 6 }}
       volumes:
         {{- include "annals.volumes" (dict "root" $ "identity" "admin") | nindent 8 }}
         {{- range $name, $claim := $claims }}

@@ -1,5 +1,5 @@
 {{- $part := .Values.peer }}
-{{- $me := dict "root" . "name" "peer" "component" "peer" "part" $part }}
+{{- $me := dict "root" . "name" "peer" "component" "peer" }}
 {{- $cache := $part.cache | default dict }}
 {{- $modern := semverCompare ">=1.30-0" (include "annals.kubeVersion" .) }}
 apiVersion: v1
@@ -49,22 +49,10 @@ spec:
       {{- include "annals.selector" $me | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "annals.labels" $me | nindent 8 }}
-        {{- with $part.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      annotations:
-        annals.internal/configuration: {{ include "annals.peer.toml" . | sha256sum }}
-        {{- with $part.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- $checksum := dict "annals.internal/configuration" (include "annals.peer.toml" . | sha256sum) }}
+      {{- include "annals.podMetadata" (merge (dict "podAnnotations" $checksum) $me) | nindent 6 }}
     spec:
       {{- include "annals.pod" $me | nindent 6 }}
-      {{- with include "annals.affinity" $me }}
-      affinity:
-        {{- . | nindent 8 }}
-      {{- end }}
       topologySpreadConstraints:
         {{- include "annals.spread" $me | nindent 8 }}
       terminationGracePeriodSeconds: {{ $part.terminationGracePeriodSeconds }}

@@ -1,5 +1,5 @@
 {{- $part := .Values.transactor }}
-{{- $me := dict "root" . "name" "transactor" "component" "transactor" "part" $part }}
+{{- $me := dict "root" . "name" "transactor" "component" "transactor" }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -36,23 +36,11 @@ spec:
       {{- include "annals.selector" $me | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "annals.labels" $me | nindent 8 }}
-        {{- with $part.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      annotations:
-        # Restarts the pods when the configuration changes. Certificates are reloaded without a restart.
-        annals.internal/configuration: {{ include "annals.transactor.toml" . | sha256sum }}
-        {{- with $part.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- /* Restarts the pods when the configuration changes. Certificates are reloaded without a restart. */}}
+      {{- $checksum := dict "annals.internal/configuration" (include "annals.transactor.toml" . | sha256sum) }}
+      {{- include "annals.podMetadata" (merge (dict "podAnnotations" $checksum) $me) | nindent 6 }}
     spec:
       {{- include "annals.pod" $me | nindent 6 }}
-      {{- with include "annals.affinity" $me }}
-      affinity:
-        {{- . | nindent 8 }}
-      {{- end }}
       topologySpreadConstraints:
         {{- include "annals.spread" $me | nindent 8 }}
       terminationGracePeriodSeconds: {{ $part.terminationGracePeriodSeconds }}

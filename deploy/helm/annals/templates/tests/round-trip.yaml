@@ -23,10 +23,11 @@ data:
 apiVersion: v1
 kind: Pod
 metadata:
-  {{- include "annals.metadata" $me | nindent 2 }}
+  {{- $pod := include "annals.podMetadata" (merge (dict "podAnnotations" $hook) $me) | fromYaml }}
+  {{- include "annals.metadata" (merge $pod $me) | nindent 2 }}
 spec:
   {{- include "annals.pod" $me | nindent 2 }}
-  {{- include "annals.steps" (dict "root" . "steps" $steps "mounts" $mounts) | nindent 2 }}
+  {{- include "annals.steps" (dict "root" . "component" $me.component "steps" $steps "mounts" $mounts) | nindent 2 }}
   volumes:
     {{- include "annals.volumes" (dict "root" . "identity" "admin") | nindent 4 }}
     - name: facts
