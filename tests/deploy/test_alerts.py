@@ -96,6 +96,28 @@ def test_a_release_without_any_target_has_no_leader(tmp_path: Path, monitor: str
 
 
 @needs_promtool
+@pytest.mark.parametrize(
+    "names", [{}, {"fullnameOverride": "orders", "namespaceOverride": "shop"}, {"nameOverride": 50 * "x"}]
+)
+@pytest.mark.parametrize("metric", ["kube_cronjob_created", "kube_cronjob_status_last_successful_time"])
+def test_the_backup_alert_selects_only_the_cronjob_of_its_release(
+    tmp_path: Path, names: dict[str, Any], metric: str
+) -> None:
+    objects = render(names | {"backup": {"enabled": True}, "monitoring": {"rules": {"enabled": True}}})
+    (cronjob,), (rules,) = objects.of("CronJob"), objects.of("PrometheusRule")
+    namespace, name = cronjob["metadata"]["namespace"], cronjob["metadata"]["name"]
+    jobs = [(namespace, name), ("other", name), (namespace, "other-annals-backup")]
+    fired = [{"exp_labels": {"namespace": namespace, "cronjob": name, "severity": "critical"}}]
+    series = [f'{metric}{{namespace="{space}", cronjob="{job}"}}' for space, job in jobs]
+    case = {
+        "interval": "1m",
+        "input_series": [{"series": each, "values": "-1000000x10"} for each in series],
+        "alert_rule_test": [{"alertname": "AnnalsBackupOld", "eval_time": "9m", "exp_alerts": fired}],
+    }
+    run_cases(tmp_path, rules["spec"], [case])
+
+
+@needs_promtool
 def test_the_dashboard_asks_what_prometheus_understands(tmp_path: Path) -> None:
     asked = [text.replace("$__rate_interval", "1m") for text in expressions()]
     rules = [{"record": f"panel_{at}", "expr": expression} for at, expression in enumerate(asked)]

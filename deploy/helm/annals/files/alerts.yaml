@@ -154,6 +154,7 @@ groups:
           summary: The upgrade of cluster {{ $labels.annals }} has not been finalized; run `annals cluster finalize`
       - alert: AnnalsBackupOld
         # Requires kube-state-metrics. For a CronJob that has never succeeded, the creation time is used.
+        # The chart selects its own CronJob here. If you load this file directly, check that the name matches.
         expr: >-
           time() - (kube_cronjob_status_last_successful_time{cronjob=~".*annals.*-backup"}
           or kube_cronjob_created{cronjob=~".*annals.*-backup"}) > 36 * 3600

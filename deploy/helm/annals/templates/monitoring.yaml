@@ -54,6 +54,11 @@ spec:
   {{- $own := printf "absent(annals_raft_is_leader{namespace=%q, annals=%q})" (include "annals.namespace" $) (include "annals.fullname" $) }}
   {{- $rules = replace "on () absent(annals_raft_is_leader)" $own $rules }}
   {{- end }}
+  {{- /* The file can only guess the name of the CronJob. */}}
+  {{- if $.Values.backup.enabled }}
+  {{- $own := printf `namespace=%q, cronjob="%s-backup"` (include "annals.namespace" $) (include "annals.fullname" $) }}
+  {{- $rules = replace `cronjob=~".*annals.*-backup"` $own $rules }}
+  {{- end }}
   {{- $rules | nindent 2 }}
 {{- end }}
 {{- if .dashboard.enabled }}
