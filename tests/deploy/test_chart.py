@@ -147,6 +147,8 @@ def test_everything_is_valid_for_each_kubernetes_since_the_oldest() -> None:
         {"clusterId": "Über"},
         {"clients": [{"name": "shop", "role": "root"}]},
         {"image": {"digest": "sha256:1"}},
+        {"image": {"tag": 1.10}},
+        {"image": {"tag": 10**20}},
         {"peer": {"cache": {"size": "5 GB"}}},
         {"backup": {"keep": -1}},
         {"tls": {"mode": "certManager"}, "clients": [{"name": "shop", "databases": []}]},

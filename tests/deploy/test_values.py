@@ -274,6 +274,12 @@ def test_names_labels_and_registry_can_be_overridden_everywhere() -> None:
             assert "TZ" in named(container["env"]) and "more" in named(container["volumeMounts"])
 
 
+@pytest.mark.parametrize("tag", [0, 1234567, 20270103120000, "0123"])
+def test_a_numeric_image_tag_keeps_its_digits(tag: int | str) -> None:
+    pods = render({"image": {"tag": tag}}).pods()
+    assert {container["image"] for pod in pods for container in containers(pod)} == {f"annals:{tag}"}
+
+
 def test_further_objects_may_be_templates() -> None:
     text = "{apiVersion: v1, kind: ConfigMap, metadata: {name: '{{ .Release.Name }}-more'}}"
     assert render({"extraObjects": [text]}).one("ConfigMap", "annals-more")

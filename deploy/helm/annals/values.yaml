@@ -11,7 +11,8 @@ image:
   # -- Image repository
   # @schema {"minLength": 1}
   repository: annals
-  # -- Image tag. Defaults to the chart's `appVersion`
+  # -- Image tag. Defaults to the chart's `appVersion`. Quote a tag that YAML would change, such as `1.0` or `0123`
+  # @schema {"type": ["string", "integer"], "minimum": 0, "maximum": 9007199254740991}
   tag: ""
   # -- Image digest (`sha256:…`). Takes precedence over the tag
   # @schema {"pattern": "^(sha256:[0-9a-f]{64})?$"}

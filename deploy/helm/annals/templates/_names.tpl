@@ -46,8 +46,11 @@ annotations:
 {{- define "annals.image" -}}
 {{- $image := .Values.image }}
 {{- $registry := $image.registry | default .Values.global.imageRegistry }}
+{{- /* Helm parses the numbers in a values file as floats, which print with an exponent. */}}
+{{- $tag := $image.tag }}
+{{- if not (or (kindIs "string" $tag) (kindIs "invalid" $tag)) }}{{ $tag = int64 $tag | toString }}{{ end }}
 {{- with $registry }}{{ . }}/{{ end }}{{ $image.repository }}
-{{- if $image.digest }}@{{ $image.digest }}{{ else }}:{{ $image.tag | default .Chart.AppVersion }}{{ end }}
+{{- if $image.digest }}@{{ $image.digest }}{{ else }}:{{ $tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}
 
 {{- define "annals.serviceAccount" -}}
