@@ -1,12 +1,15 @@
 # Default values. `deploy/helm/document` generates README.md and values.schema.json from this file: `# --` starts a
 # description, and `# @schema` adds constraints to the schema.
 
+# -- For `condition: annals.enabled` in a chart that has this one as a dependency
+enabled: true
+
 # -- Cluster name. It is recorded in the certificates and volumes and cannot be changed later
 # @schema {"pattern": "^[a-z0-9]([a-z0-9-]{0,40}[a-z0-9])?$"}
 clusterId: annals
 
 image:
-  # -- Registry host and port. If empty, the container runtime's default is used
+  # -- Registry host and port. If empty, `global.imageRegistry` or the container runtime's default is used
   registry: ""
   # -- Image repository
   # @schema {"minLength": 1}
@@ -42,7 +45,7 @@ transactor:
     # -- Size of each member's volume. Kubernetes rejects later changes to this value, so expand the claims instead
     # (docs/runbooks.md)
     size: 20Gi
-    # -- Storage class. If empty, the cluster's default is used
+    # -- Storage class. If empty, `global.storageClass` or the cluster's default is used
     storageClass: ""
     # -- Annotations for the volume claims
     annotations: {}
@@ -119,7 +122,7 @@ peer:
     # deleted with the pod
     # @schema {"enum": ["emptyDir", "ephemeral"]}
     volume: emptyDir
-    # -- Storage class of the `ephemeral` volume. If empty, the cluster's default is used
+    # -- Storage class of the `ephemeral` volume. If empty, `global.storageClass` or the cluster's default is used
     storageClass: ""
   # -- Additional host names that clients use for the peer servers. They are added to the certificate
   hostNames: []
@@ -356,7 +359,8 @@ backup:
     existingClaim: ""
     # -- Size of the backup volume that the chart creates
     size: 50Gi
-    # -- Storage class of the backup volume that the chart creates. If empty, the cluster's default is used
+    # -- Storage class of the backup volume that the chart creates. If empty, `global.storageClass` or the cluster's
+    # default is used
     storageClass: ""
   # -- After each backup, read every segment and verify its hash
   verify: true
@@ -523,6 +527,7 @@ commonLabels: {}
 commonAnnotations: {}
 # -- Kubernetes version, such as `1.34`, for tools that only render the chart
 kubeVersion: ""
-# -- Global values shared between charts
+# -- Values shared with a parent chart. `imageRegistry` and `storageClass` are defaults for this chart's own values, and
+# `imagePullSecrets` are added to them. Other keys are ignored
 # @schema {"properties": {"imageRegistry": {"type": "string"}}}
 global: {}

@@ -45,7 +45,7 @@ annotations:
 
 {{- define "annals.image" -}}
 {{- $image := .Values.image }}
-{{- $registry := $image.registry | default .Values.global.imageRegistry }}
+{{- $registry := $image.registry | default (.Values.global).imageRegistry }}
 {{- /* Helm parses the numbers in a values file as floats, which print with an exponent. */}}
 {{- $tag := $image.tag }}
 {{- if not (or (kindIs "string" $tag) (kindIs "invalid" $tag)) }}{{ $tag = int64 $tag | toString }}{{ end }}

@@ -1,4 +1,4 @@
-{{/* The ephemeral storage of a peer server: query spill files in /tmp, and the segment cache if it is an emptyDir. */}}
+{{/* Storage: the transactors' volumes, and a peer server's query spill files in /tmp and segment cache. */}}
 
 {{/* Converts a number, a Kubernetes quantity (`8Gi`, `1.5G`) or a size in a configuration file (`8GiB`) to bytes. */}}
 {{- define "annals.bytes" -}}
@@ -38,4 +38,13 @@ that exceeds its limit, and under disk pressure one that exceeds its request, so
 {{- $_ := set $resources "requests" (merge ($resources.requests | default dict) $request) }}
 {{- end }}
 {{- toJson (dict "spill" $spill "resources" $resources) }}
+{{- end }}
+
+{{/* A claim template is immutable, so `global.storageClass` applies only to a new StatefulSet. */}}
+{{- define "annals.transactor.storageClass" -}}
+{{- $default := (.Values.global).storageClass }}
+{{- with lookup "apps/v1" "StatefulSet" (include "annals.namespace" .) (printf "%s-transactor" (include "annals.fullname" .)) }}
+{{- $default = (first .spec.volumeClaimTemplates).spec.storageClassName }}
+{{- end }}
+{{- .Values.transactor.persistence.storageClass | default $default | default "" }}
 {{- end }}

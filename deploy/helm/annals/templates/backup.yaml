@@ -28,20 +28,29 @@ spec:
 {{- $steps = append $steps (dict "name" "prune" "arguments" (list "backup" "prune" $to "--keep" (toString (int .keep)))) }}
 {{- end }}
 {{- if not (or .destination .persistence.existingClaim) }}
+{{- $installed := lookup "v1" "PersistentVolumeClaim" (include "annals.namespace" $) $claim }}
+{{- /*
+The class is immutable, so `global.storageClass` applies only to a new claim. An annotation records it, because the spec
+may hold the cluster's default instead: if the chart rendered that, a rollback would try to remove it.
+*/}}
+{{- $key := "annals.internal/global-storage-class" }}
+{{- $global := ternary ($.Values.global).storageClass (dig "metadata" "annotations" $key "" $installed) (empty $installed) }}
+{{- $annotations := dict "helm.sh/resource-policy" "keep" }}
+{{- if and $global (not .persistence.storageClass) }}{{ $_ := set $annotations $key $global }}{{ end }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  {{- include "annals.metadata" (merge (dict "annotations" (dict "helm.sh/resource-policy" "keep")) $me) | nindent 2 }}
+  {{- include "annals.metadata" (merge (dict "annotations" $annotations) $me) | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
-  {{- with .persistence.storageClass }}
+  {{- with .persistence.storageClass | default $global }}
   storageClassName: {{ . }}
   {{- end }}
   resources:
     requests:
       storage: {{ .persistence.size }}
 ---
-{{- if ne (dig "status" "phase" "" (lookup "v1" "PersistentVolumeClaim" (include "annals.namespace" $) $claim)) "Bound" }}
+{{- if ne (dig "status" "phase" "" $installed) "Bound" }}
 {{- $template := include "annals.backup.bindPod" (dict "root" $ "claim" $claim) }}
 # Mounts the claim once. A WaitForFirstConsumer storage class binds a claim only when a pod uses it, and `helm --wait`
 # and Argo CD wait until it is bound. The pod template of a Job is immutable, so the name contains its hash.

@@ -83,7 +83,7 @@ spec:
             volumeClaimTemplate:
               spec:
                 accessModes: [ReadWriteOnce]
-                {{- with $cache.storageClass }}
+                {{- with $cache.storageClass | default (.Values.global).storageClass }}
                 storageClassName: {{ . }}
                 {{- end }}
                 resources:

@@ -69,7 +69,7 @@ spec:
         {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with $part.persistence.storageClass }}
+        {{- with include "annals.transactor.storageClass" . }}
         storageClassName: {{ . }}
         {{- end }}
         resources:
