@@ -57,6 +57,30 @@ def test_an_upgrade_does_not_start_while_a_voter_is_down(release: Release) -> No
         assert "upgrade check is disabled" in release.typed(repair, false="false --dry-run=server")
 
 
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [
+        ("clusterId=other", "Set clusterId=annals,"),
+        ("transactor.config.cluster_id=other", "Set clusterId=annals,"),
+        ("fullnameOverride=other", "empty volumes. Set fullnameOverride=annals"),
+        ("nameOverride=other", "empty volumes. Set fullnameOverride=annals"),
+        ("nameOverride=other,fullnameOverride=annals", "Set nameOverride=annals"),
+        ("transactor.persistence.size=40Gi", 'size cannot change from "20Gi"'),
+        ("transactor.persistence.storageClass=fast", 'storageClass cannot change from ""'),
+    ],
+)
+def test_an_upgrade_cannot_change_the_identity_or_the_volumes(release: Release, values: str, reason: str) -> None:
+    history = release.shell("helm history annals")
+    with pytest.raises(AssertionError, match=reason):
+        release.shell(f"{CHANGE} --set {values}")
+    assert release.shell("helm history annals") == history
+
+
+def test_equivalent_values_and_other_releases_are_accepted(release: Release) -> None:
+    release.shell(f"{CHANGE} --dry-run=server --set fullnameOverride=annals,transactor.persistence.size=20480Mi")
+    release.shell("helm install other deploy/helm/annals --dry-run=server --set clusterId=other")
+
+
 def test_an_upgrade_keeps_certificates_and_fails_no_call(release: Release, shop: Shop) -> None:
     certificates = release.certificates()
     with shop.at_work():
@@ -119,3 +143,29 @@ def test_backups_are_pruned_and_restored(release: Release, shop: Shop) -> None:
     release.typed(f"{JOB} --set-string 'job.args={{restore,/backups,shop,--as,shop-restored}}' | kubectl create -f -")
     release.job("annals-job")
     assert shop.read("shop-restored") == shop.written
+
+
+def test_a_global_storage_class_does_not_change_existing_volumes(release: Release) -> None:
+    assert "storageClassName" not in release.shell(f"{CHANGE} --dry-run=server --set global.storageClass=shared")
+
+
+def test_a_recreated_statefulset_has_the_new_size_and_the_same_pods(release: Release, shop: Shop) -> None:
+    pods = "kubectl get pods -l app.kubernetes.io/component=transactor -o jsonpath={.items[*].metadata.uid}"
+    before = release.shell(pods)
+    with shop.at_work():
+        release.typed("kubectl delete statefulset annals-transactor --cascade=orphan")
+        release.typed(f"{CHANGE} --set transactor.persistence.size=40Gi")
+        release.settle()
+    assert "storage: 40Gi" in release.shell("kubectl get statefulset annals-transactor -o yaml")
+    assert release.shell(pods) == before
+
+
+def test_a_wrong_cluster_id_can_be_corrected(release: Release) -> None:
+    release.shell(
+        """kubectl get configmap annals-transactor -o json | sed 's/cluster_id = ../&x/' | kubectl replace -f -"""
+    )
+    remedy = "kubectl delete configmap -n db annals-transactor"
+    with pytest.raises(AssertionError, match=remedy):
+        release.shell(CHANGE)
+    release.shell(f"{remedy} && {CHANGE}")
+    release.settle()

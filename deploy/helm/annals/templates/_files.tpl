@@ -18,6 +18,11 @@
 {{- end }}
 {{- end }}
 
+{{/* The `cluster_id` of a rendered configuration file. */}}
+{{- define "annals.toml.clusterId" -}}
+{{- regexFind "(?m)^cluster_id = .*" . | trimPrefix "cluster_id = " | trimAll `"` }}
+{{- end }}
+
 {{/* Settings shared by transactors and peer servers. */}}
 {{- define "annals.server" -}}
 {{- $server := dict "cluster_id" .Values.clusterId
