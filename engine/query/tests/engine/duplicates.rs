@@ -20,7 +20,8 @@ fn equal_decimals_keep_their_scales_until_the_result() {
     let schema = "[{:db/ident :p/price :db/valueType :db.type/bigdec :db/cardinality :db.cardinality/one}]";
     let price = |i: usize| format!("{{:p/email \"{i}@x\" :p/price {}}}", ["1.00M", "1M", "1.0M"][i % 3]);
     let db = apply(&apply(&people(300), schema), &format!("[{}]", String::from_iter((0..300).map(price))));
-    let args = arguments(&db, "");
+    let args =
+        arguments(&db, "[[(price ?e ?x) [?e :p/price ?x]] [(price ?e ?x) [?e :p/boss ?b] (price ?b ?x)]]");
     for (find, call, expected) in [
         ("?x ?n", "", "1M 0 1M 1"),
         ("?n (count ?x)", "", "0 1 1 1"),
@@ -30,8 +31,9 @@ fn equal_decimals_keep_their_scales_until_the_result() {
             "[_ :p/price ?x]",
             "[_ :p/price ?y] [(* ?y 1) ?x]",
             "[?e :p/email] [(get-else $ ?e :p/price 0M) ?x]",
+            "(price _ ?x)",
         ] {
-            let query = format!("[:find {find} :where {source} [_ :p/age ?n] [(<= ?n ?x)] {call}]");
+            let query = format!("[:find {find} :in $ % :where {source} [_ :p/age ?n] [(<= ?n ?x)] {call}]");
             for outcome in outcomes(&prepared(&query, &args), &args) {
                 assert_eq!(outcome, expected, "{query}");
             }

@@ -206,7 +206,7 @@ impl Search<'_, '_> {
         for node in &at.done {
             scales::add_varying(node, self.facts(node) == FactRepetition::Events, &equal, &mut varying);
         }
-        let by_scale = varying.meets(&kept);
+        let by_scale = varying.without(&scales::never_decimal(at.nodes)).meets(&kept);
         at.distinct.reset(&kept, by_scale);
         at.bound = kept.clone();
         let cost = at.rows * DISTINCT_ROW;
