@@ -51,3 +51,9 @@ def test_the_global_storage_class_is_the_default_of_every_claim(tmp_path: Path, 
     }
     objects = render_parent(tmp_path, {"global": {"storageClass": "shared"}, "annals": values})
     assert re.findall(r'"storageClassName": "(.*?)"', json.dumps(objects)) == 3 * [own or "shared"]
+
+
+def test_global_values_can_be_a_dash_and_a_single_secret(tmp_path: Path) -> None:
+    objects = render_parent(tmp_path, {"global": {"storageClass": "-", "imagePullSecrets": "a"}})
+    assert re.findall(r'"storageClassName": "(.*?)"', json.dumps(objects)) == [""]
+    assert {json.dumps(pod["spec"]["imagePullSecrets"]) for pod in objects.pods()} == {'[{"name": "a"}]'}

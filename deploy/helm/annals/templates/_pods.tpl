@@ -51,7 +51,8 @@ enableServiceLinks: false
 securityContext:
   {{- toYaml .root.Values.podSecurityContext | nindent 2 }}
 {{- $secrets := list }}
-{{- range concat (.root.Values.imagePullSecrets | default list) ((.root.Values.global).imagePullSecrets | default list) }}
+{{- $shared := (.root.Values.global).imagePullSecrets | default list }}
+{{- range concat (.root.Values.imagePullSecrets | default list) (ternary $shared (list $shared) (kindIs "slice" $shared)) }}
 {{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) }}
 {{- end }}
 {{- with uniq $secrets }}

@@ -44,7 +44,13 @@ that exceeds its limit, and under disk pressure one that exceeds its request, so
 {{- define "annals.transactor.storageClass" -}}
 {{- $default := (.Values.global).storageClass }}
 {{- with lookup "apps/v1" "StatefulSet" (include "annals.namespace" .) (printf "%s-transactor" (include "annals.fullname" .)) }}
-{{- $default = (first .spec.volumeClaimTemplates).spec.storageClassName }}
+{{- $claim := (first .spec.volumeClaimTemplates).spec }}
+{{- $default = $claim.storageClassName | default (ternary "-" "" (hasKey $claim "storageClassName")) }}
 {{- end }}
 {{- .Values.transactor.persistence.storageClass | default $default | default "" }}
+{{- end }}
+
+{{/* By the convention of other charts, the storage class `-` selects volumes without a class. */}}
+{{- define "annals.className" -}}
+{{- if ne (toString .) "-" }}{{ . }}{{ end }}
 {{- end }}

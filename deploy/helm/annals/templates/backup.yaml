@@ -44,7 +44,7 @@ metadata:
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .persistence.storageClass | default $global }}
-  storageClassName: {{ . }}
+  storageClassName: {{ include "annals.className" . | quote }}
   {{- end }}
   resources:
     requests:

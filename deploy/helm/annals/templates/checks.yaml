@@ -42,7 +42,7 @@
   (ne (include "annals.bytes" $size) (include "annals.bytes" $persistence.size)) }}
 {{- $_ := set $changed "size" $size }}
 {{- end }}
-{{- if ne (get $claim.spec "storageClassName") (include "annals.transactor.storageClass" .) }}
+{{- if ne (get $claim.spec "storageClassName") (include "annals.transactor.storageClass" . | include "annals.className") }}
 {{- $_ := set $changed "storageClass" (get $claim.spec "storageClassName") }}
 {{- end }}
 {{- range $key, $value := $changed }}

@@ -84,7 +84,7 @@ spec:
               spec:
                 accessModes: [ReadWriteOnce]
                 {{- with $cache.storageClass | default (.Values.global).storageClass }}
-                storageClassName: {{ . }}
+                storageClassName: {{ include "annals.className" . | quote }}
                 {{- end }}
                 resources:
                   requests:

@@ -70,7 +70,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with include "annals.transactor.storageClass" . }}
-        storageClassName: {{ . }}
+        storageClassName: {{ include "annals.className" . | quote }}
         {{- end }}
         resources:
           requests:
