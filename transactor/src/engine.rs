@@ -5,6 +5,7 @@
 
 pub mod db;
 pub mod job_progress;
+pub(crate) mod ownership;
 mod segment_store;
 mod store_adapter;
 #[cfg(test)]

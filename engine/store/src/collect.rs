@@ -176,7 +176,7 @@ impl Store {
     ///
     /// # Errors
     /// `SEGMENT_UNAVAILABLE` or `DATA_LOSS` if a root is incomplete, so that its segments cannot be determined;
-    /// `NOT_READY` if a copy that began later takes long; backend errors.
+    /// `NOT_READY` if a copy that began later takes long; `DIVERGED` during a store conflict; backend errors.
     pub fn collect(&self, roots: &[Hash], quiet: Duration, dry_run: bool) -> Result<Option<Collected>> {
         self.collect_with(roots, None, quiet, dry_run)
     }
@@ -194,6 +194,8 @@ impl Store {
             return Ok(None);
         }
         self.refuse_copy()?;
+        let go_on: &dyn Fn() -> Result<()> = &|| self.check_no_conflict();
+        go_on()?;
         let listed = backend::databases(&*self.backend)?;
         let (ours, others): (Vec<_>, Vec<_>) =
             listed.into_iter().partition(|database| self.is_ours(database.incarnation));
@@ -214,7 +216,6 @@ impl Store {
         if let Some(owners) = owners {
             self.mark_readable(&roots, owners, &ours, &mut marks)?;
         }
-        let go_on: &dyn Fn() -> Result<()> = &|| Ok(());
         self.sweep_unmarked(marks, &roots, &ours, quiet, (!dry_run).then_some(go_on)).map(Some)
     }
 

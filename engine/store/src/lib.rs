@@ -27,7 +27,7 @@
 //! servers, and `owned` recognises the store's own files. [`cache`], `disk` and [`config`] serve reads, and [`sink`]
 //! writes. `fill` fetches a root's segments from [`remote_segments`], [`walk`] traverses them, and `collect` removes
 //! garbage. `damage` classifies corrupt and missing segments, and `repair` replaces them. `watchdog` bounds
-//! the wait for a hung disk.
+//! the wait for a hung disk. `ownership` has the files by which the copies of a cluster notice each other.
 //! [`listing`] lists databases, `inventory` verifies the metadata files, `probe` checks readiness, and
 //! [`traffic`] counts requests, which `spans` adds to traces. [`parallel`] overlaps the requests for many databases.
 //! `backup` has the parts that only backups use, and [`standalone`] is a store that processes write without a cluster.
@@ -47,6 +47,7 @@ mod inventory;
 pub mod listing;
 mod location;
 mod owned;
+mod ownership;
 pub mod parallel;
 mod probe;
 pub mod remote_segments;
@@ -87,6 +88,7 @@ pub mod internal {
     pub use crate::damage::{
         damage_error, data_loss_note, is_damage, is_loss, is_self_contained, self_contained, unavailable,
     };
+    pub use crate::ownership::{LeaderMark, OwnerFiles, RootFile};
     pub use crate::probe::check_disk_cache;
     pub use crate::repair::{register_root, repair, serve};
     pub use crate::standalone::log::load::{base_of_load, load};

@@ -46,7 +46,7 @@ pub fn repair(store: &Store, root: Hash) -> Result<()> {
 /// Calls `register`, which records `root` under its `number`. If the file of that number is corrupt, it is rewritten.
 ///
 /// # Errors
-/// Those of `register`; `DIVERGED` only if the number refers to another root that exists.
+/// Those of `register`; `DIVERGED` only if the number refers to another root that exists, or during a store conflict.
 pub fn register_root(
     store: &Store,
     (incarnation, number): (Incarnation, u64),
@@ -62,6 +62,7 @@ pub fn register_root(
         Err(error) if error.code() != Code::DataLoss => return Err(error),
         _ => {}
     }
+    store.check_no_conflict()?;
     store.backend.replace_text(&backend::root(incarnation, number), &root.to_hex())?;
     register()
 }

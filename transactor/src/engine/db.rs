@@ -20,7 +20,6 @@ use annals_db::tx::recorded_principal;
 use annals_db::{Db, Functions, Incarnation, Index, Limits, Options, T, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
-use annals_store::internal::register_root;
 use annals_store::{Probe, RemoteSegments, Store};
 use annals_transactions::{Evaluated, Evaluator};
 use annals_transport::SegmentSource;
@@ -36,6 +35,7 @@ use crate::machine::{REFERENCES_VERSION, RootRef, Tx, WORD_INDEX_VERSION};
 use index_jobs::IndexJobs;
 use maintenance::Maintenance;
 use rate_limiter::RateLimiter;
+use segment_store::register_unless_taken;
 use store_marker::StoreMarker;
 
 /// A transaction up to this size is not measured.
@@ -336,7 +336,8 @@ impl Engine for DbEngine {
         let value = value.adopt(base)?;
         if self.named().contains(&value.incarnation()) {
             let (store, id, hash) = (self.store()?, value.incarnation(), Hash(root.hash));
-            register_root(store, (id, root.number), &hash, || store.put_root(id, root.number, &hash))?;
+            let register = || store.put_root(id, root.number, &hash);
+            register_unless_taken(store, (id, root.number), &hash, register)?;
         } else {
             self.register_root(value.incarnation(), root, name)?;
             self.named().insert(value.incarnation());

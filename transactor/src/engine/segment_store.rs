@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_store::Collected;
+use annals_store::{Collected, Store};
 use annals_transport::SegmentSource;
 use bytes::Bytes;
 
@@ -18,6 +18,12 @@ pub trait SegmentStore: Send + Sync {
 
     /// Whether each member has its own store, as opposed to one that all members share.
     fn is_local(&self) -> bool;
+
+    /// The store, if other processes may use it too.
+    #[doc(hidden)]
+    fn shared(&self) -> Option<&Store> {
+        None
+    }
 
     /// Checks that the store is readable and writable. Blocks.
     ///

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::Error;
-use annals_store::Collected;
+use annals_store::{Collected, Store};
 use annals_transport::SegmentSource;
 use bytes::Bytes;
 
@@ -29,6 +29,10 @@ impl<E: Engine> SegmentStore for StoreAdapter<E> {
 
     fn is_local(&self) -> bool {
         self.0.keeps_own()
+    }
+
+    fn shared(&self) -> Option<&Store> {
+        self.0.segment_store().shared()
     }
 
     fn check_health(&self) -> Result<(), Error> {
@@ -139,7 +143,6 @@ impl<E: Engine> SegmentStore for StoreAdapter<E> {
 #[cfg(test)]
 mod tests {
     use annals_db::Options;
-    use annals_store::Store;
     use annals_wire::v1;
 
     use super::*;

@@ -3,14 +3,17 @@
 //! This is state only. The task that deletes segments is `indexing::collector`.
 
 use std::collections::HashMap;
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
+use annals_db::Incarnation;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::config::IndexConfig;
 use crate::engine::Engine;
-use crate::machine::RootHash;
+use crate::engine::ownership::Ownership;
+use crate::machine::{RootHash, RootRef};
 use crate::replica::Replica;
 
 /// The roots that were live on this member within the retention period.
@@ -25,6 +28,12 @@ pub struct CollectorState {
     /// Roots that were published and retired between two refreshes. They may never have been stored on this member; if
     /// they were, the store has claimed them.
     missed: Mutex<HashMap<RootHash, Instant>>,
+    /// The random id in the marks that this process writes to a shared store.
+    pub(crate) process: u64,
+    /// Held while a shared store is compared with this cluster.
+    pub(crate) ownership: Mutex<Ownership>,
+    /// The last root of each database that this process has deleted, until its root files have left the shared store.
+    deleted: std::sync::Mutex<HashMap<Incarnation, Option<RootRef>>>,
 }
 
 impl CollectorState {
@@ -35,7 +44,14 @@ impl CollectorState {
             collecting: Mutex::default(),
             seen: Mutex::default(),
             missed: Mutex::default(),
+            process: uuid::Uuid::new_v4().as_u64_pair().1,
+            ownership: Mutex::default(),
+            deleted: std::sync::Mutex::default(),
         }
+    }
+
+    pub(crate) fn deleted(&self) -> MutexGuard<'_, HashMap<Incarnation, Option<RootRef>>> {
+        self.deleted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The time left until this process has observed a full retention period. It must delete nothing before then.

@@ -2,8 +2,8 @@
 //!
 //! The leader retires a superseded root immediately, through the log. Its segments remain while readers may use them: a
 //! member deletes only segments that no live root has referenced within `index.retain_seconds`. With a shared store,
-//! only the leader deletes. A process deletes nothing until it has run for that period, because it does not know which
-//! roots were live before it started.
+//! only the leader deletes, after it has checked its [`ownership`]. A process deletes nothing until it has run for that
+//! period, because it does not know which roots were live before it started.
 //!
 //! A peer that still reads a superseded root holds a *lease*, which keeps the root live. The peer reports its leases to
 //! the member that it subscribes to, which forwards them to the other members.
@@ -21,7 +21,7 @@ use annals_store::{Collected, Walk};
 use futures_util::future::join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep, timeout};
 
-use super::repair;
+use super::{ownership, repair};
 use crate::engine::{Engine, SegmentStore};
 use crate::group::member_calls::GrpcCalls;
 use crate::group::{GroupMember, Parts, blocking};
@@ -52,14 +52,19 @@ pub(crate) async fn run<E: Engine>(group: GroupMember<E>) {
     if !group.parts().engine.indexes() {
         return std::future::pending().await;
     }
-    tokio::join!(collect_periodically(&group), renew_leases(&group), scrub_periodically(&group));
+    tokio::join!(
+        collect_periodically(&group),
+        renew_leases(&group),
+        scrub_periodically(&group),
+        ownership::run(&group)
+    );
 }
 
 /// Deletes unreferenced segments from this member's store, or only counts them in a dry run.
 ///
 /// # Errors
 /// `NOT_READY` until this process has run for the retention period, and while it receives segments or an unreadable
-/// root might reference any segment; store errors.
+/// root might reference any segment; those of [`ownership::verify`]; store errors.
 pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) -> Result<Collected, Error> {
     let state = &group.parts().collector;
     let not_yet =
@@ -74,6 +79,9 @@ pub(crate) async fn collect<E: Engine>(group: &GroupMember<E>, dry_run: bool) ->
     let min_age = if is_local { state.retention } else { state.retention.max(SHARED_STORE_MIN_AGE) };
     // Taken before the roots are read, because a collection releases the claims on those that it has seen.
     let _alone = state.collecting.lock().await;
+    if !dry_run {
+        ownership::verify(group).await?;
+    }
     for _ in 0..START_ATTEMPTS {
         let ((roots, _), store) = (refresh(group).await, group.store().clone());
         let replica = group.parts().replica.clone();
@@ -180,12 +188,27 @@ pub(crate) async fn unregister_dropped<E: Engine>(group: &GroupMember<E>, living
         return;
     }
     living.extend(group.committed().all().iter().map(|slot| slot.incarnation));
+    living.extend(group.parts().collector.deleted().keys());
     let dropped: Vec<Incarnation> =
         living.iter().copied().filter(|known| group.committed().get(*known).is_none()).collect();
+    if dropped.is_empty() {
+        return;
+    }
+    let mut forget = |incarnation: Incarnation| {
+        living.remove(&incarnation);
+        group.parts().collector.deleted().remove(&incarnation);
+    };
+    if ownership::verify(group).await.is_err() {
+        // This member may have to unregister the others later, as the leader.
+        if let Some(registered) = ownership::registered_databases(group).await {
+            dropped.into_iter().filter(|id| !registered.contains(id)).for_each(forget);
+        }
+        return;
+    }
     for incarnation in dropped {
         let store = group.store().clone();
         match blocking(group, move || store.unregister_database(incarnation)).await {
-            Ok(()) => drop(living.remove(&incarnation)),
+            Ok(()) => forget(incarnation),
             Err(error) => {
                 tracing::info!(%error, "could not remove the name of a deleted database from the store; will retry")
             }
@@ -251,6 +274,9 @@ fn scrub_next(store: &dyn SegmentStore, walk: &mut Walk) -> Result<Option<usize>
 async fn retire<E: Engine>(group: &GroupMember<E>) {
     let commands: Vec<_> =
         group.parts().replica.replaced_roots().into_iter().map(Command::RetireRoots).collect();
+    if commands.is_empty() || !ownership::allows_retirement(group).await {
+        return;
+    }
     for some in commands.chunks(BATCH) {
         // The next round retries.
         if join_all(some.iter().map(|command| group.command(command))).await.iter().any(Result::is_err) {

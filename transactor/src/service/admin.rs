@@ -20,6 +20,7 @@ use super::leader_forward::Origin;
 use super::{MAX_REPORT_BYTES, caller, incarnation_of, timeout};
 use crate::engine::Engine;
 use crate::group::GroupMember;
+use crate::indexing::ownership;
 use crate::machine::RootHash;
 use crate::raft::{Member, NodeId, Purpose, Role, no_member, number_of};
 use crate::replica::committed::DatabaseSlot;
@@ -291,12 +292,15 @@ impl<E: Engine> AdminService for Service<E> {
     ) -> Result<Response<v1::CollectGarbageResponse>, Status> {
         let origin = Origin::of(&request)?;
         let call = request.into_inner();
-        if self.group.store().is_local() {
+        if self.group.store().is_local() && !call.claim {
             let places = garbage::everywhere(&self.group, call, &origin).await;
             return Ok(Response::new(v1::CollectGarbageResponse { places }));
         }
         let local = || async {
-            let places = vec![garbage::here(&self.group, call.dry_run).await];
+            let places = match call.claim {
+                true => ownership::claim(&self.group).await.map(|()| Vec::new())?,
+                false => vec![garbage::here(&self.group, call.dry_run).await],
+            };
             Ok(v1::CollectGarbageResponse { places })
         };
         let remote = |channel, call| async { AdminServiceClient::new(channel).collect_garbage(call).await };

@@ -4,19 +4,31 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use annals_client::Client;
+use annals_edn::{Code, Error};
 use annals_wire::v1;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use indicatif::HumanBytes;
 
-use crate::commands::Outcome;
-use crate::output::line;
+use crate::commands::{Outcome, is_standalone};
+use crate::output::{line, note};
 
 /// How long the members may take to scan their stores.
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub async fn run(client: &Client, dry_run: bool) -> Outcome {
     print(client.collect_garbage(dry_run, COLLECTION_TIMEOUT).await?, dry_run)
+}
+
+/// Ends a conflict with a copy of the cluster. `target` has the options that select the cluster and the stores.
+pub async fn claim(client: &Client, target: &[(&str, String)]) -> Outcome {
+    if is_standalone(target) {
+        return Err(Error::new(Code::InvalidArgument, "--claim works on a cluster, not with --store").into());
+    }
+    note("checking that no other copy of the cluster is running, which can take 90 s");
+    client.claim_store(COLLECTION_TIMEOUT).await?;
+    line("the store has no conflict now; garbage collection runs automatically")?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Collects the garbage of standalone stores, with options that a cluster does not have.
@@ -27,8 +39,6 @@ pub async fn of_stores(
     delete_unowned: bool,
     dry_run: bool,
 ) -> Outcome {
-    use annals_edn::{Code, Error};
-
     let url = |location: &String| annals_store::Location::from_argument(location).map(|it| it.url());
     let urls = locations.iter().map(url).collect::<Result<Vec<_>, _>>()?;
     let peer = (!urls.is_empty()).then(|| annals_peer::Peer::standalone(&urls)).transpose()?;

@@ -24,6 +24,10 @@ impl SegmentStore for DbEngine {
         self.store.as_ref().is_some_and(Store::is_own)
     }
 
+    fn shared(&self) -> Option<&Store> {
+        self.store.as_ref().filter(|store| !store.is_own())
+    }
+
     fn check_health(&self) -> Result<(), Error> {
         self.probe.as_ref().map_or(Ok(()), Probe::check)
     }
@@ -101,7 +105,7 @@ impl SegmentStore for DbEngine {
         let (store, hash) = (self.store()?, Hash(root.hash));
         store.take_for_cluster()?;
         let register = || store.put_named_root(incarnation, name, root.number, &hash);
-        internal::register_root(store, (incarnation, root.number), &hash, register)
+        register_unless_taken(store, (incarnation, root.number), &hash, register)
     }
 
     fn is_registered(&self, incarnation: Incarnation, root: &RootRef) -> Result<bool, Error> {
@@ -167,6 +171,20 @@ impl SegmentStore for DbEngine {
         let roots: Vec<Hash> = roots.iter().copied().map(Hash).collect();
         let owners = owners.iter().map(|(root, owner)| (Hash(root.hash), *owner)).collect();
         internal::collect_around_damage(self.store()?, &roots, owners, min_age, dry_run)
+    }
+}
+
+/// Registers a root, unless a copy of the cluster has taken its number in a shared store. That must not keep the root
+/// from being adopted, and `indexing::ownership` reports it.
+pub(super) fn register_unless_taken(
+    store: &Store,
+    file: (Incarnation, u64),
+    root: &Hash,
+    register: impl Fn() -> Result<(), Error>,
+) -> Result<(), Error> {
+    match internal::register_root(store, file, root, register) {
+        Err(error) if error.code() == Code::Diverged && !store.is_own() => Ok(()),
+        registered => registered,
     }
 }
 
