@@ -297,6 +297,15 @@ impl Client {
     /// # Errors
     /// `DB_NOT_FOUND`, `UNREACHABLE`.
     pub async fn delete_database(&self, name: &str) -> Result<()> {
+        self.delete_database_with_report(name).await.map(drop)
+    }
+
+    /// Like [`Client::delete_database`], and returns what [`Client::restore_database`] can recover, if the server has
+    /// reported it.
+    ///
+    /// # Errors
+    /// `DB_NOT_FOUND`, `UNREACHABLE`.
+    pub async fn delete_database_with_report(&self, name: &str) -> Result<Option<v1::DeletedDatabase>> {
         let request =
             v1::DeleteDatabaseRequest { name: name.to_string(), timeout_ms: millis(DEFAULT_TIMEOUT) };
         let maybe_applied = MaybeApplied::default();
@@ -305,8 +314,8 @@ impl Client {
         };
         match retry(self.shared.catalog(), DEFAULT_TIMEOUT, &request, delete).await {
             // An earlier attempt deleted it, but its response was lost.
-            Err(error) if error.code() == Code::DbNotFound && maybe_applied.remains() => Ok(()),
-            answer => answer.map(drop),
+            Err(error) if error.code() == Code::DbNotFound && maybe_applied.remains() => Ok(None),
+            answer => answer.map(|response| response.deleted),
         }
     }
 

@@ -11,6 +11,7 @@ use annals_wire::v1::database_service_client::DatabaseServiceClient;
 use annals_wire::v1::database_service_server::DatabaseService;
 use annals_wire::{to_status, v1};
 use bytes::Bytes;
+use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
@@ -18,6 +19,7 @@ use super::leader_forward::{Origin, outside};
 use super::{caller, check_scope, timeout};
 use crate::engine::Engine;
 use crate::group::{GroupMember, check_name};
+use crate::indexing::deletion::FINAL_INDEX_TIMEOUT;
 
 /// The service of one member.
 pub(super) struct Service<E: Engine> {
@@ -95,9 +97,12 @@ impl<E: Engine> DatabaseService for Service<E> {
     ) -> Result<Response<v1::DeleteDatabaseResponse>, Status> {
         let origin = Origin::for_database(&request, &request.get_ref().name)?;
         let call = timed(request, |call| &mut call.timeout_ms);
+        let index_deadline = Instant::now() + FINAL_INDEX_TIMEOUT.min(timeout(call.timeout_ms) / 2);
         let local = || async {
-            let incarnation = self.group.drop_database(&call.name).await?;
-            Ok(v1::DeleteDatabaseResponse { incarnation: incarnation_to_wire(incarnation) })
+            let (incarnation, deleted) = self.group.index_and_delete(&call.name, index_deadline).await?;
+            // The hash depends on facts that a caller with a policy cannot read.
+            let deleted = origin.caller.policy(&call.name).is_none().then_some(deleted);
+            Ok(v1::DeleteDatabaseResponse { incarnation: incarnation_to_wire(incarnation), deleted })
         };
         let remote =
             |channel, call| async { DatabaseServiceClient::new(channel).delete_database(call).await };

@@ -35,9 +35,19 @@ pub enum DbCommand {
     /// Show the size, write rate and query time of the databases that you administer
     Usage(UsageArguments),
     /// Delete a database
+    ///
+    /// A cluster first tries to index it. The command then prints how to undo the deletion, on standard error.
     Delete {
         /// The database
         name: String,
+    },
+    /// Undo the deletion of a database, while the cluster retains its segments
+    Undelete {
+        /// The name of the recovered database, which must not be in use
+        name: String,
+        /// The index root that 'annals db delete' printed: 64 hex digits
+        #[arg(value_parser = parse_root)]
+        root: blake3::Hash,
     },
 }
 
@@ -72,4 +82,8 @@ pub enum UsageOrder {
     EvaluationTime,
     Queries,
     QueryTime,
+}
+
+fn parse_root(text: &str) -> Result<blake3::Hash, &'static str> {
+    blake3::Hash::from_hex(text).map_err(|_| "expected the 64 hex digits that 'annals db delete' printed")
 }
