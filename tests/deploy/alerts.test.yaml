@@ -50,8 +50,12 @@ tests:
     input_series:
       - {series: 'annals_condition{namespace="db", annals="annals", pod="a", condition="disk"}', values: 1x20}
       - {series: 'annals_condition{namespace="db", annals="annals", pod="b", condition="service"}', values: 1x20}
+      - {series: 'annals_condition{namespace="db", annals="annals", pod="c", condition="diverged"}', values: 1x20}
+      - {series: 'annals_condition{namespace="db", annals="annals", pod="d", condition="store_conflict"}', values: 1x20}
     alert_rule_test:
       - {alertname: AnnalsDegraded, eval_time: 2m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: a, condition: disk, severity: warning}}]}
+      - {alertname: AnnalsDiverged, eval_time: 0m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: c, condition: diverged, severity: critical}}]}
+      - {alertname: AnnalsStoreConflict, eval_time: 0m, exp_alerts: [{exp_labels: {namespace: db, annals: annals, pod: d, condition: store_conflict, severity: critical}}]}
   - interval: 1m
     input_series:
       - {series: 'annals_raft_leader_changes_total{namespace="db", annals="annals", pod="a"}', values: 0+1x20}
@@ -160,7 +164,7 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'annals_cluster_version{namespace="db", annals="annals", pod="a"}', values: 1x1500}
-      - {series: 'annals_cluster_version{namespace="db", annals="finalized", pod="b"}', values: 4x1500}
+      - {series: 'annals_cluster_version{namespace="db", annals="finalized", pod="b"}', values: 5x1500}
     alert_rule_test:
       - {alertname: AnnalsUpgradeNotFinalized, eval_time: 25h, exp_alerts: [{exp_labels: {namespace: db, annals: annals, severity: warning}}]}
   - interval: 1m
@@ -222,6 +226,8 @@ tests:
       - {alertname: AnnalsAuthenticationFails, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsAuditRecordsLost, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsDataLoss, eval_time: 6h, exp_alerts: []}
+      - {alertname: AnnalsDiverged, eval_time: 6h, exp_alerts: []}
+      - {alertname: AnnalsStoreConflict, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsRestarts, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsVersionsDiffer, eval_time: 6h, exp_alerts: []}
       - {alertname: AnnalsUpgradeNotFinalized, eval_time: 6h, exp_alerts: []}
