@@ -133,7 +133,7 @@ class Scenario:
         self.live.start(snapshots)
         self._await_write()
         self.live.start([third])
-        assert self._await_verdict(third) == "diverged", f"{third} has joined with another history"
+        assert self._await_verdict(third) == "diverged", f"{third} was ready with another history"
         assert f"node {third[-1]} has diverged" in self.live.annals("cluster", "status")
         self._rescue(third, incident)
         assert "diverged" in self.live.take_alarms()
@@ -241,13 +241,14 @@ class Scenario:
         self.ledger.acknowledge(PEERS[0], served)
 
     def _await_verdict(self, name: str) -> str:
+        """Returns `ready` or `diverged`, whichever the member reports first."""
+
         def verdict() -> str:
             if self.live.is_ready(name):
                 return "ready"
             return "diverged" if "has diverged" in self.live.recent_log(name) else ""
 
-        self.live.processes[name].wait_for(f"{name} is ready or has diverged", verdict)
-        return verdict() or self._await_verdict(name)
+        return wait_for(f"{name} is ready or has diverged", verdict)
 
     def _rescue(self, name: str, incident: Path) -> None:
         self._await("the alert fires", lambda: "diverged" in self.live.conditions([name]))
