@@ -7,6 +7,8 @@
 //! Each member runs one indexer task, which stops with the process. It serves the two classes of databases
 //! concurrently, and examines only those that have changed. Building and adopting run on blocking threads.
 
+mod deadlines;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +29,7 @@ use crate::raft::run_blocking;
 use crate::replica::changes::Changed;
 use crate::replica::committed::DatabaseSlot;
 use crate::replica::ledger::Class;
+use deadlines::IndexDeadlines;
 
 /// The delay between two rounds, unless the first has published a root.
 const TICK: Duration = Duration::from_millis(200);
@@ -55,6 +58,7 @@ pub async fn run<E: Engine>(group: GroupMember<E>, config: IndexConfig) {
         class,
         sweeps: sweeps.subscribe(),
         waiting: BTreeSet::new(),
+        deadlines: IndexDeadlines::default(),
         failed: BTreeMap::new(),
     };
     tokio::select! {
@@ -76,6 +80,8 @@ struct Scheduler<'a, E: Engine> {
     /// The databases that need an index regardless of their novelty. Such a job may rewrite a whole database, so it
     /// runs with those of the large ones.
     waiting: BTreeSet<Incarnation>,
+    /// When the databases of this class are indexed because of the age of their novelty. Empty on a follower.
+    deadlines: IndexDeadlines,
     /// When the last job of a database failed, and how long the next one is delayed.
     failed: BTreeMap<Incarnation, (Instant, Duration)>,
 }
@@ -90,8 +96,9 @@ impl<E: Engine> Scheduler<'_, E> {
             let (changed, leads) = (changes.take(), leadership.borrow_and_update().is_some());
             let sweeps = *self.sweeps.borrow_and_update();
             let settled = adopt(group, &group.parts().replica.unadopted(self.class)).await;
-            if leads && self.class == Class::Large {
-                self.examine(if led { changed } else { Changed::Any });
+            match leads {
+                true => self.examine(if led { changed } else { Changed::Any }),
+                false => self.deadlines = IndexDeadlines::default(),
             }
             led = leads;
             let (due, is_idle) = if leads { self.due(sweeps) } else { (Vec::new(), true) };
@@ -106,6 +113,7 @@ impl<E: Engine> Scheduler<'_, E> {
                     changed = changes.changed() => changed,
                     changed = leadership.changed() => changed,
                     changed = self.sweeps.changed() => changed,
+                    () = self.deadlines.wait() => Ok(()),
                 };
                 if woken.is_err() {
                     return;
@@ -114,13 +122,30 @@ impl<E: Engine> Scheduler<'_, E> {
         }
     }
 
-    /// Finds the databases that need an index among those that have changed.
+    /// Finds the databases that need an index, now or at a deadline, among those that have changed.
     fn examine(&mut self, changed: Changed) {
-        let committed = self.group.committed();
+        let (committed, is_any) = (self.group.committed(), changed == Changed::Any);
         let mut ids: BTreeSet<_> = match changed {
             Changed::These(ids) => ids.into_iter().collect(),
             Changed::Any => committed.all().iter().map(|slot| slot.incarnation).collect(),
         };
+        if is_any {
+            // Some may have been deleted.
+            ids.extend(self.deadlines.databases());
+        }
+        for id in &ids {
+            let is_of_class = committed.usage().ledger().class(*id) == self.class;
+            let can_index = |slot: &Arc<DatabaseSlot<E>>| {
+                is_of_class && is_behind(slot) && !slot.is_damaged() && !slot.is_stranded()
+            };
+            match committed.get(*id).filter(can_index) {
+                Some(slot) => self.deadlines.schedule(&slot),
+                None => self.deadlines.remove(*id),
+            }
+        }
+        if self.class == Class::Small {
+            return;
+        }
         ids.append(&mut self.waiting);
         let waits = |slot: Arc<DatabaseSlot<E>>| {
             is_behind(&slot)
@@ -132,17 +157,19 @@ impl<E: Engine> Scheduler<'_, E> {
     }
 
     /// Chooses the next databases to index: those that need an index; those with the most novelty, if the load exceeds
-    /// the threshold; and those that pin too much of the log, or any of it while the log `sweeps`. Each reason has its
-    /// share of the batch, so that none can starve. Also returns whether there is nothing to do, now or after a delay.
+    /// the threshold; those that pin too much of the log, or any of it while the log `sweeps`; and those whose novelty
+    /// is too old. Each reason has its share of the batch, so that none can starve. Also returns whether there is nothing
+    /// to do before the next deadline.
     fn due(&mut self, sweeps: bool) -> (Vec<Arc<DatabaseSlot<E>>>, bool) {
         self.failed.retain(|_, (at, _)| at.elapsed() < 2 * MAX_RETRY_DELAY);
         let ledger = self.group.committed().usage().ledger();
         let threshold = self.config.threshold_bytes;
         let max_log = threshold.saturating_mul(LOG_FACTOR).saturating_add(ledger.log_extension());
-        let mut reasons: [Box<dyn Iterator<Item = Incarnation>>; 3] = [
+        let mut reasons: [Box<dyn Iterator<Item = Incarnation>>; 4] = [
             Box::new(self.waiting.iter().copied()),
             Box::new(ledger.largest(self.class).take_while(|_| ledger.load(self.class) >= threshold)),
             Box::new(ledger.pinning(self.class, if sweeps { 0 } else { max_log }).map(|(_, id)| id)),
+            Box::new(self.deadlines.due()),
         ];
         let (mut due, mut is_idle) = (Vec::new(), true);
         while due.len() < MAX_JOBS {
