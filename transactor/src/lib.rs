@@ -39,6 +39,14 @@ pub mod service;
 #[cfg(test)]
 mod simulation;
 
+/// Items for the other crates of this workspace. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::raft::stopped_member::{
+        LoggedDatabase, LoggedTransaction, StoppedMember, is_data_directory,
+    };
+}
+
 // Module paths of earlier releases. An item that moved out of a module that still exists, or was renamed, has a hidden
 // re-export in that module.
 #[doc(hidden)]

@@ -51,7 +51,14 @@ pub struct RestoreArguments {
     #[arg(value_name = "LOCATION")]
     pub location: String,
     /// The name of the database in the backup, or the id of an earlier database, as shown by 'annals backup list'
-    pub database: String,
+    #[arg(required_unless_present = "all")]
+    pub database: Option<String>,
+    /// Restore every database of the backup, except those that an earlier run has restored
+    #[arg(long, conflicts_with_all = ["database", "name", "t"])]
+    pub all: bool,
+    /// With --all, first apply the access rules in this file, from 'annals clone --save-access' or 'annals access export'
+    #[arg(long, value_name = "FILE", conflicts_with = "database")]
+    pub access: Option<PathBuf>,
     /// The name of the restored database [default: its name in the backup]
     #[arg(long = "as", value_name = "NAME")]
     pub name: Option<String>,
@@ -86,10 +93,16 @@ pub struct VerifyArguments {
 
 #[derive(Args)]
 pub struct CloneArguments {
-    /// The source: the directory or URL of a store or backup, or 'cluster' for the profile's cluster
+    /// The source: a store or backup, the data directory of a stopped member, or 'cluster' for the profile's cluster
     pub from: String,
     /// The destination: a directory, or a URL such as s3://bucket/copy
     pub to: String,
+    /// Save the access rules of the stopped member to this new private file, for 'annals restore --all --access'
+    #[arg(long, value_name = "FILE")]
+    pub save_access: Option<PathBuf>,
+    /// The shared store of the stopped member [default: the one that its data directory names]
+    #[arg(long, value_name = "LOCATION")]
+    pub shared_store: Option<String>,
 }
 
 #[derive(Subcommand)]

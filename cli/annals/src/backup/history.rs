@@ -179,7 +179,12 @@ fn continues(store: &Store, incarnation: Incarnation, root: Hash, earlier: &Poin
 /// Whether transaction `t` of `base` was committed at `instant`. A root stores only its own lineage, so earlier
 /// transactions are compared by commit time.
 fn has_transaction(base: Base, t: T, instant: i64) -> Result<bool, Error> {
-    Ok(Db::open(base).transaction(t)?.is_some_and(|row| row.instant == instant))
+    Ok(instant_of(&Db::open(base), t)? == Some(instant))
+}
+
+/// The commit time of transaction `t`, if `db` has it.
+pub(super) fn instant_of(db: &Db, t: T) -> Result<Option<i64>, Error> {
+    Ok(db.transaction(t)?.map(|row| row.instant))
 }
 
 /// The error for a backup with a transaction `t` that is not in the history of the database `name`.

@@ -1,10 +1,12 @@
 //! Opens and creates backups, and connects them to a source of missing segments.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use annals_client::{Code, Error, Profile};
+use annals_db::layout::StoreReader;
 use annals_store::{Location, RemoteSegments, Store};
+use annals_transactor::internal::is_data_directory;
 use annals_transport::SegmentSource;
 use tokio::sync::watch;
 
@@ -23,8 +25,26 @@ pub fn open(location: &Location) -> Result<Store, Error> {
     if store.is_there()? {
         return Ok(store);
     }
-    Err(Error::new(Code::FileNotFound, format!("there is no backup in {location}"))
-        .hint("'annals backup DATABASE LOCATION' creates one"))
+    let hint = match data_directory(location) {
+        Some(_) => {
+            "it is a data directory; 'annals clone DATA_DIR LOCATION' makes a backup of a stopped member"
+        }
+        None => "'annals backup DATABASE LOCATION' creates one",
+    };
+    Err(Error::new(Code::FileNotFound, format!("there is no backup in {location}")).hint(hint))
+}
+
+/// The path of `location`, if it is the data directory of a member and not a store.
+pub fn data_directory(location: &Location) -> Option<PathBuf> {
+    annals_store::directory(&location.url())
+        .filter(|dir| is_data_directory(dir) && !dir.join("format").exists())
+}
+
+/// Whether `store`, which is in `location`, is that of a cluster. A member marks its own only with its first index.
+pub fn is_of_cluster(store: &Store, location: &Location) -> bool {
+    let is_own = |dir: PathBuf| dir.ends_with("store") && dir.parent().is_some_and(is_data_directory);
+    annals_store::directory(&location.url()).is_some_and(is_own)
+        || matches!(store.file("cluster"), Ok(Some(_)))
 }
 
 /// Opens the existing store of `--store`.

@@ -21,7 +21,7 @@ const UPLOADS: usize = 3;
 /// The number of transactions that are read from the log at a time.
 const LOG_BATCH: usize = 1_000;
 /// The size at which replayed transactions are indexed, which bounds memory use.
-const NOVELTY_BYTES: usize = 64 << 20;
+pub(super) const NOVELTY_BYTES: usize = 64 << 20;
 /// The maximum number of databases that a hint lists.
 const HINTED_NAMES: usize = 32;
 
@@ -64,15 +64,20 @@ pub async fn run(
 /// Finds or builds the index of `database` up to transaction `t`, or else to its end.
 pub(super) async fn stage(store: Store, database: Kept, t: Option<T>) -> Result<Staged, Error> {
     blocking(move || {
-        let directory = tempfile::tempdir().map_err(|error| {
-            Error::new(Code::Storage, format!("cannot create a temporary directory: {error}"))
-                .hint("set TMPDIR to a writable directory")
-        })?;
+        let directory = temporary_directory()?;
         let scratch = Store::own(directory.path(), location::store_segments(&store))?;
         let t = t.map_or_else(|| verified_end(&store, &database), Ok)?;
         Ok(Staged { root: root_at(&store, &scratch, &database, t)?, scratch, t, directory })
     })
     .await
+}
+
+/// A directory for segments that are built on the way to their destination.
+pub(super) fn temporary_directory() -> Result<TempDir, Error> {
+    tempfile::tempdir().map_err(|error| {
+        Error::new(Code::Storage, format!("cannot create a temporary directory: {error}"))
+            .hint("set TMPDIR to a writable directory")
+    })
 }
 
 /// Creates the database `name` from the current state of `database`, sharing its segments. Returns the t of the fork.

@@ -21,6 +21,9 @@ use crate::args::{AccessCommand, GrantCommand, KeyCommand, RevocationCommand};
 use crate::commands::Outcome;
 use crate::output::note;
 
+#[cfg(feature = "dev")]
+pub use transfer::{import, save};
+
 pub async fn run(client: &Client, command: AccessCommand) -> Outcome {
     match command {
         AccessCommand::Key { command } => match command {

@@ -12,12 +12,13 @@ use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use indicatif::HumanBytes;
 
-use super::connect;
+use super::{access, connect};
 use crate::args::{BackupArguments, BackupCommand, ForkArguments, RestoreArguments};
 use crate::backup::cluster::Cluster;
 use crate::backup::copy::{Copied, is_empty_or_deleted};
 use crate::backup::progress::{Event, Reporter};
 use crate::backup::restore::{self, Restored};
+use crate::backup::restore_all::{Restoration, Target};
 use crate::backup::source::Source;
 use crate::backup::{history, location, prune, standalone};
 use crate::commands::Outcome;
@@ -108,14 +109,67 @@ fn list(store: &Store) -> Outcome {
 
 pub async fn restore(profile: Option<&Path>, stores: &[String], arguments: RestoreArguments) -> Outcome {
     let (to, store) = (selected_store(profile, stores)?, open_backup(&arguments.location)?);
-    let database = restore::find(&store, &arguments.database)?;
+    // clap requires either --all or a database.
+    let Some(database) = arguments.database else {
+        return restore_all(profile, to, &store, arguments.access.as_deref()).await;
+    };
+    let database = restore::find(&store, &database)?;
     let (name, t) = (arguments.name.unwrap_or_else(|| database.name.clone()), arguments.t.map(T));
-    let Restored { t, bytes } = match to.map(location::destination).transpose()? {
+    let restored = match to.map(location::destination).transpose()? {
         Some(to) => standalone::restore(&to, store, database, &name, t, &reporter()).await?,
         None => restore::run(&connect(profile)?, store, database, &name, t, &reporter()).await?,
     };
-    line(format_args!("restored {name} as of t {t}; {} copied", HumanBytes(bytes)))?;
+    line(restored_line(&name, &restored))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Applies the access rules in `rules`, and then restores all databases. If some fail, ends with the error of the first.
+async fn restore_all(
+    profile: Option<&Path>,
+    to: Option<&str>,
+    store: &Store,
+    rules: Option<&Path>,
+) -> Outcome {
+    let target = match (to, rules) {
+        (Some(_), Some(_)) => {
+            let error = Error::new(Code::Config, "a standalone store has no access rules");
+            return Err(error.hint("omit --access, or restore into a cluster").into());
+        }
+        (Some(to), None) => Target::Standalone(location::destination(to)?),
+        (None, _) => {
+            let cluster = open_cluster(profile)?;
+            // No database may be readable before the rules that restrict it apply.
+            if let Some(file) = rules {
+                access::import(&cluster.client, file).await?;
+            }
+            Target::cluster(cluster).await?
+        }
+    };
+    let (mut failure, mut is_empty) = (None, true);
+    let print = |name: &str, result: Result<Restoration, Error>| {
+        is_empty = false;
+        match result {
+            Ok(Restoration::Restored(restored)) => line_around_progress(restored_line(name, &restored))?,
+            Ok(Restoration::Present(t)) => {
+                line_around_progress(format!("{name} is already restored as of t {}", t.0))?
+            }
+            Err(error) if is_empty_or_deleted(&error) => note(format_args!("skipping: {}", error.message())),
+            Err(error) => {
+                note(format_args!("cannot restore {name}: {}", error.message()));
+                failure = failure.take().or(Some(error));
+            }
+        }
+        Ok::<(), Failure>(())
+    };
+    target.restore_all(store, &reporter(), print).await?;
+    if is_empty {
+        note("the backup has no databases");
+    }
+    failure.map_or(Ok(ExitCode::SUCCESS), |error| Err(error.into()))
+}
+
+fn restored_line(name: &str, Restored { t, bytes }: &Restored) -> String {
+    format!("restored {name} as of t {t}; {} copied", HumanBytes(*bytes))
 }
 
 pub async fn fork(profile: Option<&Path>, stores: &[String], arguments: ForkArguments) -> Outcome {
@@ -168,10 +222,12 @@ fn open_backup(argument: &str) -> Result<Store, Error> {
 
 /// Prints the result of copying one database. Scripts parse the name, the t and the location.
 pub fn print_copied(Copied { name, t, bytes }: &Copied, to: &Location) -> Result<(), Failure> {
+    line_around_progress(format!("{name} up to t {} is in {to}; {} copied", t.0, HumanBytes(*bytes)))
+}
+
+fn line_around_progress(text: String) -> Result<(), Failure> {
     let mut printed = Ok(());
-    around(|| {
-        printed = line(format_args!("{name} up to t {} is in {to}; {} copied", t.0, HumanBytes(*bytes)))
-    });
+    around(|| printed = line(text));
     Ok(printed?)
 }
 

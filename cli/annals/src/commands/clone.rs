@@ -1,31 +1,56 @@
-//! `annals clone`, `follow` and `store move`: copy every database of a cluster or store to another location, once or
-//! continuously.
+//! `annals clone`, `follow` and `store move`: copy every database of a cluster, store or stopped member to another
+//! location, once or continuously.
+
+mod member;
 
 use std::path::Path;
 use std::process::ExitCode;
 
+use annals_client::{Code, Error};
 use annals_store::Location;
 
 use super::backup::{CLUSTER, open_source, print_copied, reporter};
 use crate::args::{CloneArguments, FollowArguments, StoreCommand};
 use crate::backup::follow::{ContinuousBackup, is_transient};
-use crate::backup::location;
+use crate::backup::source::Source;
+use crate::backup::{blocking, location};
 use crate::commands::Outcome;
 use crate::output::{line, note};
 
 pub async fn clone(profile: Option<&Path>, arguments: CloneArguments) -> Outcome {
-    let to = location::destination(&arguments.to)?;
-    let new = open_source(profile, &arguments.from)?.copy_all(&to, &reporter()).await?;
-    if new.is_empty() {
-        line(format_args!("{to} is up to date with {}", Location::from_argument(&arguments.from)?))?;
+    let (to, from) = (destination(&arguments.to)?, Location::from_argument(&arguments.from)?);
+    if let Some(dir) = location::data_directory(&from).filter(|_| arguments.from != CLUSTER) {
+        return member::clone(&dir, to, arguments).await;
     }
-    new.iter().try_for_each(|copied| print_copied(copied, &to))?;
+    if arguments.save_access.is_some() || arguments.shared_store.is_some() {
+        let message =
+            format!("--save-access and --shared-store need a data directory, and {from} is not one");
+        let hint = "specify the data_dir of a stopped member; 'annals access export' saves the rules of a running cluster";
+        return Err(Error::new(Code::Config, message).hint(hint).into());
+    }
+    let source = open_source(profile, &arguments.from)?;
+    let new = source.copy_all(&to, &reporter()).await?;
+    let is_indexed_only = match (source, from.clone()) {
+        (Source::Store(store), from) => blocking(move || Ok(location::is_of_cluster(&store, &from))).await?,
+        (Source::Cluster(_), _) => false,
+    };
+    match (new.is_empty(), is_indexed_only) {
+        (true, true) => line(format_args!("{to} has everything that is indexed in {from}"))?,
+        (true, false) => line(format_args!("{to} is up to date with {from}"))?,
+        (false, _) => new.iter().try_for_each(|copied| print_copied(copied, &to))?,
+    }
+    if is_indexed_only {
+        note(format_args!(
+            "warning: {from} is the store of a cluster, so transactions and databases that are not indexed yet are \
+             missing; to include them, clone '{CLUSTER}' or the data directory of a stopped member"
+        ));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
 pub async fn store(profile: Option<&Path>, command: StoreCommand) -> Outcome {
     let StoreCommand::Move { from, to } = command;
-    let to = location::destination(&to)?;
+    let to = destination(&to)?;
     open_source(profile, &from)?.prepare_move(&to, &reporter(), |copied| print_copied(copied, &to)).await?;
     let url = to.url();
     let old = if from == CLUSTER { "the directory 'store' in each data_dir" } else { &from };
@@ -42,7 +67,7 @@ pub async fn store(profile: Option<&Path>, command: StoreCommand) -> Outcome {
 /// Runs until the process is stopped or a permanent error occurs.
 pub async fn follow(profile: Option<&Path>, arguments: FollowArguments) -> Outcome {
     let FollowArguments { from, to, every, keep } = arguments;
-    let to = location::destination(&to)?;
+    let to = destination(&to)?;
     let mut backup = ContinuousBackup::new(open_source(profile, &from)?, to.clone(), keep, reporter());
     loop {
         let mut new = Vec::new();
@@ -55,4 +80,14 @@ pub async fn follow(profile: Option<&Path>, arguments: FollowArguments) -> Outco
         }
         tokio::time::sleep(every).await;
     }
+}
+
+/// Parses the destination of a command whose source may be [`CLUSTER`].
+fn destination(argument: &str) -> Result<Location, Error> {
+    if argument == CLUSTER {
+        return Err(Error::new(Code::Config, "a cluster can only be the source of a copy").hint(
+            "'annals restore --all LOCATION' loads a copy into the cluster; write ./cluster for a directory of that name",
+        ));
+    }
+    location::destination(argument)
 }

@@ -119,7 +119,7 @@ fn record(bytes: &[u8]) -> io::Result<(Option<PayloadRecord>, usize)> {
 }
 
 /// Whether the unreadable record at `at` is a torn write.
-fn is_torn(bytes: &[u8], at: usize, start: u64, error: io::ErrorKind) -> bool {
+pub(super) fn is_torn(bytes: &[u8], at: usize, start: u64, error: io::ErrorKind) -> bool {
     let length = witnessed_length(&bytes[at..]);
     if length.is_some_and(|length| length > bytes.len() - at) {
         return true;
@@ -161,7 +161,7 @@ impl Later {
 }
 
 /// Whether a record may begin here: its kind is a number up to 5, and no record begins with so many zeros.
-fn may_begin(bytes: &[u8]) -> bool {
+pub(super) fn may_begin(bytes: &[u8]) -> bool {
     bytes.len() > 12 && bytes[..3] == [0; 3] && bytes[3] <= 5 && bytes[..12] != [0; 12]
 }
 

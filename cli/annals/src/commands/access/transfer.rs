@@ -91,7 +91,36 @@ struct Revoked {
 }
 
 pub async fn export(client: &Client) -> Result<(), Failure> {
-    let v1::AccessRules { keys, grants, revoked_certificates, .. } = client.list_access().await?;
+    Ok(line(to_json(client.list_access().await?))?)
+}
+
+/// Durably writes `rules` to a file that only its owner can read. An existing file must be empty or have the same rules.
+#[cfg(feature = "dev")]
+pub fn save(rules: v1::AccessRules, file: &Path) -> Result<(), Error> {
+    use std::io::Write;
+
+    let text = to_json(rules) + "\n";
+    let is_replaceable = |old: Vec<u8>| old.is_empty() || old == text.as_bytes();
+    if file.symlink_metadata().is_ok_and(|it| !it.is_file() || !std::fs::read(file).is_ok_and(is_replaceable))
+    {
+        let message = format!("{} already exists, and does not have these access rules", file.display());
+        return Err(Error::new(Code::InvalidArgument, message).hint("specify a new file"));
+    }
+    let write = || {
+        let path = std::path::absolute(file)?;
+        let directory = path.parent().unwrap_or(&path);
+        // A temporary file has the mode 0600.
+        let mut draft = tempfile::NamedTempFile::new_in(directory)?;
+        draft.write_all(text.as_bytes())?;
+        draft.as_file().sync_all()?;
+        draft.persist(&path)?;
+        std::fs::File::open(directory)?.sync_all()
+    };
+    write().map_err(|error| annals_store::trouble(file, &error))
+}
+
+fn to_json(rules: v1::AccessRules) -> String {
+    let v1::AccessRules { keys, grants, revoked_certificates, .. } = rules;
     let revoked = |v1::RevokedCertificate { serial, note, revoked_ms }| Revoked { serial, note, revoked_ms };
     let rules = Rules {
         format: FORMAT,
@@ -99,7 +128,7 @@ pub async fn export(client: &Client) -> Result<(), Failure> {
         grants: grants.into_iter().map(Grant::from).collect(),
         revoked_certificates: revoked_certificates.into_iter().map(revoked).collect(),
     };
-    Ok(line(serde_json::to_string_pretty(&rules).expect("the rules are plain data"))?)
+    serde_json::to_string_pretty(&rules).expect("the rules are plain data")
 }
 
 pub async fn import(client: &Client, file: &Path) -> Result<(), Failure> {
