@@ -52,7 +52,7 @@ pub use servers::{
 
 const LONG_VERSION: &str = concat!(
     env!("CARGO_PKG_VERSION"),
-    "\nprotocol annals.v1\ncluster version 4\ndata directory format 5\nraft entry format 1\nsegment format 1",
+    "\nprotocol annals.v1\ncluster version 5\ndata directory format 6\nraft entry format 1\nsegment format 1",
     "\nresume token format 3"
 );
 
@@ -111,7 +111,7 @@ pub enum Command {
     /// The first backup to a location copies all data. Later backups are incremental.
     #[cfg(feature = "dev")]
     Backup(BackupArguments),
-    /// Restore a database from a backup into a cluster or store
+    /// Restore one or all databases from a backup into a cluster or store
     #[cfg(feature = "dev")]
     Restore(RestoreArguments),
     /// Create an independent database from the current state of another
@@ -119,7 +119,7 @@ pub enum Command {
     /// In a cluster, the new database shares the existing segments, so no data is copied.
     #[cfg(feature = "dev")]
     Fork(ForkArguments),
-    /// Copy all databases of a cluster or store to another location
+    /// Copy all databases of a cluster, store or stopped member to another location
     ///
     /// The copy can be queried without a server by using --store.
     #[cfg(feature = "dev")]
@@ -156,6 +156,9 @@ pub enum Command {
         /// Count the segments without deleting them
         #[arg(long)]
         dry_run: bool,
+        /// End a store conflict, after the other cluster has stopped: remove its index roots from the shared store
+        #[arg(long, conflicts_with = "dry_run")]
+        claim: bool,
         /// With --store, keep the segments that were in use this recently; running queries and index jobs may need them
         /// [default: 10m]
         #[cfg(feature = "dev")]
@@ -300,6 +303,9 @@ pub struct TransactArguments {
     /// The transaction id, which makes retries idempotent; the input must be a single transaction
     #[arg(long, value_name = "UUID", conflicts_with = "dry_run")]
     pub id: Option<String>,
+    /// An earlier attempt with this id has an unknown outcome, so report a rejection only if it is final
+    #[arg(long, requires = "id")]
+    pub resent: bool,
     /// Report the result of each transaction without committing it
     #[arg(long)]
     pub dry_run: bool,
