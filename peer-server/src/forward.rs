@@ -21,8 +21,8 @@ use annals_edn::{Code, Error};
 use annals_peer::Peer;
 use annals_transport::server::LocalTransactions;
 use annals_transport::{Backoff, Channel, ConnectOptions, Connections, TlsIdentity, Transactions};
-use annals_wire::internal::{in_doubt, is_undecided};
-use annals_wire::{from_status, is_broken, may_have_acted, to_status, v1};
+use annals_wire::internal::{in_doubt, is_final, is_undecided, unless_final};
+use annals_wire::{MaybeApplied, from_status, is_broken, may_have_acted, to_status, v1};
 use futures_util::TryFutureExt;
 use futures_util::stream::BoxStream;
 use tonic::{Request, Response, Status};
@@ -96,28 +96,37 @@ impl Forward {
     /// Sends a transaction in the same way.
     ///
     /// # Errors
-    /// As [`Forward::call`].
+    /// As [`Forward::call`]. After an unanswered attempt, only a final rejection decides the outcome.
     pub async fn transact(
         &self,
         message: &v1::TransactRequest,
         deadline: Instant,
     ) -> Result<v1::TransactResponse, Status> {
-        if let Some(local) = self.local.get() {
-            let transact = |(), request: Request<v1::TransactRequest>| {
-                let answer_bytes = message.answer_bytes.min(MESSAGE_BYTES as u32);
-                let (timeout_ms, request) = (millis_until(deadline), request.into_inner());
-                local
-                    .transact(v1::TransactRequest { timeout_ms, answer_bytes, ..request })
-                    .map_ok(Response::new)
-            };
-            return self.call_over(message, deadline, |_| Ok(()), transact).await;
-        }
-        let connect = |endpoint: &str| self.transactors.transactions(endpoint);
-        let transact = |connection: Transactions, mut request: Request<v1::TransactRequest>| {
-            request.get_mut().timeout_ms = millis_until(deadline);
-            async move { connection.transact(request).await }
+        let applied = MaybeApplied::default();
+        let prepare = |request: &mut v1::TransactRequest| {
+            request.timeout_ms = millis_until(deadline);
+            request.resent |= applied.remains();
         };
-        self.call_over(message, deadline, connect, transact).await
+        let response = if let Some(local) = self.local.get() {
+            let transact = |(), request: Request<v1::TransactRequest>| {
+                let mut request = request.into_inner();
+                prepare(&mut request);
+                request.answer_bytes = request.answer_bytes.min(MESSAGE_BYTES as u32);
+                applied.over(local.transact(request).map_ok(Response::new))
+            };
+            self.call_over(message, deadline, |_| Ok(()), transact).await
+        } else {
+            let connect = |endpoint: &str| self.transactors.transactions(endpoint);
+            let transact = |connection: Transactions, mut request: Request<v1::TransactRequest>| {
+                prepare(request.get_mut());
+                applied.over(async move { connection.transact(request).await })
+            };
+            self.call_over(message, deadline, connect, transact).await
+        };
+        response.map_err(|status| match from_status(&status) {
+            error if applied.remains() && !is_final(&error) => to_status(&unless_final(error)),
+            _ => status,
+        })
     }
 
     async fn call_over<Q, A, W, F, C>(

@@ -42,6 +42,7 @@ pub mod stream;
 pub mod survey;
 mod trace_context;
 pub mod transact;
+mod unknown_outcomes;
 mod vector;
 pub mod with;
 
@@ -70,4 +71,5 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::storage::load;
+    pub use crate::transact::mark_as_resent;
 }

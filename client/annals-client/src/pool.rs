@@ -20,6 +20,7 @@ use tonic::{Request, Response, Status};
 use crate::Result;
 use crate::connections::{Connections, Lease, Link, Target};
 use crate::round_robin::RoundRobin;
+use crate::unknown_outcomes::UnknownOutcomes;
 
 /// The backoff between rounds over all endpoints.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1)).with_jitter();
@@ -48,6 +49,7 @@ pub struct Pool {
     on_wait: OnceLock<fn(&Error)>,
     /// Set if the pool is balanced.
     round_robin: OnceLock<Mutex<RoundRobin>>,
+    pub(crate) unknown_outcomes: UnknownOutcomes,
 }
 
 /// The retry state of one call: the current endpoint, the deadline and the backoff.
@@ -83,6 +85,7 @@ impl Pool {
             preferred: AtomicUsize::new(0),
             on_wait: OnceLock::new(),
             round_robin: OnceLock::new(),
+            unknown_outcomes: UnknownOutcomes::default(),
         }
     }
 

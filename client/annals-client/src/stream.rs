@@ -12,7 +12,7 @@ use annals_edn::{Code, Error, Kind};
 use annals_transport::auth::is_denial;
 use annals_transport::{Backoff, TraceParent};
 use annals_wire::error::CANCELLED_BY;
-use annals_wire::internal::{in_doubt, is_undecided};
+use annals_wire::internal::{is_final, unless_final};
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_stream_request::Request as Message;
 use annals_wire::{from_status, v1};
@@ -83,8 +83,6 @@ pub struct TransactStream {
     cut: bool,
     /// How many of the oldest transactions in flight may have reached a server.
     delivered: usize,
-    /// How many of those an earlier call may have committed.
-    in_doubt: usize,
     deadline: Instant,
     /// Whether a wait for an outcome has begun and not ended. If it is cancelled, the next one keeps its deadline.
     is_waiting: bool,
@@ -94,6 +92,10 @@ struct Sent {
     id: TxId,
     tx_data: String,
     parent: Option<TraceParent>,
+    /// Whether an earlier call may have committed it, or still may.
+    is_resent: bool,
+    /// Whether that call belongs to another stream, in which it may have had other predecessors.
+    was_sent_elsewhere: bool,
 }
 
 struct Call {
@@ -118,7 +120,6 @@ impl Client {
             broken: None,
             cut: false,
             delivered: 0,
-            in_doubt: 0,
             deadline: Instant::now(),
             is_waiting: false,
         }
@@ -146,7 +147,14 @@ impl TransactStream {
         if !self.is_waiting {
             self.deadline = Instant::now() + self.options.timeout;
         }
-        let sent = Sent { id, tx_data: tx_data.into(), parent: trace_context::current() };
+        let is_resent = self.client.shared.peers.unknown_outcomes.contains(id.0);
+        let sent = Sent {
+            id,
+            tx_data: tx_data.into(),
+            parent: trace_context::current(),
+            is_resent,
+            was_sent_elsewhere: is_resent,
+        };
         self.bytes += sent.tx_data.len();
         if let Some(call) = &self.call {
             // The channel can hold every transaction in flight. A closed call is detected when its responses are read.
@@ -164,9 +172,10 @@ impl TransactStream {
     /// timeout keeps running, and applies to the next call.
     ///
     /// # Errors
-    /// `UNKNOWN_OUTCOME` if no response arrives within the timeout, or if the caller loses access after a transaction
-    /// was sent; `UNREACHABLE` if none could be sent; or an error that rejects the whole stream, such as a missing
-    /// permission or database. The transactions remain in flight, and calling it again retries them.
+    /// `UNKNOWN_OUTCOME` if a transaction was sent, and neither a report nor a final rejection arrives within the
+    /// timeout; `UNREACHABLE` if none could be sent; or an error that rejects the whole stream, such as a missing
+    /// permission or database. The transactions remain in flight, and calling it again retries them. Only a transaction
+    /// that follows a rejected one, and whose outcome an earlier call has left unknown, is removed with that error.
     pub async fn next(&mut self) -> Result<Option<(TxId, Outcome)>> {
         if !std::mem::replace(&mut self.is_waiting, true) {
             self.deadline = Instant::now() + self.options.timeout;
@@ -182,7 +191,7 @@ impl TransactStream {
                 return Ok(None);
             }
             if self.cut {
-                return Ok(self.answered().map(|id| (id, Outcome::NotApplied)));
+                return self.not_applied();
             }
             let Some(call) = &mut self.call else {
                 self.open().await?;
@@ -201,9 +210,9 @@ impl TransactStream {
                 // The caller has lost access, which says nothing about the transactions in flight. The next call either
                 // has a valid credential or is rejected.
                 Err(status) if is_denial(&from_status(&status)) => self.give_up_call().await,
-                Err(status) if self.in_doubt > 0 && is_undecided(&from_status(&status)) => {
+                Err(status) if self.leaves_open(&status) => {
                     self.give_up_call().await;
-                    return Err(in_doubt(from_status(&status)));
+                    return Err(unless_final(from_status(&status)));
                 }
                 Err(status) => return Ok(self.refused(from_status(&status))),
             }
@@ -222,6 +231,12 @@ impl TransactStream {
         self.lease.release();
     }
 
+    /// Whether the oldest transaction may be committed although the call has ended with `status`.
+    fn leaves_open(&self, status: &Status) -> bool {
+        let is_resent = self.unanswered.front().is_some_and(|sent| sent.is_resent);
+        (is_resent || may_have_acted(status)) && !is_final(&from_status(status))
+    }
+
     fn committed(&mut self, response: v1::TransactStreamResponse) -> Result<Option<(TxId, Outcome)>> {
         let report = self.client.committed(&self.database, response.committed.unwrap_or_default())?;
         self.broken = None;
@@ -236,12 +251,26 @@ impl TransactStream {
         Some((id, Outcome::Refused(self.client.note_failure(&self.database, error))))
     }
 
+    /// Reports the oldest transaction in flight, which follows a rejected one.
+    fn not_applied(&mut self) -> Result<Option<(TxId, Outcome)>> {
+        let is_unknown = self.unanswered.front().is_some_and(|sent| sent.was_sent_elsewhere);
+        match self.answered() {
+            Some(id) if is_unknown => {
+                let cause = Error::new(
+                    Code::NotApplied,
+                    "it follows a rejected transaction, but was also sent earlier",
+                );
+                Err(crate::transact::outcome(cause, id, true))
+            }
+            id => Ok(id.map(|id| (id, Outcome::NotApplied))),
+        }
+    }
+
     /// Removes the oldest transaction in flight.
     fn answered(&mut self) -> Option<TxId> {
         let sent = self.unanswered.pop_front()?;
         self.bytes -= sent.tx_data.len();
         self.delivered = self.delivered.saturating_sub(1);
-        self.in_doubt = self.in_doubt.saturating_sub(1);
         self.cut &= !self.unanswered.is_empty();
         Some(sent.id)
     }
@@ -258,7 +287,9 @@ impl TransactStream {
 
     /// Opens a call and resends all transactions in flight.
     async fn open(&mut self) -> Result<()> {
-        self.open_anywhere().await.map_err(|error| if self.delivered > 0 { in_doubt(error) } else { error })
+        let opened = self.open_anywhere().await;
+        let is_open = self.delivered > 0 || self.unanswered.iter().any(|sent| sent.is_resent);
+        opened.map_err(|error| if is_open { unless_final(error) } else { error })
     }
 
     async fn open_anywhere(&mut self) -> Result<()> {
@@ -272,6 +303,7 @@ impl TransactStream {
         let mut attempts = client.shared.peers.attempts(self.deadline.into_std());
         loop {
             let link = attempts.connect(&mut self.lease, Duration::MAX).await?;
+            self.unanswered.iter_mut().take(self.delivered).for_each(|sent| sent.is_resent = true);
             // One extra slot for the start message.
             let (requests, outbound) = mpsc::channel(MAX_IN_FLIGHT + 1);
             let first = std::iter::once(self.start()).chain(self.unanswered.iter().map(Sent::message));
@@ -281,11 +313,11 @@ impl TransactStream {
                 TransactServiceClient::new(link.channel()).max_decoding_message_size(MESSAGE_BYTES);
             let request = client.shared.peers.authorized(Request::new(ReceiverStream::new(outbound)))?;
             // Recorded before the wait, which the caller may cancel.
-            self.in_doubt = std::mem::replace(&mut self.delivered, self.unanswered.len());
+            let delivered_before = std::mem::replace(&mut self.delivered, self.unanswered.len());
             let opened = link.watch(service.transact_stream(request));
             let opened = tokio::time::timeout_at(self.deadline, opened).await;
             if matches!(&opened, Ok(Err(status)) if !may_have_acted(status)) {
-                self.delivered = self.in_doubt;
+                self.delivered = delivered_before;
             }
             match opened {
                 Ok(Ok(responses)) => {
@@ -313,12 +345,21 @@ impl TransactStream {
     }
 }
 
+impl Drop for TransactStream {
+    /// Remembers the transactions that may have been committed, which the application may send on another stream.
+    fn drop(&mut self) {
+        let delivered = self.unanswered.iter().take(if self.cut { 0 } else { self.delivered });
+        delivered.for_each(|sent| self.client.shared.peers.unknown_outcomes.insert(sent.id.0));
+    }
+}
+
 impl Sent {
     fn message(&self) -> v1::TransactStreamRequest {
         let transaction = v1::StreamedTransaction {
             tx_id: self.id.0.to_vec().into(),
             tx_data: self.tx_data.clone(),
             traceparent: self.parent.map(TraceParent::encode).unwrap_or_default(),
+            resent: self.is_resent,
             ..v1::StreamedTransaction::default()
         };
         v1::TransactStreamRequest { request: Some(Message::Transaction(transaction)) }

@@ -7,7 +7,7 @@ use annals_edn::{Code, Edn, Error};
 use annals_transport::Transactions;
 use annals_wire::error::REQUEST_ID;
 use annals_wire::error_location::FIELD;
-use annals_wire::internal::is_undecided;
+use annals_wire::internal::is_final;
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::{MaybeApplied, v1};
 use tonic::Request;
@@ -17,6 +17,7 @@ use crate::Result;
 use crate::client::{Client, DEFAULT_TIMEOUT, MESSAGE_BYTES, millis, retry, retry_over};
 use crate::connections::{Link, track};
 use crate::results::rows_of;
+use crate::unknown_outcomes::UnknownOutcomes;
 
 /// The id of a transaction: 16 bytes chosen by the client. Requests with the same id and data are applied only once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -149,7 +150,7 @@ impl Client {
             ..request
         };
         let deadline = Instant::now() + timeout;
-        let maybe_applied = &MaybeApplied::default();
+        let attempts = &CommitAttempts::new(id, &self.shared.peers.unknown_outcomes);
         let answer = retry_over(
             &self.shared.peers,
             timeout,
@@ -159,21 +160,21 @@ impl Client {
             |transactions: Transactions, mut request: Request<v1::TransactRequest>| {
                 let left = deadline.saturating_duration_since(Instant::now());
                 request.get_mut().timeout_ms = millis(left).max(1);
-                async move { track(maybe_applied, transactions.transact(request)).await }
+                request.get_mut().resent = attempts.has_unanswered();
+                async move { track(&attempts.maybe_applied, transactions.transact(request)).await }
             },
         )
         .await;
         // A server that drops the state of a serializable transaction cannot recognize a resend of it.
-        let is_resend = |error: &Error| {
-            error.code() == Code::TransactionIdReused || (maybe_applied.remains() && has_dropped_state(error))
-        };
+        let is_resend =
+            |error: &Error| error.code() == Code::TransactionIdReused && error.detail("rejected").is_none();
         let answer = answer.map_err(|error| match request.data.is_some() && is_resend(&error) {
             true => {
                 Error::new(Code::UnknownOutcome, "the commit was resent to a server of an earlier release")
             }
             false => self.note_failure(database, error),
         });
-        self.committed(database, answer.map_err(|error| outcome(error, id, maybe_applied.remains()))?)
+        self.committed(database, answer.map_err(|error| outcome(error, id, attempts.has_unanswered()))?)
     }
 
     /// Returns the report in a response and records its basis, so that later reads see the transaction.
@@ -209,12 +210,44 @@ pub(crate) fn has_dropped_state(error: &Error) -> bool {
     error.detail(FIELD) == Some("tx_data")
 }
 
-/// Converts the error of the last attempt to `UNKNOWN_OUTCOME` if it is a timeout, or if it decides nothing and an
-/// earlier attempt may have been applied.
-pub(crate) fn outcome(error: Error, id: TxId, maybe_applied: bool) -> Error {
-    if !(matches!(error.code(), Code::DeadlineExceeded | Code::UnknownOutcome)
-        || is_undecided(&error) && maybe_applied)
-    {
+/// Makes `client` treat the next transaction with this id as a resend after an unanswered attempt.
+pub fn mark_as_resent(client: &Client, id: TxId) {
+    client.shared.peers.unknown_outcomes.insert(id.0);
+}
+
+/// The attempts of one call. If one is unanswered when the call ends or is cancelled, the client remembers the id.
+struct CommitAttempts<'a> {
+    id: TxId,
+    unknown_outcomes: &'a UnknownOutcomes,
+    /// Whether an earlier call with this id has an unanswered attempt.
+    is_resent: bool,
+    maybe_applied: MaybeApplied,
+}
+
+impl<'a> CommitAttempts<'a> {
+    fn new(id: TxId, unknown_outcomes: &'a UnknownOutcomes) -> Self {
+        let is_resent = unknown_outcomes.contains(id.0);
+        Self { id, unknown_outcomes, is_resent, maybe_applied: MaybeApplied::default() }
+    }
+
+    fn has_unanswered(&self) -> bool {
+        self.is_resent || self.maybe_applied.remains()
+    }
+}
+
+impl Drop for CommitAttempts<'_> {
+    fn drop(&mut self) {
+        if self.maybe_applied.remains() {
+            self.unknown_outcomes.insert(self.id.0);
+        }
+    }
+}
+
+/// Converts the error of the last attempt to `UNKNOWN_OUTCOME` if it is a timeout, or if an attempt is unanswered and
+/// the error is not a final rejection.
+pub(crate) fn outcome(error: Error, id: TxId, has_unanswered: bool) -> Error {
+    let is_open = has_unanswered || matches!(error.code(), Code::DeadlineExceeded | Code::UnknownOutcome);
+    if !is_open || is_final(&error) {
         return error;
     }
     let unknown = Error::new(Code::UnknownOutcome, error.message())
@@ -237,7 +270,9 @@ mod tests {
         assert_eq!(of(Code::Storage, false).code(), Code::Storage);
         assert_eq!(of(Code::Storage, true).code(), Code::UnknownOutcome);
         assert_eq!(of(Code::DiskFull, true).code(), Code::UnknownOutcome);
-        assert_eq!(of(Code::CasFailed, true).code(), Code::CasFailed);
+        assert_eq!(of(Code::CasFailed, true).code(), Code::UnknownOutcome);
+        let verdict = annals_wire::internal::as_final(Error::new(Code::CasFailed, ""));
+        assert_eq!(outcome(verdict, TxId::random(), true).code(), Code::CasFailed);
         assert_eq!(of(Code::Unauthenticated, false).code(), Code::Unauthenticated);
         assert_eq!(of(Code::Unauthenticated, true).code(), Code::UnknownOutcome);
         let unknown = of(Code::Unreachable, true);

@@ -112,7 +112,10 @@ impl<'a> Writer<'a> {
         match self {
             Writer::Stores(stores) => {
                 let incarnation = stores.delete_database(&request.name, timeout).await?;
-                Ok(v1::DeleteDatabaseResponse { incarnation: incarnation_to_wire(incarnation) })
+                Ok(v1::DeleteDatabaseResponse {
+                    incarnation: incarnation_to_wire(incarnation),
+                    deleted: None,
+                })
             }
             Writer::Cluster(cluster) => {
                 cluster.delete_database(caller, request, Instant::now() + timeout).await

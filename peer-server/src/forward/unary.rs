@@ -135,7 +135,7 @@ impl Forward {
         };
         match self.call(request, deadline, send).await {
             Err(status) if applied.remains() && from_status(&status).code() == Code::DbNotFound => {
-                Ok(v1::DeleteDatabaseResponse { incarnation: incarnation.unwrap_or_default() })
+                Ok(v1::DeleteDatabaseResponse { incarnation: incarnation.unwrap_or_default(), deleted: None })
             }
             response => response.map_err(error_of),
         }

@@ -13,10 +13,12 @@ use annals_query::Datalog;
 use annals_query::policy::Policies;
 use annals_store::standalone::Head;
 use annals_transactions::errors::not_applied;
+use annals_transactions::internal::fence_for;
 use annals_transactions::{
     Author, Evaluated, Evaluator, Receipt, Request, RequestChain, catching_panics, report_as,
 };
 use annals_wire::db::not_found;
+use annals_wire::internal::as_final;
 use annals_wire::sizes::fitted;
 use annals_wire::v1;
 use tokio::sync::oneshot;
@@ -133,10 +135,20 @@ impl Group {
     }
 
     fn add(&mut self, engine: &Engine, pending: &Pending) -> Result<Receipt> {
-        let (Pending { request, author, .. }, incarnation) = (pending, self.db.incarnation());
+        let Pending { request, author, .. } = pending;
         if let Some(known) = author.find_in(&self.db, pending.sent_id)? {
-            return known.replay(incarnation, request);
+            return known.replay(self.db.incarnation(), request);
         }
+        self.accept(engine, request, author).map_err(|error| {
+            match fence_for(request, author, &error).map(|fence| self.accept(engine, &fence, author)) {
+                Some(Ok(_)) => as_final(error),
+                _ => error,
+            }
+        })
+    }
+
+    fn accept(&mut self, engine: &Engine, request: &Request, author: &Author) -> Result<Receipt> {
+        let incarnation = self.db.incarnation();
         let evaluator =
             Evaluator { limits: Limits::default(), functions: &engine.functions, policies: &engine.policies };
         let Evaluated { after, body, encoded } =

@@ -10,6 +10,7 @@ use annals_store::internal::is_outage;
 use annals_store::standalone::Standalone;
 use annals_transactions::catalog::{check_name, incarnation_of, options_of};
 use annals_transactions::errors::{exists, unknown_outcome};
+use annals_transactions::internal::{is_fence, resending};
 use annals_transactions::{Author, request_of, tx_id_of};
 use annals_transport::Caller;
 use annals_wire::db::{incarnation_to_wire, not_found};
@@ -37,7 +38,7 @@ impl Stores {
         call: v1::TransactRequest,
         timeout: Duration,
     ) -> Result<v1::TransactResponse> {
-        let author = Author::of(caller, &call.database)?;
+        let author = resending(Author::of(caller, &call.database)?, call.resent);
         let terms = Terms {
             incarnation: incarnation_of(&call.incarnation)?,
             with_datoms: !call.omit_datoms,
@@ -69,7 +70,8 @@ impl Stores {
         let (author, tx_id) = (Author::of(caller, &call.database)?, tx_id_of(&call.tx_id)?);
         let database = self.current_as(&call.database, &call.incarnation, timeout).await?;
         let db = database.db();
-        let t = self.blocking(move |_| author.find_in(&db, tx_id)).await?.map(|known| known.t);
+        let known = self.blocking(move |_| author.find_in(&db, tx_id)).await?;
+        let t = known.filter(|known| !is_fence(known)).map(|known| known.t);
         // The caller will not send it again, and its writer may have died before it was durable.
         if let (Some(_), Some(Entry::Log(log))) = (t, self.opened(&call.database)) {
             tokio::time::timeout(timeout, log.call(Command::Sync)).await.map_err(|_| too_slow(timeout))??;

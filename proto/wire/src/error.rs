@@ -14,6 +14,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::error_location::{self, parse_span};
+use crate::outcome::{FINAL, is_final};
 use crate::v1;
 
 #[cfg(feature = "grpc")]
@@ -226,6 +227,7 @@ fn metadata(error: &Error) -> BTreeMap<String, String> {
         .collect();
     facts
         .extend(error.detail(READ_TOKEN).map(|token| (READ_TOKEN.into(), cut(token, NAME_BYTES_MAX).into())));
+    facts.extend(is_final(error).then(|| (FINAL.into(), "true".into())));
     facts.insert("anomaly".into(), error.kind().name().into());
     if is_too_demanding(error) {
         facts.insert(RETRYABLE.into(), "false".into());

@@ -38,7 +38,7 @@ pub use services::{method_names, service_names};
 
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::outcome::{in_doubt, is_undecided};
+    pub use crate::outcome::{as_final, in_doubt, is_final, is_undecided, unless_final};
     pub use crate::value::vector::{convert_vectors, vector};
 }
 

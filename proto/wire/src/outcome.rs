@@ -1,9 +1,31 @@
 //! What the error of a retry says about a request that an earlier attempt may have applied. It must not look like a
 //! rejection, because the application would then write again under a new id.
 
-use annals_edn::{Code, Error, Kind};
+use annals_edn::{Code, Error, Kind, Subcode};
 
-/// Whether the error of an attempt says nothing about the outcome of earlier ones.
+/// The detail of a rejection after which no attempt of the transaction can be committed.
+pub(crate) const FINAL: &str = "final";
+
+/// Marks a rejection as final. Only a writer may do that.
+#[must_use]
+pub fn as_final(error: Error) -> Error {
+    error.with(FINAL, true)
+}
+
+/// Whether the error proves that no attempt of its transaction is or will be committed.
+#[must_use]
+pub fn is_final(error: &Error) -> bool {
+    error.detail(FINAL) == Some("true")
+}
+
+/// The error to report for a transaction that has an unanswered attempt: `last` if it is final, and otherwise
+/// `UNKNOWN_OUTCOME` with its message, hint and details.
+#[must_use]
+pub fn unless_final(last: Error) -> Error {
+    if is_final(&last) { last } else { unknown_outcome(last) }
+}
+
+/// Whether the error is about the server or the caller, so that the request itself was not judged.
 #[must_use]
 pub fn is_undecided(error: &Error) -> bool {
     matches!(error.kind(), Kind::Unavailable | Kind::Fault)
@@ -13,11 +35,14 @@ pub fn is_undecided(error: &Error) -> bool {
         )
 }
 
-/// The error to report if an earlier attempt may have been applied: `UNKNOWN_OUTCOME` with the message, hint and
-/// details of `last`, unless that decides the outcome.
+/// Like [`unless_final`], for a request that is not a transaction. Its caller interprets a rejection such as `DB_EXISTS`.
 #[must_use]
 pub fn in_doubt(last: Error) -> Error {
-    if last.code() == Code::UnknownOutcome || !is_undecided(&last) {
+    if is_undecided(&last) { unknown_outcome(last) } else { last }
+}
+
+fn unknown_outcome(last: Error) -> Error {
+    if last.code() == Code::UnknownOutcome {
         return last;
     }
     let remedy = last.hint_text().map_or_else(String::new, |hint| format!("{hint}; "));
@@ -26,7 +51,8 @@ pub fn in_doubt(last: Error) -> Error {
             .hint(format!(
                 "{remedy}a transaction that is retried with the same id is committed at most once"
             ));
-    last.details().iter().fold(unknown, |unknown, (name, value)| unknown.with(name.clone(), value))
+    let details = last.details().iter().filter(|(name, _)| name != Subcode::DETAIL);
+    details.fold(unknown, |unknown, (name, value)| unknown.with(name.clone(), value))
 }
 
 #[cfg(test)]
@@ -43,9 +69,13 @@ mod tests {
     }
 
     #[test]
-    fn a_rejection_by_the_writer_decides_the_outcome() {
-        for code in [Code::CasFailed, Code::PolicyDenied, Code::MemoryBudgetExceeded] {
-            assert_eq!(in_doubt(Error::new(code, "")).code(), code);
+    fn only_a_final_rejection_decides_the_outcome_of_a_transaction() {
+        for &code in Code::ALL {
+            let crowded =
+                (0..100).fold(Error::new(code, ""), |error, n| error.with(format!("detail-{n}"), n));
+            assert_eq!(unless_final(crowded.clone()).code(), Code::UnknownOutcome);
+            let received = crate::decode_error(crate::encode_error(&as_final(crowded)));
+            assert_eq!(unless_final(received).code(), code);
         }
     }
 }

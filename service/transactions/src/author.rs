@@ -25,6 +25,8 @@ pub struct Author {
     /// second lookup per transaction, which certificate holders are spared.
     finds_scoped: bool,
     pub(crate) seal: TokenSeal,
+    /// Whether it has sent the current request before, and does not know the outcome.
+    pub(crate) is_resending: bool,
 }
 
 impl Author {
@@ -40,6 +42,7 @@ impl Author {
             policy: caller.policy(database),
             finds_scoped: !principal.is_certificate(),
             seal: TokenSeal::of(caller, database),
+            is_resending: false,
         })
     }
 
@@ -100,7 +103,8 @@ impl Author {
     #[must_use]
     pub fn of_key(principal: &str, policy: Option<RowPolicy>) -> Author {
         let actor = Actor { principal: principal.into(), claims: Arc::default() };
-        Author { actor, policy: policy.map(Arc::new), finds_scoped: true, seal: TokenSeal::default() }
+        let (policy, seal) = (policy.map(Arc::new), TokenSeal::default());
+        Author { actor, policy, finds_scoped: true, seal, is_resending: false }
     }
 }
 

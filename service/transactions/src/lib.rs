@@ -6,13 +6,14 @@
 //! Layout: [`Request`] is what a client sent, and [`Author`] who sent it. [`Evaluator`] turns it into datoms, [`report`]
 //! describes the commit, [`catalog`] converts the names and options of databases, and [`errors`] has shared errors.
 //! [`stream`] is the protocol of a stream of transactions, over either writer, and [`serializable`] that of transactions
-//! with reads.
+//! with reads. `fence` makes the rejection of a resent transaction final.
 
 mod author;
 pub mod catalog;
 mod chain;
 pub mod errors;
 mod evaluate;
+mod fence;
 mod read_token;
 mod report;
 mod request;
@@ -27,5 +28,6 @@ pub use request::{DataFormat, MAX_REQUEST_BYTES, Request, request_of, tx_id_of};
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::fence::{fence_for, is_fence, is_resending, resending};
     pub use crate::read_token::with_read_token;
 }

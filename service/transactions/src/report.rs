@@ -7,11 +7,13 @@ use annals_db::{Db, EntityId, Incarnation, Lineage, TxBody};
 use annals_edn::{Code, Error};
 use annals_query::policy::Policies;
 use annals_wire::db::{datoms_of, incarnation_to_wire};
+use annals_wire::internal::as_final;
 use annals_wire::v1;
 use bytes::Bytes;
 
 use crate::author::Author;
 use crate::errors::reused;
+use crate::fence::{check_fenced, is_fence};
 use crate::request::Request;
 
 /// A committed transaction, as reported to its client.
@@ -57,10 +59,12 @@ impl CommittedRequest {
     /// The receipt for `request`, which has the id of this transaction.
     ///
     /// # Errors
-    /// `TX_ID_REUSED` if it has different data.
+    /// `TX_ID_REUSED` if it has different data, or if the id was used up by a rejection.
     pub fn replay(self, incarnation: Incarnation, request: &Request) -> Result<Receipt, Error> {
-        if self.request_hash != request.request_hash {
-            return Err(reused());
+        if is_fence(&self) {
+            check_fenced(request)?;
+        } else if self.request_hash != request.request_hash {
+            return Err(as_final(reused()));
         }
         Ok(Receipt { incarnation, t: self.t, body: self.body, lineage: None, replayed: true })
     }

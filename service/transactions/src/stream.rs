@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Status, Streaming};
 
 use crate::errors::unknown_outcome;
+use crate::fence::resending;
 use crate::{Author, Request, RequestChain, request_of};
 
 /// The maximum number of unacknowledged transactions.
@@ -76,8 +77,8 @@ pub struct Session<W: StreamWriter> {
     /// Submitted and not yet acknowledged, oldest first.
     in_flight: VecDeque<InFlight<W::Receipt>>,
     bytes: usize,
-    /// A transaction that did not fit in the writer's queue and must be resubmitted.
-    held: Option<(Request, Option<ServerSpan>)>,
+    /// A transaction that did not fit in the writer's queue and must be resubmitted, and whether it is resent.
+    held: Option<(Request, bool, Option<ServerSpan>)>,
     /// The newest transaction in flight was submitted by another call, so nothing may be submitted after it yet.
     is_joined: bool,
     /// The error of a request that was not submitted, which follows all outcomes.
@@ -202,14 +203,14 @@ impl<W: StreamWriter> Session<W> {
         };
         let span = self.call.as_ref().map(|call| call.begin(&transaction.traceparent));
         match request_of(&transaction.tx_id, transaction.tx_data, transaction.data.as_ref()) {
-            Ok(request) => self.submit(request, span),
+            Ok(request) => self.submit(request, transaction.resent, span),
             Err(error) => self.reject(error, span),
         }
     }
 
-    fn submit(&mut self, request: Request, span: Option<ServerSpan>) {
+    fn submit(&mut self, request: Request, is_resent: bool, span: Option<ServerSpan>) {
         let submitted = in_scope(span.as_ref(), || {
-            let author = Author::of(&self.caller.on_behalf_of(b"")?, &self.database)?;
+            let author = resending(Author::of(&self.caller.on_behalf_of(b"")?, &self.database)?, is_resent);
             Ok((self.writer.submit(request.clone(), author.clone(), &self.chain)?, author))
         });
         match submitted {
@@ -219,7 +220,8 @@ impl<W: StreamWriter> Session<W> {
                 self.in_flight.push_back(InFlight { outcome, deadline, bytes, author, span });
             }
             Err(error) if error.code() == Code::Overloaded => {
-                (self.paused_until, self.held) = (Some(Instant::now() + RETRY_DELAY), Some((request, span)));
+                self.paused_until = Some(Instant::now() + RETRY_DELAY);
+                self.held = Some((request, is_resent, span));
             }
             Err(error) => self.reject(error, span),
         }
@@ -227,8 +229,8 @@ impl<W: StreamWriter> Session<W> {
 
     fn resume(&mut self) {
         self.paused_until = None;
-        if let Some((request, span)) = self.held.take() {
-            self.submit(request, span);
+        if let Some((request, is_resent, span)) = self.held.take() {
+            self.submit(request, is_resent, span);
         }
     }
 

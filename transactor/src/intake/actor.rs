@@ -39,6 +39,8 @@ pub(super) struct Work {
     pub(super) chain: Option<RequestChain>,
     pub(super) arrived: Instant,
     pub(super) stages: Stages,
+    /// The rejection for which a fence was proposed. The request finds that fence if it is evaluated again.
+    pub(super) fenced_by: Option<Error>,
 }
 
 /// The outcome of a section, as reported to the actor.
@@ -160,6 +162,7 @@ impl<E: Engine> Actor<E> {
             chain,
             arrived,
             stages,
+            fenced_by: None,
         });
         Ok(true)
     }

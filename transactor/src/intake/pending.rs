@@ -14,9 +14,11 @@ use std::time::Duration;
 
 use annals_db::Incarnation;
 use annals_edn::{Code, Error};
-use annals_transactions::errors::reused;
+use annals_transactions::errors::{reused, unknown_outcome};
+use annals_transactions::internal::is_resending;
 use annals_transport::RequestId;
 use annals_wire::error::CANCELLED_BY;
+use annals_wire::internal::{is_final, is_undecided};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -51,6 +53,8 @@ struct Waiters {
     stage: Stage,
     cancelled_by: Option<Arc<str>>,
     callers: Vec<oneshot::Sender<Answer>>,
+    /// The callers that have resent the request while it was in flight. It may be rejected without a fence.
+    resenders: Vec<oneshot::Sender<Answer>>,
 }
 
 enum Stage {
@@ -87,6 +91,7 @@ impl Pending {
                     stage: Stage::Queued,
                     cancelled_by: self.account.canceller((request.tx_id, request.request_hash)),
                     callers: vec![caller],
+                    resenders: Vec::new(),
                 });
                 Ok(true)
             }
@@ -94,7 +99,8 @@ impl Pending {
                 Err(reused())
             }
             Entry::Occupied(mut entry) => {
-                entry.get_mut().callers.push(caller);
+                let Waiters { callers, resenders, .. } = entry.get_mut();
+                if author.is_some_and(is_resending) { resenders } else { callers }.push(caller);
                 Ok(false)
             }
         }
@@ -164,6 +170,12 @@ impl Pending {
             self.account.cancelled((tx_id, waiting.request.request_hash), by);
         }
         drop(ids);
+        for resender in waiting.resenders {
+            // Their next attempt is evaluated on its own, and gets a final rejection.
+            let retry =
+                |error| if is_final(&error) || is_undecided(&error) { error } else { unknown_outcome() };
+            drop(resender.send(answer.clone().map_err(retry)));
+        }
         let mut callers = waiting.callers.into_iter();
         let Some(first) = callers.next() else { return };
         for caller in callers {

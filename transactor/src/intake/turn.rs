@@ -7,7 +7,9 @@ use std::time::Duration;
 use annals_edn::Error;
 use annals_transactions::catching_panics;
 use annals_transactions::errors::not_applied;
+use annals_transactions::internal::{fence_for, is_fence};
 use annals_wire::db::not_found;
+use annals_wire::internal::as_final;
 use tokio::time::Instant;
 
 use super::actor::{Actor, DeferredRefusal, EvaluatorState, Speculation, Work};
@@ -15,7 +17,7 @@ use super::gate::{Epoch, Phase};
 use super::interrupt::interruptible;
 use super::{Receipt, Shared};
 use crate::engine::{Author, Decision, Engine, Request, find_as};
-use crate::machine::{Lineage, Section, Tx};
+use crate::machine::{Lineage, RECOVERY_VERSION, Section, Tx};
 use crate::raft::{not_leader, unknown_outcome};
 
 const TURN_TRANSACTIONS: usize = 64;
@@ -175,20 +177,21 @@ fn evaluate<E: Engine>(
         if let Some((tx, one)) = one(shared, actor, state, work, now_ms) {
             bytes += tx.body.len();
             section.txs.push(tx);
-            accepted.push(one);
+            accepted.extend(one);
         }
     }
-    (!accepted.is_empty()).then(|| Job { actor: Arc::clone(actor), epoch, section, accepted })
+    (!section.txs.is_empty()).then(|| Job { actor: Arc::clone(actor), epoch, section, accepted })
 }
 
-/// Evaluates one request on the speculative value, and advances the value if the request is accepted.
+/// Evaluates one request on the speculative value. Returns the transaction that has advanced the value, which is either
+/// the accepted request or the fence of a rejected one.
 fn one<E: Engine>(
     shared: &Shared<E>,
     actor: &Arc<Actor<E>>,
     state: &mut EvaluatorState<E>,
     mut work: Work,
     now_ms: i64,
-) -> Option<(Tx, Accepted)> {
+) -> Option<(Tx, Option<Accepted>)> {
     if state.is_cut(&work) {
         follow(shared, actor, state, work);
         return None;
@@ -207,7 +210,8 @@ fn one<E: Engine>(
             return None;
         }
         Ok(Some(known)) => {
-            let answer = known.replay(actor.slot.incarnation, &work.request);
+            let reason = work.fenced_by.take().filter(|_| is_fence(&known));
+            let answer = reason.map_or_else(|| known.replay(actor.slot.incarnation, &work.request), Err);
             actor.answer(&work, answer);
             return None;
         }
@@ -218,22 +222,52 @@ fn one<E: Engine>(
     }
     let evaluate = || evaluated(engine, actor, value, &work.request, author, now_ms);
     match work.stages.evaluate(&actor.slot.name, evaluate) {
-        Ok(Decision { after, t, tx, datoms }) => {
-            debug_assert_eq!(t, speculation.t + 1, "the engine numbers transactions densely");
-            let lineage = speculation.lineage.next(&tx.body);
-            actor.slot.expect(speculation.line, lineage, after.clone());
-            speculation.value = after;
-            speculation.t = t;
-            speculation.lineage = lineage;
-            work.stages.commit(t, datoms, lineage);
-            let receipt = receipt(actor, t, &tx, lineage);
-            Some((tx, Accepted { work, receipt, datoms: datoms as u64 }))
+        Ok(decision) => {
+            let (t, datoms) = (decision.t, decision.datoms);
+            let tx = advance(actor, speculation, decision);
+            work.stages.commit(t, datoms, speculation.lineage);
+            let receipt = receipt(actor, t, &tx, speculation.lineage);
+            Some((tx, Some(Accepted { work, receipt, datoms: datoms as u64 })))
         }
         Err(error) => {
+            let fence = evaluated_fence(shared, value, &work, &error, now_ms);
+            let fence = fence.map(|decision| advance(actor, speculation, decision));
+            work.fenced_by = fence.is_some().then(|| as_final(error.clone()));
+            let error = work.fenced_by.clone().unwrap_or(error);
+            // The rejection waits for the speculative value, which now includes the fence.
             refuse(shared, actor, state, work, error);
-            None
+            fence.map(|tx| (tx, None))
         }
     }
+}
+
+fn advance<E: Engine>(
+    actor: &Actor<E>,
+    speculation: &mut Speculation<E::Value>,
+    Decision { after, t, tx, .. }: Decision<E::Value>,
+) -> Tx {
+    debug_assert_eq!(t, speculation.t + 1, "the engine numbers transactions densely");
+    let lineage = speculation.lineage.next(&tx.body);
+    actor.slot.expect(speculation.line, lineage, after.clone());
+    (speculation.value, speculation.t, speculation.lineage) = (after, t, lineage);
+    tx
+}
+
+/// The fence that makes the rejection of a resent request final. An earlier release would report its id as committed.
+fn evaluated_fence<E: Engine>(
+    shared: &Shared<E>,
+    value: &E::Value,
+    work: &Work,
+    error: &Error,
+    now_ms: i64,
+) -> Option<Decision<E::Value>> {
+    let author = work.author.as_ref()?;
+    let fence = fence_for(&work.request, author, error)?;
+    if shared.committed.rules().cluster_version() < RECOVERY_VERSION {
+        return None;
+    }
+    let evaluate = || catching_panics(|| shared.engine.evaluate_as(value, &fence, author, now_ms));
+    interruptible(&Arc::default(), shared.engine.function_timeout(), evaluate).ok()
 }
 
 fn evaluated<E: Engine>(

@@ -27,6 +27,8 @@ pub(crate) const WORD_INDEX_VERSION: u32 = 3;
 pub(crate) const REFERENCES_VERSION: u32 = 4;
 /// The first cluster version that has bulk loads.
 pub(crate) const LOAD_VERSION: u32 = 4;
+/// The first cluster version that has final rejections, and timelines in its snapshots.
+pub(crate) const RECOVERY_VERSION: u32 = 5;
 
 /// The keys, grants and revoked certificates of a cluster, and its version. Clones share the individual rules.
 #[derive(Clone, PartialEq)]

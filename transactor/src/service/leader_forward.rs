@@ -68,9 +68,8 @@ impl Origin {
         R: Future<Output = Result<Response<T>, Status>>,
     {
         let deadline = Instant::now() + timeout(timeout_ms);
-        let answer = on_leader(group, deadline, self.may_forward, local, |channel| {
-            remote(channel, self.forward(message.clone(), deadline))
-        });
+        let remote = |channel, _| remote(channel, self.forward(message.clone(), deadline));
+        let answer = on_leader(group, deadline, self.may_forward, |_| local(), remote, in_doubt);
         answer.await.map(Response::new).map_err(|error| to_status(&error))
     }
 }
@@ -92,17 +91,19 @@ pub(super) fn forwarded_without_deadline<T>(message: T) -> Request<T> {
     request
 }
 
-/// Runs `local` if this member is the writer, and `remote` if another one is.
+/// Runs `local` if this member is the writer, and `remote` if another one is. Both are told whether an earlier attempt
+/// may have taken effect.
 ///
 /// # Errors
-/// The operation's error, or at the deadline the error of the last attempt. If an attempt may have taken effect, an
-/// error that does not decide its outcome becomes `UNKNOWN_OUTCOME`.
+/// The operation's error, or at the deadline the error of the last attempt. If an attempt may have taken effect, the
+/// error passes through `conclude`.
 pub(super) async fn on_leader<E, T, L, R>(
     group: &GroupMember<E>,
     deadline: Instant,
     may_forward: bool,
-    local: impl Fn() -> L,
-    remote: impl Fn(Channel) -> R,
+    local: impl Fn(bool) -> L,
+    remote: impl Fn(Channel, bool) -> R,
+    conclude: fn(Error) -> Error,
 ) -> Result<T, Error>
 where
     E: Engine,
@@ -110,6 +111,7 @@ where
     R: Future<Output = Result<Response<T>, Status>>,
 {
     if group.parts().raft.is_outside() {
+        group.parts().raft.check_quarantine()?;
         return Err(outside());
     }
     let mut maybe_applied = false;
@@ -122,7 +124,7 @@ where
             (Phase::Following { .. }, Some((id, member))) if may_forward => {
                 let channel = group.parts().channels.get(id, &member, Purpose::Forward);
                 let span = child_span!("forward", otel.kind = "client", rpc.system.name = "grpc");
-                let call = span.in_scope(|| Box::pin(remote(channel))).instrument(span);
+                let call = span.in_scope(|| Box::pin(remote(channel, maybe_applied))).instrument(span);
                 let call = async {
                     tokio::select! {
                         biased;
@@ -141,7 +143,7 @@ where
             (Phase::Following { .. }, _) => Err(no_leader()),
             // A new cluster does not have its version yet.
             (Phase::Opening, _) if group.committed().epoch() == 0 => Err(no_leader()),
-            (Phase::Opening | Phase::Serving(_), _) => local().await,
+            (Phase::Opening | Phase::Serving(_), _) => local(maybe_applied).await,
         };
         match attempt {
             Err(error) if is_retryable(&error) && may_forward && Instant::now() + PAUSE < deadline => {
@@ -153,7 +155,7 @@ where
             Ok(response) => return Ok(response),
         }
     };
-    Err(if maybe_applied { in_doubt(error) } else { error })
+    Err(if maybe_applied { conclude(error) } else { error })
 }
 
 /// Waits until another member has taken over from `leader`, and the requests in flight have had time to complete.

@@ -2,17 +2,20 @@
 
 use annals_db::Incarnation;
 use annals_edn::Error;
+use annals_transactions::internal::{is_fence, resending};
 use annals_transactions::{request_of, tx_id_of};
 use annals_transport::context::note_t;
 use annals_transport::server::{Outcomes, outcomes};
 use annals_transport::{Backlog, Caller, timed};
 use annals_wire::db::incarnation_to_wire;
+use annals_wire::internal::unless_final;
 use annals_wire::sizes::{fitted, limit, settled};
 use annals_wire::v1::transact_service_client::TransactServiceClient;
 use annals_wire::v1::transact_service_server::TransactService;
 use annals_wire::{to_status, v1};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::leader_forward::{Origin, forwarded, on_leader};
@@ -49,9 +52,13 @@ async fn decide<E: Engine>(
     let incarnation = incarnation_of(&call.incarnation)?;
     let request = request_of(&call.tx_id, call.tx_data.clone(), call.data.as_ref())?;
     let told = (!call.omit_datoms, limit(call.answer_bytes));
-    let local = || commit(group, (&call.database, incarnation), &author, request.clone(), told, deadline);
-    on_leader(group, deadline, may_forward, local, |channel| {
-        let call = v1::TransactRequest { caller: caller.encode(&call.database), ..call.clone() };
+    let local = |is_resent| {
+        let author = resending(author.clone(), is_resent || call.resent);
+        commit(group, (&call.database, incarnation), author, request.clone(), told, deadline)
+    };
+    let remote = |channel: Channel, is_resent| {
+        let (caller, resent) = (caller.encode(&call.database), is_resent || call.resent);
+        let call = v1::TransactRequest { caller, resent, ..call.clone() };
         let call = forwarded(call, deadline);
         async move {
             TransactServiceClient::new(channel)
@@ -60,14 +67,14 @@ async fn decide<E: Engine>(
                 .transact(call)
                 .await
         }
-    })
-    .await
+    };
+    on_leader(group, deadline, may_forward, local, remote, unless_final).await
 }
 
 async fn commit<E: Engine>(
     group: &GroupMember<E>,
     (name, incarnation): (&str, Option<Incarnation>),
-    author: &Author,
+    author: Author,
     request: engine::Request,
     terms: (bool, usize),
     deadline: Instant,
@@ -75,7 +82,7 @@ async fn commit<E: Engine>(
     let slot = group.find(name, incarnation).await?;
     let receipt: Receipt =
         group.transact_as(Some(author.clone()), slot.incarnation, request, deadline).await?;
-    response(group, &slot.tip().value, &receipt, author, terms)
+    response(group, &slot.tip().value, &receipt, &author, terms)
 }
 
 /// The response for a transaction. For a replayed one, and under a policy, this may read segments.
@@ -142,7 +149,7 @@ impl<E: Engine> TransactService for Service<E> {
             let known = run_blocking(|| engine::find_as(&**engine, &slot.tip().value, &author, tx_id));
             let known = known.map_err(|error| slot.explain(error))?;
             Ok(v1::TxStatusResponse {
-                t: known.map(|known| known.t),
+                t: known.filter(|known| !is_fence(known)).map(|known| known.t),
                 incarnation: incarnation_to_wire(slot.incarnation),
             })
         };

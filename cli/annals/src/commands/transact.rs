@@ -31,6 +31,9 @@ pub async fn run(client: &Client, arguments: &TransactArguments) -> Ended {
         let message = "--id requires a single transaction, but the input contains several";
         return Err(Error::new(Code::InvalidArgument, message).into());
     }
+    if let Some(id) = id.filter(|_| arguments.resent) {
+        annals_client::internal::mark_as_resent(client, id);
+    }
     let stream = client.transact_stream(&arguments.database, StreamOptions::default());
     let mut sender = Sender { stream, sent: VecDeque::new(), last: None, printed: Ok(()) };
     for form in first.into_iter().chain(input) {

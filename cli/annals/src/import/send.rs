@@ -106,6 +106,8 @@ pub struct Sender<'a> {
     replaced: HashSet<usize>,
     /// The entity ids of the local names that this stage resolved.
     names: HashMap<String, u64>,
+    /// How many ids of a line were used up by final rejections in earlier runs, by the position of the line.
+    used_ids: HashMap<usize, u32>,
 }
 
 impl<'a> Sender<'a> {
@@ -134,6 +136,7 @@ impl<'a> Sender<'a> {
             window,
             tally,
             replaced,
+            used_ids: HashMap::new(),
             names,
         }
     }
@@ -218,7 +221,9 @@ impl<'a> Sender<'a> {
             Work::Split(batch) => (self.id_of(batch), "[]".to_owned()),
             Work::Line(batch, place) => {
                 let line = &batch.lines[*place];
-                (self.file.line_id(self.database, self.stage, line.at), format!("[{}]", line.text))
+                let first_id = u128::from_be_bytes(self.file.line_id(self.database, self.stage, line.at).0);
+                let id = first_id ^ u128::from(self.used_ids.get(&line.at).copied().unwrap_or(0));
+                (TxId(id.to_be_bytes()), format!("[{}]", line.text))
             }
         }
     }
@@ -293,7 +298,7 @@ impl<'a> Sender<'a> {
 
     /// Requeues a rejected batch line by line, followed by everything that was sent after it.
     async fn rejected_now(&mut self, work: Work, error: Error) -> Result<(), Error> {
-        let is_known = error.code() == Code::TransactionIdReused;
+        let is_known = is_committed_otherwise(&error);
         let former = if is_known { self.committed_formerly(&work).await? } else { None };
         let continues = match &work {
             _ if former.is_some() => true,
@@ -317,6 +322,11 @@ impl<'a> Sender<'a> {
         match work {
             Work::Whole(batch) | Work::Split(batch) => {
                 Work::lines_of(&batch).rev().for_each(|line| self.todo.push_front(line));
+            }
+            // The cause of that rejection may have been removed since.
+            Work::Line(batch, place) if error.code() == Code::TransactionIdReused => {
+                *self.used_ids.entry(batch.lines[place].at).or_default() += 1;
+                self.todo.push_front(Work::Line(batch, place));
             }
             Work::Line(batch, place) => {
                 let line = &batch.lines[place];
@@ -451,7 +461,12 @@ fn hinted(error: Error, format: Format) -> Error {
 pub fn is_about_the_data(error: &Error) -> bool {
     let data = matches!(error.kind(), Kind::Incorrect | Kind::Conflict | Kind::Unsupported);
     let size = matches!(error.code(), Code::TransactionTooLarge | Code::MessageTooLarge);
-    (data || size) && !matches!(error.code(), Code::DbName | Code::Config | Code::TransactionIdReused)
+    (data || size) && !matches!(error.code(), Code::DbName | Code::Config) && !is_committed_otherwise(error)
+}
+
+/// Whether the id belongs to a transaction with other data, and was not used up by a rejection.
+fn is_committed_otherwise(error: &Error) -> bool {
+    error.code() == Code::TransactionIdReused && error.detail("rejected").is_none()
 }
 
 /// True for a value that can be a query input as it is, unlike a nested entity or a lookup ref.

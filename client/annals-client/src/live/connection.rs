@@ -57,7 +57,7 @@ async fn open(shared: &Shared, link: Link, head: Request<()>) -> Result<Call, St
         // A server may start on the transactions, and then fail for a reason of its own before it responds.
         let is_rejected =
             matches!(error.kind(), Kind::Incorrect | Kind::Forbidden | Kind::NotFound | Kind::Unsupported);
-        shared.state().call_ended(if is_broken(status) { may_have_acted(status) } else { !is_rejected });
+        shared.state().call_ended(may_have_acted(status) || !(is_broken(status) || is_rejected));
         shared.set_connection(ConnectionState::Reconnecting(error));
     })?;
     Ok(Call { requests, first, responses })

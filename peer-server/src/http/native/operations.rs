@@ -10,8 +10,8 @@ pub(crate) use inspections::Inspection;
 pub use parameters::{ACCESS_TOKEN, DATABASE_INPUT, Kind, Parameter};
 use parameters::{
     BASIS, CHANGES, DATA, DATOMS, DOCUMENT_FORMAT, ENTITIES, EXPLAIN, FILTERS, INCARNATION, INDEX_PULL, KEYS,
-    LOG, OMIT_DATOMS, OPTIONS, PAGES, PATTERN, QUERY, ROW_FORMAT, SERIALIZABLE, TIMEOUT, TYPED, VIEW, WINDOW,
-    WITH,
+    LOG, OMIT_DATOMS, OPTIONS, PAGES, PATTERN, QUERY, RESENT, ROW_FORMAT, SERIALIZABLE, TIMEOUT, TYPED, VIEW,
+    WINDOW, WITH,
 };
 
 /// JSON, the default format.
@@ -276,7 +276,7 @@ pub static OPERATIONS: &[Operation] = &[
         path: "/v1/databases/{database}/transact",
         route: needs("v1/transact", Writer),
         summary: "Commit a transaction, at most once for each Idempotency-Key",
-        parameters: &[DATA, INCARNATION, OMIT_DATOMS, SERIALIZABLE, TIMEOUT, DOCUMENT_FORMAT, TYPED],
+        parameters: &[DATA, INCARNATION, OMIT_DATOMS, RESENT, SERIALIZABLE, TIMEOUT, DOCUMENT_FORMAT, TYPED],
         formats: DOCUMENT_FORMATS,
         action: Action::Transact,
     },

@@ -38,6 +38,7 @@ pub(super) async fn transact(api: &Api, mut exchange: Exchange, target: Target) 
             data,
             timeout_ms: messages::timeout_ms(parameters)?,
             omit_datoms: parameters.take("omit_datoms", Argument::boolean)?.unwrap_or_default(),
+            resent: parameters.take("resent", Argument::boolean)?.unwrap_or_default(),
             ..v1::TransactRequest::default()
         })
     })

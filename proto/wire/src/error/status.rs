@@ -8,8 +8,8 @@ use prost::Message;
 use tonic::Status;
 
 use super::{
-    ERROR_DOMAIN, ERROR_INFO_URL, ErrorInfo, NOT_A_STATUS, PUSHBACK_TRAILER, REQUEST_ID, RpcCode, RpcStatus,
-    foreign, ours, retry_after_ms, rpc_code, to_rpc_status,
+    CANCELLED_BY, ERROR_DOMAIN, ERROR_INFO_URL, ErrorInfo, NOT_A_STATUS, PUSHBACK_TRAILER, REQUEST_ID,
+    RpcCode, RpcStatus, foreign, ours, retry_after_ms, rpc_code, to_rpc_status,
 };
 
 /// The maximum length of the message header, in which most characters other than letters and digits take three bytes.
@@ -86,9 +86,17 @@ fn cut_for_header(text: &str) -> &str {
 /// proxy or the transport, is mapped to the closest code.
 #[must_use]
 pub fn from_status(status: &Status) -> Error {
-    let code = RpcCode::try_from(status.code() as i32).unwrap_or(RpcCode::Unknown);
-    let error = RpcStatus::decode(status.details()).ok().and_then(|details| ours(code, &details));
-    error.unwrap_or_else(|| foreign(code, source_chain(status), is_broken(status)))
+    annals_error(status)
+        .unwrap_or_else(|| foreign(rpc_code_of(status), source_chain(status), is_broken(status)))
+}
+
+/// The error of a status that an Annals process has created.
+fn annals_error(status: &Status) -> Option<Error> {
+    RpcStatus::decode(status.details()).ok().and_then(|details| ours(rpc_code_of(status), &details))
+}
+
+fn rpc_code_of(status: &Status) -> RpcCode {
+    RpcCode::try_from(status.code() as i32).unwrap_or(RpcCode::Unknown)
 }
 
 /// Whether the connection failed or could not be established, so that no server responded. The same request can then be
@@ -112,11 +120,12 @@ fn is_of_a_balancer(status: &Status) -> bool {
 }
 
 /// Whether the request may have taken effect despite this status: it was sent, and no server reported that it was not
-/// applied.
+/// applied. A proxy can return any code after it has passed a request on.
 #[must_use]
 pub fn may_have_acted(status: &Status) -> bool {
-    if !is_broken(status) {
-        return matches!(from_status(status).code(), Code::UnknownOutcome | Code::DeadlineExceeded);
+    if let Some(error) = annals_error(status) {
+        let is_abandoned = error.code() == Code::Cancelled && error.detail(CANCELLED_BY).is_none();
+        return is_abandoned || matches!(error.code(), Code::UnknownOutcome | Code::DeadlineExceeded);
     }
     let mut cause = status.source();
     while let Some(error) = cause {
@@ -164,6 +173,15 @@ mod tests {
             assert_eq!(marks(code), (true, true));
         }
         assert_eq!(marks(Code::Overloaded), (false, false));
+    }
+
+    #[test]
+    fn no_status_of_a_proxy_proves_that_a_request_had_no_effect() {
+        assert!((1..=16).all(|code| may_have_acted(&Status::new(code.into(), "from a proxy"))));
+        let has_acted = |error| may_have_acted(&to_status(&error));
+        assert!(has_acted(Error::new(Code::Cancelled, "")));
+        assert!(!has_acted(Error::new(Code::Cancelled, "").with(CANCELLED_BY, "admin")));
+        assert!(!has_acted(Error::new(Code::MessageTooLarge, "")));
     }
 
     #[test]

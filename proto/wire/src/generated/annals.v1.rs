@@ -878,6 +878,29 @@ pub struct DeleteDatabaseResponse {
     /// The incarnation of the deleted database (16 bytes).
     #[prost(bytes = "bytes", tag = "1")]
     pub incarnation: ::prost::bytes::Bytes,
+    /// What can be recovered. Unset for a standalone store, for a caller with a policy, and if the response of the attempt
+    /// that deleted the database was lost.
+    #[prost(message, optional, tag = "2")]
+    pub deleted: ::core::option::Option<DeletedDatabase>,
+}
+/// What remains of a deleted database. `AdminService.RestoreDatabase` with `root_hash` undoes the deletion.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeletedDatabase {
+    /// The last t of the database.
+    #[prost(uint64, tag = "1")]
+    pub t: u64,
+    /// The hash of its last root. Empty if nothing can be recovered.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub root_hash: ::prost::bytes::Bytes,
+    /// The latest t that the root includes. Later transactions cannot be recovered.
+    #[prost(uint64, tag = "3")]
+    pub root_t: u64,
+    /// The approximate time for which the segments of the root are retained, in seconds.
+    #[prost(uint64, tag = "4")]
+    pub retain_seconds: u64,
+    /// Why `root_t` is less than `t`, for people.
+    #[prost(string, tag = "5")]
+    pub loss_reason: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListDatabasesRequest {}
@@ -1058,7 +1081,7 @@ pub mod database_service_client {
                 .insert(GrpcMethod::new("annals.v1.DatabaseService", "CreateDatabase"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a database.
+        /// Deletes a database. A cluster first tries to index it, for at most 10 seconds, so that the deletion can be undone.
         pub async fn delete_database(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteDatabaseRequest>,
@@ -1177,7 +1200,7 @@ pub mod database_service_server {
             tonic::Response<super::CreateDatabaseResponse>,
             tonic::Status,
         >;
-        /// Deletes a database.
+        /// Deletes a database. A cluster first tries to index it, for at most 10 seconds, so that the deletion can be undone.
         async fn delete_database(
             &self,
             request: tonic::Request<super::DeleteDatabaseRequest>,
@@ -1757,6 +1780,11 @@ pub struct CollectGarbageRequest {
     /// If true, garbage is counted but not deleted.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
+    /// If true, nothing is collected and the response has no entries. Instead, the cluster ends a conflict with a copy of
+    /// itself in its shared store, and removes the roots of that copy. This fails while the copy runs. Also set `dry_run`,
+    /// because a server of an earlier release ignores this field.
+    #[prost(bool, tag = "2")]
+    pub claim: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CollectGarbageResponse {
@@ -8632,6 +8660,7 @@ pub mod raft_entry {
 /// Identifies the sender and the receiver of a request. The receiver rejects requests that are not addressed to it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftEnvelope {
+    /// In a relocated cluster, it is followed by `@` and the id of the relocation, which the original members reject.
     #[prost(string, tag = "1")]
     pub cluster_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
@@ -8644,6 +8673,26 @@ pub struct RaftEnvelope {
     /// group, or if its group predates these ids.
     #[prost(string, tag = "5")]
     pub group: ::prost::alloc::string::String,
+    /// An entry that the sender has applied. The receiver rejects the request if it has applied another at that index.
+    #[prost(message, optional, tag = "6")]
+    pub applied: ::core::option::Option<AppliedEntry>,
+}
+/// Identifies the history of a member up to an applied log entry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppliedEntry {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// The first index from which the entries up to this one have the same term and epoch.
+    #[prost(uint64, tag = "2")]
+    pub span_start: u64,
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
+    /// The random id of the writer's epoch. 0 if unknown, and 1 before the first epoch of the term.
+    #[prost(fixed64, tag = "4")]
+    pub epoch_id: u64,
+    /// A checksum of the catalog, of each database's lineage and of the access rules. Unset if the entry is not recent.
+    #[prost(fixed64, optional, tag = "5")]
+    pub state_checksum: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendEntriesRequest {
@@ -8811,6 +8860,12 @@ pub struct GreetResponse {
     /// Unset by releases up to 0.1.0.
     #[prost(message, optional, tag = "9")]
     pub health: ::core::option::Option<MemberHealth>,
+    /// The last entry that the responding member has applied. Unset by releases up to 0.2.0.
+    #[prost(message, optional, tag = "10")]
+    pub applied: ::core::option::Option<AppliedEntry>,
+    /// How the caller's applied entry compares with the history of the responding member.
+    #[prost(enumeration = "HistoryComparison", tag = "11")]
+    pub comparison: i32,
 }
 /// The progress of a member, as it observes it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8854,6 +8909,37 @@ pub struct AdmitRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdmitResponse {}
+/// The result of comparing the histories of two members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum HistoryComparison {
+    /// No difference was found, but their states could not be compared.
+    Unspecified = 0,
+    Equal = 1,
+    Diverged = 2,
+}
+impl HistoryComparison {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "HISTORY_COMPARISON_UNSPECIFIED",
+            Self::Equal => "HISTORY_COMPARISON_EQUAL",
+            Self::Diverged => "HISTORY_COMPARISON_DIVERGED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "HISTORY_COMPARISON_UNSPECIFIED" => Some(Self::Unspecified),
+            "HISTORY_COMPARISON_EQUAL" => Some(Self::Equal),
+            "HISTORY_COMPARISON_DIVERGED" => Some(Self::Diverged),
+            _ => None,
+        }
+    }
+}
 /// The membership status of the caller, as determined by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -10579,6 +10665,11 @@ pub struct TransactRequest {
     /// sets it is rejected with ROLE_MISSING.
     #[prost(bytes = "bytes", tag = "9")]
     pub caller: ::prost::bytes::Bytes,
+    /// Must be true if an earlier attempt with this id may have been committed, or may still be. If the writer rejects the
+    /// transaction, it then makes sure that no attempt can commit, and adds the detail `final` to the error. Without that
+    /// detail, the outcome remains unknown.
+    #[prost(bool, tag = "10")]
+    pub resent: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactResponse {
@@ -10662,6 +10753,9 @@ pub struct StreamedTransaction {
     /// The W3C trace context of this transaction. Defaults to the `traceparent` header of the call.
     #[prost(string, tag = "4")]
     pub traceparent: ::prost::alloc::string::String,
+    /// See `TransactRequest.resent`.
+    #[prost(bool, tag = "5")]
+    pub resent: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactStreamResponse {
@@ -10849,7 +10943,7 @@ pub mod transact_service_client {
         /// The first rejected transaction ends the call. The status then refers to the first transaction without a response,
         /// and no later transaction is applied. If the call ends in any other way (unavailable, interrupted, or OK with
         /// responses missing), the outcome of the transactions without a response is unknown. Resend them on a new call, in
-        /// order and with the same ids.
+        /// order, with the same ids and with `resent`.
         pub async fn transact_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -10878,7 +10972,7 @@ pub mod transact_service_client {
         }
         /// Commits independent transactions, each as if by a separate Transact call but with much less overhead. Each outcome
         /// is returned as soon as it is known, in any order. If the call ends, resend the transactions without an outcome on a
-        /// new call, with the same ids.
+        /// new call, with the same ids and with `resent`.
         pub async fn transact_many(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -10949,7 +11043,7 @@ pub mod transact_service_server {
         /// The first rejected transaction ends the call. The status then refers to the first transaction without a response,
         /// and no later transaction is applied. If the call ends in any other way (unavailable, interrupted, or OK with
         /// responses missing), the outcome of the transactions without a response is unknown. Resend them on a new call, in
-        /// order and with the same ids.
+        /// order, with the same ids and with `resent`.
         async fn transact_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::TransactStreamRequest>>,
@@ -10965,7 +11059,7 @@ pub mod transact_service_server {
             + 'static;
         /// Commits independent transactions, each as if by a separate Transact call but with much less overhead. Each outcome
         /// is returned as soon as it is known, in any order. If the call ends, resend the transactions without an outcome on a
-        /// new call, with the same ids.
+        /// new call, with the same ids and with `resent`.
         async fn transact_many(
             &self,
             request: tonic::Request<tonic::Streaming<super::TransactManyRequest>>,

@@ -136,6 +136,12 @@ pub(super) const ENTITIES: &[Parameter] = &[
 pub(super) const DATA: &[Parameter] =
     &[required("data", Kind::Transaction, "The transaction: an array of forms, or a string of EDN.")];
 
+pub(super) const RESENT: &[Parameter] = &[optional(
+    "resent",
+    Kind::Boolean,
+    "An earlier attempt with this Idempotency-Key may have been committed. Only an error with the detail `final` disproves that.",
+)];
+
 pub(super) const OMIT_DATOMS: &[Parameter] =
     &[optional("omit_datoms", Kind::Boolean, "Leave the datoms out of the report.")];
 

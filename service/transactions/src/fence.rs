@@ -1,0 +1,54 @@
+//! Makes the rejection of a resent transaction final.
+//!
+//! A writer does not remember rejections, so an earlier attempt that is delayed in a proxy could still commit. Before it
+//! rejects a resent transaction, the writer therefore commits a *fence*: an empty transaction with the same id, which its
+//! request hash identifies.
+
+use annals_edn::{Code, Error};
+use annals_wire::internal::{as_final, is_undecided};
+use bytes::Bytes;
+
+use crate::author::Author;
+use crate::report::CommittedRequest;
+use crate::request::Request;
+
+/// The request hash of every fence. It is stored, so it never changes.
+const FENCE_HASH: u64 = u64::from_be_bytes(*b"rejected");
+const EMPTY_TRANSACTION: Bytes = Bytes::from_static(b"[]");
+
+/// Returns `author` for a request that is, or is not, a resend after an unanswered attempt.
+#[must_use]
+pub fn resending(mut author: Author, is_resent: bool) -> Author {
+    author.is_resending = is_resent;
+    author
+}
+
+/// Whether the request of `author` is a resend after an unanswered attempt.
+#[must_use]
+pub fn is_resending(author: &Author) -> bool {
+    author.is_resending
+}
+
+/// The fence to commit before `request` is rejected with `error`, if it needs one.
+#[must_use]
+pub fn fence_for(request: &Request, author: &Author, error: &Error) -> Option<Request> {
+    (author.is_resending && !is_undecided(error))
+        .then(|| Request { request_hash: FENCE_HASH, ..Request::new(request.tx_id, EMPTY_TRANSACTION) })
+}
+
+/// Whether the id of `known` belongs to a rejected transaction.
+#[must_use]
+pub fn is_fence(known: &CommittedRequest) -> bool {
+    known.request_hash == FENCE_HASH
+}
+
+/// Rejects a request whose id has a fence. Importers and live streams use up ids with empty transactions, which succeed.
+pub(crate) fn check_fenced(request: &Request) -> Result<(), Error> {
+    if request.tx_data == EMPTY_TRANSACTION {
+        return Ok(());
+    }
+    let message =
+        "an earlier attempt with this transaction id was rejected, and none can be committed any more";
+    let error = Error::new(Code::TransactionIdReused, message).with("rejected", true);
+    Err(as_final(error.hint("send the transaction with a new id to try again")))
+}
