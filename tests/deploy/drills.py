@@ -118,7 +118,6 @@ def test_certificates_are_renewed_without_a_restart(release: Release, shop: Shop
 def test_a_new_group_is_restored_from_a_survivor(release: Release, shop: Shop) -> None:
     release.typed("kubectl create job --from=cronjob/annals-backup now")
     release.job("now")
-    indexed = list(shop.written)
     shop.write()
     shop.expect_all()
     lost = "annals-transactor-1", "annals-transactor-2"
@@ -126,18 +125,19 @@ def test_a_new_group_is_restored_from_a_survivor(release: Release, shop: Shop) -
     with pytest.raises(subprocess.TimeoutExpired):
         transact(shop.pod, "shop", "[{:order/number 0}]", seconds=10)
 
-    arguments = "'job.args={clone,/member/store,/backups/survivor}'"
-    release.typed(f"{JOB} --set job.member=annals-transactor-0 --set-string {arguments} | kubectl create -f -")
+    release.typed("kubectl scale statefulset annals-transactor --replicas=0")
+    release.typed("kubectl wait --for=delete pod/annals-transactor-0 --timeout=5m")
+    clone = "--set job.member=annals-transactor-0 --set-string 'job.args={clone,/member,/backups/survivor}'"
+    anywhere = """kubectl patch --local -f - --type merge -p '{"spec":{"template":{"spec":{"affinity":null}}}}' -o yaml"""
+    release.typed(f"{JOB} {clone} | {anywhere} | kubectl create -f -")
     release.job("annals-job")
-    assert str(shop.written[-1]) in release.typed("annals log shop")
-    own = "app.kubernetes.io/instance=annals"
-    release.typed(f"kubectl delete pvc -l {own},app.kubernetes.io/component=transactor --wait=false")
-    release.typed(f"kubectl delete pod -l {own}")
+    release.typed("kubectl delete pvc -l app.kubernetes.io/instance=annals,app.kubernetes.io/component=transactor")
+    release.typed("kubectl scale statefulset annals-transactor --replicas=3")
+    release.typed("kubectl rollout restart deployment annals-peer")
     release.settle()
     release.cluster.expect_voters(3)
-    release.shell(f"{JOB} --set-string 'job.args={{restore,/backups/survivor,shop}}' | kubectl create -f -")
+    release.shell(f"{JOB} --set-string 'job.args={{restore,--all,/backups/survivor}}' | kubectl create -f -")
     release.job("annals-job")
-    shop.written = indexed
     shop.write()
     shop.expect_all()
 

@@ -5,7 +5,8 @@
 # The executable of a Rust test determines its tier, except for these parts of test names.
 slow=(products_and_their_sorts a_known_entity_is_where_a_comparison transactions_answer_any_form
     answers_stay_whatever_storage_does a_client_that_stops_reading_costs_little)
-privileged=a_full_disk_is_told_and_loses_nothing
+# In the integration tier: the first needs privileges, and the others take minutes without optimization.
+privileged=a_full_disk_is_told_and_loses_nothing partial_faults=simulation::partial_faults::
 skip_long=()
 for name in "${slow[@]}" planted_faults_are_found upgrade:: external_data; do skip_long+=(--skip "$name"); done
 # The short tiers give these a sample of the conformance cases.
@@ -15,7 +16,7 @@ sampled=(_answers_every_case _passes_every_case the_cases_hold_as_subscriptions)
 step_test-build() {
     compile build --workspace --keep-going --bin annals --test checks --test end_to_end && compile build --tests
 }
-step_crate-tests() { libtest --tests -- "${skip_long[@]}" --skip $privileged; }
+step_crate-tests() { libtest --tests -- "${skip_long[@]}" --skip $privileged --skip $partial_faults; }
 step_checks() { ANNALS_SAMPLE=${ANNALS_SAMPLE:-20} libtest --workspace --test checks -- "${skip_long[@]}"; }
 step_end-to-end() { libtest --workspace --test end_to_end; }
 
@@ -35,7 +36,8 @@ step_unit-tests() { # without those that start servers, and without the slowest 
 }
 step_cluster-tests() { # and the tests of the test tools
     local tools='package(/^annals-(bench|faults|seeds)$/) | binary_id(annals-suite)'
-    ANNALS_SAMPLE=${ANNALS_SAMPLE:-20} nextest --tests -E "binary(cluster) | $tools | test($privileged)" -- "${skip_long[@]}"
+    local moved="test($privileged) | test($partial_faults)"
+    ANNALS_SAMPLE=${ANNALS_SAMPLE:-20} nextest --tests -E "binary(cluster) | $tools | $moved" -- "${skip_long[@]}"
 }
 step_external-data() { nextest --tests external_data; }
 
@@ -74,6 +76,7 @@ step_deployment() { tests/deploy/run --ignore test_kubernetes.py; }
 step_buckets() { tests/buckets/run; }
 step_http() { tests/http/run; }
 step_format() { tests/format/run; }
+step_runbooks() { tests/recovery/run; }
 step_dependencies() { deny licenses bans sources; }
 step_python-lints() { nice -n 19 tests/support/lint; }
 step_wasm-check() { nice -n 19 client/annals-replica/wasm/compile --check; }
@@ -106,6 +109,7 @@ step_random-tests() { # the executables that have seeded tests, without the test
 step_lifecycle() { ANNALS_SCALE=${ANNALS_SCALE:-125} libtest --workspace --test cluster lifecycle::; } # 1,000 seeds
 step_faults() { "$ANNALS_BUILD/annals-faults" --seed "$ANNALS_SEED" "$@"; }
 step_partial-faults() { step_faults partial; }
+step_recovery() { tests/recovery/run faults; }
 step_healthy() { step_faults healthy; }
 step_soak() { tests/faults/soak/run --seed "$ANNALS_SEED"; }
 step_slow-tests() { nextest --test={engine,checks,cluster} "${slow[@]}" "${sampled[@]}"; }
@@ -143,7 +147,7 @@ all_steps() { compgen -A function step_ | sed 's/^step_//'; }
 prerequisite() { # STEP: the step that builds the programs that it runs
     case $1 in
         crate-tests | checks | end-to-end) echo test-build ;;
-        cluster-tests | external-data | clients | console | deployment | buckets | http | format) echo build ;;
+        cluster-tests | external-data | clients | console | deployment | buckets | http | format | runbooks) echo build ;;
         simulation | wasm | api | features | single-crates | doctests | documentation | advisories) ;;
         *) ! contains "$long_steps" "$1" || echo long-build ;;
     esac
