@@ -136,12 +136,13 @@ impl<E: Engine> GroupMember<E> {
     /// Looks up a database by name. If `incarnation` is given, it must match.
     ///
     /// # Errors
-    /// `DB_NOT_FOUND`.
+    /// `DB_NOT_FOUND`; `NOT_READY` if this member has diverged from its cluster.
     pub fn database(
         &self,
         name: &str,
         incarnation: Option<Incarnation>,
     ) -> Result<Arc<DatabaseSlot<E>>, Error> {
+        self.inner.raft.check_quarantine()?;
         let found = self.committed().named(name);
         found
             .filter(|slot| incarnation.is_none_or(|wanted| wanted == slot.incarnation))

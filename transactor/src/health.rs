@@ -305,8 +305,7 @@ pub(crate) async fn probe_storage<E: Engine>(group: GroupMember<E>, store_interv
         )),
         false => store.check_health(),
     };
-    // A single member has no other to compare with.
-    let check_disk = move || if raft.voters().len() > 1 { raft.check_disk() } else { Ok(()) };
+    let check_disk = move || raft.check_disk();
     tokio::join!(
         board.store.clone().probe(store_interval, check_store),
         board.disk.clone().probe(board.response_timeout, check_disk)

@@ -6,11 +6,12 @@
 //! of scalars, a few hundred bytes per database, and the access [`Rules`].
 //!
 //! [`Command`] is the content of the log, and [`State`] is the replicated state. `apply` has the transition rules, and
-//! `checkpoint` determines which past state can become a snapshot.
+//! `checkpoint` determines which past state can become a snapshot. `history` lets members compare what they have applied.
 
 mod apply;
 mod checkpoint;
 mod command;
+mod history;
 mod result;
 mod rules;
 mod state;
@@ -21,9 +22,12 @@ pub(crate) use command::COPY_EPOCH;
 pub use command::{
     BuildStart, Command, CreateDb, OpenEpoch, PublishRoot, RestoreDb, RetireRoots, Section, Tx,
 };
+pub(crate) use history::History;
 pub use result::{CommandResult, Refusal, SectionResult};
 pub use rules::{ACCESS_VERSION, ChangeAccess, FIRST_VERSION, Finalize, Rules};
-pub(crate) use rules::{LOAD_VERSION, REFERENCES_VERSION, TENANTS_VERSION, WORD_INDEX_VERSION};
+pub(crate) use rules::{
+    LOAD_VERSION, RECOVERY_VERSION, REFERENCES_VERSION, TENANTS_VERSION, WORD_INDEX_VERSION,
+};
 pub use state::{Build, Database, Lineage, RootHash, RootRef, State};
 
 /// The position of an entry in the log.

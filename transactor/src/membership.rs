@@ -201,6 +201,8 @@ impl<E: Engine> GroupMember<E> {
             ));
         }
         self.check_new_member(addr, &answer).await?;
+        // The new member has only the addresses in the log.
+        raft.record_relocation().await?;
         raft.admit(answer.node_id, &member, &group).await?;
         raft.introduce(answer.node_id, member).await?;
         tracing::info!(number, addr, "member added as a learner; it is catching up");
@@ -249,6 +251,7 @@ pub(crate) async fn maintain<E: Engine>(group: GroupMember<E>) {
         let Ok(turn) = group.turn() else { continue };
         let done = async {
             raft.settle().await?;
+            raft.record_relocation().await?;
             group.finish_replacements(CATCH_UP_STEP).await
         };
         if let Err(error) = done.await

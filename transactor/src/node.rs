@@ -6,6 +6,7 @@
 mod metrics;
 pub mod process;
 mod readiness;
+mod recovery;
 mod reserve;
 
 use std::net::SocketAddr;
@@ -37,6 +38,13 @@ use crate::replica::committed::Committed;
 use crate::replica::subscribers::Subscribers;
 use crate::service::{local_transactions, routes};
 use readiness::Watcher;
+
+/// Items for the other crates of this workspace. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::recovery::{pending_moves, relocate};
+    pub use crate::raft::relocation::MovedMember;
+}
 
 /// The time for running requests to finish at shutdown.
 const DRAIN_LIMIT: Duration = Duration::from_secs(3);
@@ -89,7 +97,10 @@ impl<E: Engine> Node<E> {
         let replay = begun.elapsed();
         let raft = &group.parts().raft;
         if raft.has_begun() {
-            raft.check_standing().await?;
+            // A copy or a former member must not disturb the others with an election.
+            raft.set_campaigning(false);
+            recovery::check_standing(raft, &config.members()).await?;
+            raft.set_campaigning(true);
         }
         let (readiness, leaders) =
             (server.readiness(), metrics::add(&server.metrics(), &group, config, replay));
@@ -244,6 +255,8 @@ fn begin<E: Engine>(
     if let Some(dir) = &config.data_dir {
         tasks.spawn("disk reserve", reserve::maintain(dir.clone()));
     }
+    let (raft, conditions) = (group.parts().raft.clone(), Conditions::of(readiness.clone()));
+    tasks.spawn("recovery conditions", recovery::report(raft, config.members(), conditions));
     tasks.spawn("readiness", watcher.run(readiness, ready));
     tasks.spawn("indexer", indexer::run(group.clone(), config.index));
     tasks.spawn("garbage collector", collector::run(group.clone()));
@@ -270,7 +283,8 @@ async fn build<E: Engine>(
         ..RaftConfig::new(&config.cluster_id, config.node_id, config.data_dir.clone())
     };
     let (machine, log_bytes) = (Box::new(replica.clone()), config.budget.log_bytes);
-    let raft = RaftHandle::start_within(raft_config, log_bytes, machine, channels.clone()).await?;
+    let raft = RaftHandle::start_within(raft_config, log_bytes, machine, replica.history(), channels.clone())
+        .await?;
     let admission = engine.indexes().then_some(config.index.max_bytes);
     let intake = Intake::start(Arc::clone(&engine), committed, raft.clone(), evaluators(), admission);
     let process = ProcessInfo { endpoint: endpoint.to_owned(), version: env!("CARGO_PKG_VERSION") };

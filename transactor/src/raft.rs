@@ -5,6 +5,7 @@
 //! the log cannot be written or a command cannot be applied, the whole member stops.
 
 mod codec;
+mod divergence;
 mod elections;
 mod grpc;
 mod health_board;
@@ -17,12 +18,14 @@ mod membership;
 mod memory_log;
 pub(crate) mod metrics;
 mod participation;
+pub(crate) mod relocation;
 #[cfg(test)]
 mod seeded_runtime;
 mod server;
 mod start;
 mod state_machine;
 mod status;
+pub(crate) mod stopped_member;
 mod storage_retry;
 pub(crate) mod trace_contexts;
 pub(crate) mod types;

@@ -27,8 +27,8 @@ use tokio::sync::watch;
 
 use crate::engine::Engine;
 use crate::machine::{
-    Action, Command, CommandResult, CommittedTx, Database, LogPosition, Machine, NO_ROOT, RetireRoots,
-    RootHash, RootRef, Rules, State,
+    Action, Command, CommandResult, CommittedTx, Database, History, LogPosition, Machine, NO_ROOT,
+    RetireRoots, RootHash, RootRef, Rules, State,
 };
 use crate::raft::{Replicated, trace_contexts};
 use committed::{Committed, DatabaseSlot, Tip};
@@ -134,6 +134,11 @@ impl<E: Engine> Replica<E> {
     #[must_use]
     pub fn state(&self) -> State {
         self.lock().machine.state().clone()
+    }
+
+    /// What this member has applied, for comparisons with the others.
+    pub(crate) fn history(&self) -> Arc<History> {
+        Arc::clone(self.lock().machine.history())
     }
 
     /// The root that this member reads `incarnation` from.
@@ -486,7 +491,7 @@ impl<E: Engine> Replicated for Replica<E> {
     }
 
     fn install(&mut self, position: Option<LogPosition>, state: &Bytes) -> Result<(), Error> {
-        let (state, adopted) = Machine::read_checkpoint(state.clone())
+        let (state, adopted, timeline) = Machine::read_snapshot(state.clone())
             .map_err(|error| unknown(format!("the snapshot cannot be read by this version: {error}")))?;
         // All fallible steps come first, so that the member keeps serving its old state on failure.
         let opened = self.open_all(&state, &adopted)?;
@@ -516,7 +521,7 @@ impl<E: Engine> Replicated for Replica<E> {
         for OpenedDatabase { slot, failure, .. } in &opened {
             failure.iter().for_each(|(root, error)| self.mark_damaged(&mut inner, slot, root, error));
         }
-        inner.machine.install(position.unwrap_or_default(), state);
+        inner.machine.install_with(position.unwrap_or_default(), state, timeline);
         Ok(())
     }
 }

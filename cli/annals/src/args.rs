@@ -158,6 +158,7 @@ pub enum Command {
         dry_run: bool,
         /// End a store conflict, after the other cluster has stopped: remove its index roots from the shared store
         #[arg(long, conflicts_with = "dry_run")]
+        #[cfg_attr(feature = "dev", arg(conflicts_with_all = ["retain", "delete_unowned"]))]
         claim: bool,
         /// With --store, keep the segments that were in use this recently; running queries and index jobs may need them
         /// [default: 10m]

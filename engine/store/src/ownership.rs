@@ -135,6 +135,14 @@ impl OwnerFiles {
     }
 
     /// Never creates the store, because it may be a volume that is not mounted.
+    /// Checks that no cluster has recorded a conflict, including this one before its token secret was rotated.
+    ///
+    /// # Errors
+    /// `DIVERGED`, which names the file; backend errors.
+    pub fn check_no_conflict(&self) -> Result<()> {
+        self.store.check_no_conflict()
+    }
+
     fn put(&self, name: &str, text: &str) -> Result<()> {
         if !self.store.is_there()? {
             return Err(backend::out_of_reach("the configured location"));

@@ -70,6 +70,7 @@ pub(crate) async fn start<E: Engine>(
             "the first message of a subscription must be a start message",
         )));
     };
+    group.parts().raft.check_quarantine().map_err(|error| to_status(&error))?;
     if group.parts().raft.is_outside() {
         return Err(not_here("this member has not joined a cluster yet"));
     }
@@ -170,8 +171,12 @@ enum End {
 
 impl<E: Engine> Subscription<E> {
     async fn run(mut self, requests: Streaming<v1::SubscribeRequest>, draining: CancellationToken) {
+        let mut outside = self.group.parts().raft.outside();
         let end = tokio::select! {
             end = self.follow(requests) => end,
+            true = async { outside.wait_for(|outside| *outside).await.is_ok() } => {
+                End::Told(not_here("this member has diverged from its cluster"))
+            }
             () = draining.cancelled() => {
                 End::Told(to_status(&Error::new(Code::Draining, "this transactor is shutting down")))
             }

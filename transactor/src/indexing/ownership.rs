@@ -99,7 +99,7 @@ pub(crate) async fn claim<E: Engine>(group: &GroupMember<E>) -> Result<(), Error
         let mut ownership = group.parts().collector.ownership.lock().await;
         let marks = compare(group, &files, &mut ownership).await?;
         if ownership.conflict.is_none() {
-            return Ok(());
+            return blocking(group, move || files.check_no_conflict()).await;
         }
         if !has_marks(group) {
             let message = format!("claiming the store needs cluster version {RECOVERY_VERSION}");

@@ -14,6 +14,7 @@ use super::checkpoint::Journal;
 use super::command::{
     BuildStart, COPY_EPOCH, Command, CreateDb, PublishRoot, RestoreDb, RetireRoots, Section,
 };
+use super::history::{History, Timeline};
 use super::result::{CommandResult, Refusal, SectionResult};
 use super::rules::Rules;
 use super::state::{Build, Database, Lineage, RootRef, State};
@@ -60,6 +61,7 @@ pub enum Action {
 pub struct Machine {
     pub(super) state: State,
     pub(super) journal: Journal,
+    pub(super) history: Arc<History>,
 }
 
 impl Machine {
@@ -69,14 +71,26 @@ impl Machine {
         &self.state
     }
 
+    /// What has been applied, for comparisons with other members.
+    pub(crate) fn history(&self) -> &Arc<History> {
+        &self.history
+    }
+
     /// Replaces the state with that of a snapshot.
     pub fn install(&mut self, position: LogPosition, state: State) {
+        self.install_with(position, state, Timeline::default());
+    }
+
+    /// Like [`Machine::install`], with the timeline of the snapshot.
+    pub(crate) fn install_with(&mut self, position: LogPosition, state: State, timeline: Timeline) {
+        self.history.reset(position, &state, timeline);
         self.journal = Journal::starting_at(position, state.clone());
         self.state = state;
     }
 
     /// Records an entry that has no command.
     pub fn skip(&mut self, position: LogPosition) {
+        self.history.push(position, None, &self.state, &[]);
         self.journal.skip(position);
     }
 
@@ -93,7 +107,10 @@ impl Machine {
     ) -> Result<CommandResult, Malformed> {
         let bytes = command.len();
         let command = Command::decode(command)?;
+        let earlier_actions = actions.len();
         let result = apply(&mut self.state, position.index, &command, actions);
+        let epoch = if let Command::OpenEpoch(epoch) = &command { Some(epoch) } else { None };
+        self.history.push(position, epoch, &self.state, &actions[earlier_actions..]);
         match &command {
             Command::Batch { epoch, sections } => {
                 self.journal.advance(position, bytes, &self.state, sections);

@@ -19,7 +19,8 @@ use bytes::{Bytes, BytesMut};
 use super::LogPosition;
 use super::apply::{Machine, apply};
 use super::command::{Command, RestoreDb, Section};
-use super::rules::TENANTS_VERSION;
+use super::history::Timeline;
+use super::rules::{RECOVERY_VERSION, TENANTS_VERSION};
 use super::state::{
     Database, Lineage, RootHash, RootRef, State, get_incarnation, get_root, put_incarnation, put_root,
 };
@@ -262,6 +263,9 @@ impl Machine {
             put_incarnation(&mut out, incarnation);
             put_root(&mut out, &root);
         }
+        if base.rules().cluster_version() >= RECOVERY_VERSION {
+            self.history.put_timeline(&mut out, self.journal.base_position.index);
+        }
         Some((self.journal.base_position, out.freeze()))
     }
 
@@ -276,13 +280,22 @@ impl Machine {
     /// # Errors
     /// The bytes are corrupt or were written by an unknown version.
     pub fn read_checkpoint(bytes: Bytes) -> Result<(State, BTreeMap<Incarnation, RootRef>), Malformed> {
+        Self::read_snapshot(bytes).map(|(state, reading, _)| (state, reading))
+    }
+
+    /// Like [`Machine::read_checkpoint`], and also returns the timeline.
+    pub(crate) fn read_snapshot(
+        bytes: Bytes,
+    ) -> Result<(State, BTreeMap<Incarnation, RootRef>, Timeline), Malformed> {
         let mut reader = Reader::new(bytes);
         let state = State::decode(&mut reader)?;
         let mut reading = BTreeMap::new();
         for _ in 0..reader.count(80)? {
             reading.insert(get_incarnation(&mut reader)?, get_root(&mut reader)?);
         }
+        let has_timeline = state.rules().cluster_version() >= RECOVERY_VERSION;
+        let timeline = if has_timeline { Timeline::decode(&mut reader)? } else { Timeline::default() };
         reader.end()?;
-        Ok((state, reading))
+        Ok((state, reading, timeline))
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::engine::Engine;
 use crate::group::GroupMember;
 use crate::intake::Phase;
-use crate::raft::Role;
+use crate::raft::{NodeId, Role};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Every member starts out not ready, so the reason is logged only if the start takes longer than this.
@@ -74,6 +74,9 @@ impl<E: Engine> Watcher<E> {
         if let Some(what) = self.waits.borrow().clone() {
             return Some(what);
         }
+        if let Err(error) = self.group.parts().raft.check_quarantine() {
+            return Some(error.message().to_owned());
+        }
         if self.group.store().is_migrating() {
             return Some("this member is copying its indexes to a new store".to_owned());
         }
@@ -96,14 +99,14 @@ impl<E: Engine> Watcher<E> {
                 Some("this member is a learner: it is catching up or waiting to be promoted".to_owned())
             }
             Role::Follower => {
-                let problem = self.follower(status.votes);
+                let problem = self.follower(status.votes, status.leader);
                 self.served = problem.is_none().then(Instant::now).or(self.served);
                 problem
             }
         }
     }
 
-    fn follower(&mut self, votes: bool) -> Option<String> {
+    fn follower(&mut self, votes: bool, leader: Option<NodeId>) -> Option<String> {
         let raft = &self.group.parts().raft;
         let Some(silence) = raft.leader_silence() else {
             return Some("no contact with a leader yet".to_owned());
@@ -114,6 +117,10 @@ impl<E: Engine> Watcher<E> {
         }
         if !votes {
             return Some("this member's promotion to voter is not committed yet".to_owned());
+        }
+        // A heartbeat alone does not show that. While there is no leader, a member that was ready remains so.
+        if !leader.map_or(self.served.is_some(), |leader| raft.agrees_with(leader)) {
+            return Some("this member has not confirmed that it has the leader's history".to_owned());
         }
         let is_late = Goal::is_late(&mut self.goal, raft.progress());
         is_late.then(|| "this member is applying committed log entries".to_owned())

@@ -64,9 +64,10 @@ impl RaftHandle {
         }
     }
 
-    /// Sets whether this member starts elections. It always votes.
+    /// Sets whether this member starts elections. A quarantined member never does.
     pub(crate) fn set_campaigning(&self, campaigns: bool) {
         let switches = self.raft().runtime_config();
+        let campaigns = campaigns && !self.participation().is_quarantined();
         if switches.is_elect_enabled() != campaigns {
             switches.elect(campaigns);
         }

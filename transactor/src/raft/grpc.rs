@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use annals_edn::{Code, Error};
@@ -13,12 +13,13 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tonic::transport::Channel;
 
 use super::health_board::HealthBoard;
+use super::relocation::Relocation;
 use super::types::{Member, NodeId, Snapshot, Types, Vote};
 use super::{trace_contexts, wire};
 use crate::machine::LogPosition;
@@ -50,6 +51,7 @@ pub enum Purpose {
 pub struct Channels {
     connect: Connect,
     open: Arc<Mutex<HashMap<Target, Channel>>>,
+    relocation: Arc<Mutex<Relocation>>,
 }
 
 /// The member, its address, and the purpose.
@@ -59,7 +61,7 @@ impl Channels {
     /// Creates an empty set of channels that `connect` opens on demand.
     #[must_use]
     pub fn new(connect: Connect) -> Self {
-        Self { connect, open: Arc::default() }
+        Self { connect, open: Arc::default(), relocation: Arc::default() }
     }
 
     /// The channel to a member for one purpose.
@@ -74,6 +76,15 @@ impl Channels {
     pub(crate) fn open(&self, id: NodeId, member: &Member) -> Channel {
         (self.connect)(id, member)
     }
+
+    /// The relocation of this member, which determines where the others are and which of them it accepts.
+    pub(super) fn relocation(&self) -> MutexGuard<'_, Relocation> {
+        self.relocation.lock().expect("the relocation lock is not poisoned")
+    }
+
+    pub(super) fn set_relocation(&self, relocation: Relocation) {
+        *self.relocation() = relocation;
+    }
 }
 
 /// Creates the links from one member to the others.
@@ -86,10 +97,12 @@ pub(crate) struct GrpcNetwork {
 
 impl GrpcNetwork {
     fn link(&self, target: NodeId, member: &Member, purpose: Purpose) -> GrpcLink {
-        let client = RaftServiceClient::new(self.channels.get(target, member, purpose))
+        let member = self.channels.relocation().locate(target, member);
+        let client = RaftServiceClient::new(self.channels.get(target, &member, purpose))
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
-        let (cluster_id, traces_sent) = (self.cluster_id.clone(), Arc::default());
+        let (cluster_id, traces_sent) =
+            (self.channels.relocation().qualify(&self.cluster_id), Arc::default());
         GrpcLink {
             client,
             cluster_id,
@@ -132,14 +145,25 @@ type RpcResult<T> = Result<T, RPCError<Types>>;
 
 impl GrpcLink {
     fn envelope(&self) -> v1::RaftEnvelope {
-        envelope(&self.cluster_id, self.from, self.to)
+        envelope(self.cluster_id.clone(), self.from, self.to, &self.health)
     }
 }
 
-pub(super) fn envelope(cluster_id: &str, from: NodeId, to: NodeId) -> v1::RaftEnvelope {
-    let wall_ms = crate::clock::now_ms();
-    let (cluster_id, group) = (cluster_id.to_owned(), String::new());
-    v1::RaftEnvelope { cluster_id, from_node_id: from, to_node_id: to, wall_ms, group }
+pub(super) fn envelope(
+    cluster_id: String,
+    from: NodeId,
+    to: NodeId,
+    health: &HealthBoard,
+) -> v1::RaftEnvelope {
+    let (wall_ms, applied) = (crate::clock::now_ms(), health.comparisons.history.last());
+    v1::RaftEnvelope {
+        cluster_id,
+        from_node_id: from,
+        to_node_id: to,
+        wall_ms,
+        group: String::new(),
+        applied,
+    }
 }
 
 impl RaftNetworkV2<Types> for GrpcLink {
@@ -164,13 +188,18 @@ impl RaftNetworkV2<Types> for GrpcLink {
     {
         Box::pin(async move {
             let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
-            let sent = Arc::new(AtomicU64::new(0));
+            let (sent, term) = (Arc::new(AtomicU64::new(0)), first.vote.leader_id.term);
             let outgoing = {
                 let (sent, envelope) = (Arc::clone(&sent), self.envelope());
                 let traces_sent = Arc::clone(&self.traces_sent);
+                let history = Arc::clone(&self.health.comparisons.history);
                 stream::iter([first]).chain(input).map(move |request| {
                     sent.fetch_add(1, Ordering::Relaxed);
-                    let mut message = wire::put_append(request, envelope.clone());
+                    // The follower can compare only what it has, which is at most the entries before these.
+                    let applied =
+                        request.prev_log_id.as_ref().and_then(|previous| history.at_most(previous.index()));
+                    let mut message =
+                        wire::put_append(request, v1::RaftEnvelope { applied, ..envelope.clone() });
                     if !message.entries.is_empty() {
                         message.traced = trace_contexts::unsent(&traces_sent);
                     }
@@ -179,7 +208,9 @@ impl RaftNetworkV2<Types> for GrpcLink {
             };
             let answers = within(ANSWER_TIMEOUT, self.client.append_entries(outgoing)).await?.into_inner();
             let (health, to) = (Arc::clone(&self.health), self.to);
-            Ok(watched(answers, sent, move || health.is_receiving(to)).boxed())
+            let answers = watched(answers, sent, move || health.is_receiving(to));
+            let health = Arc::clone(&self.health);
+            Ok(answers.map(move |answer| check_reversion(&health, (to, term), answer?)).boxed())
         })
     }
 
@@ -226,6 +257,31 @@ impl RaftNetworkV2<Types> for GrpcLink {
         within(option.hard_ttl(), self.client.hand_over(request)).await?;
         Ok(Ok(()))
     }
+}
+
+/// Withholds the response of a member that is missing entries which it has acknowledged in this term, because openraft
+/// asserts that this cannot happen. The member was started from an older copy, and exits when it has asked the leader.
+fn check_reversion(
+    health: &HealthBoard,
+    (member, term): (NodeId, u64),
+    result: AppendResult<Types>,
+) -> RpcResult<AppendResult<Types>> {
+    let mut acknowledged = health.acknowledged();
+    let known = acknowledged.get(&member).copied();
+    match &result {
+        Ok(Some(matching)) => {
+            _ = acknowledged.insert(member, known.unwrap_or_default().max((term, matching.index())))
+        }
+        Err(AppendError::Conflict { log_id, .. })
+            if known.is_some_and(|it| it.0 == term && it.1 >= log_id.index()) =>
+        {
+            return Err(RPCError::Unreachable(Unreachable::from_string(
+                "the member has lost acknowledged entries",
+            )));
+        }
+        _ => {}
+    }
+    Ok(result)
 }
 
 /// The responses of an append stream. It may be idle indefinitely, but fails if outstanding requests get no response
@@ -291,13 +347,11 @@ fn network_error(what: impl ToString) -> RPCError<Types> {
 /// Asks the leader for its read index.
 pub(super) async fn ask_read_index(
     channel: Channel,
-    cluster_id: &str,
-    from: NodeId,
-    to: NodeId,
+    envelope: v1::RaftEnvelope,
     timeout: Duration,
 ) -> Result<LogPosition, Error> {
-    let mut client = RaftServiceClient::new(channel);
-    let request = v1::ReadIndexRequest { envelope: Some(envelope(cluster_id, from, to)) };
+    let (mut client, to) = (RaftServiceClient::new(channel), envelope.to_node_id);
+    let request = v1::ReadIndexRequest { envelope: Some(envelope) };
     let answer = tokio::time::timeout(timeout, client.read_index(request)).await;
     let answer =
         answer.map_err(|_| Error::new(Code::Unreachable, format!("node {to} did not respond in time")))?;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use annals_transport::internal::ProgressWatch;
@@ -13,9 +13,11 @@ use annals_wire::v1;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::divergence::Comparisons;
 use super::status::RaftStatus;
 use super::types::NodeId;
 use crate::clock::CheckedClock;
+use crate::machine::History;
 
 /// The minimum time for a response from another member.
 const MIN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,8 +39,10 @@ pub(crate) struct HealthBoard {
     pub(crate) received_bytes: AtomicU64,
     /// Signals that a connection with the leader has closed.
     pub(crate) leader_disconnected: Notify,
+    pub(super) comparisons: Comparisons,
     reports: Mutex<BTreeMap<NodeId, MemberReport>>,
     unanswered_probes: Mutex<BTreeMap<NodeId, Instant>>,
+    acknowledged: Mutex<BTreeMap<NodeId, (u64, u64)>>,
 }
 
 /// The latest response of another member.
@@ -56,12 +60,12 @@ pub(crate) struct MemberReport {
 
 impl HealthBoard {
     /// The board of a member whose election timeout is `election_ms`.
-    pub(crate) fn for_election_timeout(election_ms: u64, disk: ProgressWatch) -> Self {
-        Self::new(
-            MIN_RESPONSE_TIMEOUT.max(Duration::from_millis(election_ms)),
-            disk,
-            ProgressWatch::default(),
-        )
+    pub(crate) fn for_election_timeout(election_ms: u64, disk: ProgressWatch, history: Arc<History>) -> Self {
+        let response_timeout = MIN_RESPONSE_TIMEOUT.max(Duration::from_millis(election_ms));
+        Self {
+            comparisons: Comparisons::new(history),
+            ..Self::new(response_timeout, disk, ProgressWatch::default())
+        }
     }
 
     pub(crate) fn new(response_timeout: Duration, disk: ProgressWatch, store: ProgressWatch) -> Self {
@@ -73,8 +77,10 @@ impl HealthBoard {
             is_impaired: AtomicBool::new(false),
             received_bytes: AtomicU64::new(0),
             leader_disconnected: Notify::new(),
+            comparisons: Comparisons::default(),
             reports: Mutex::default(),
             unanswered_probes: Mutex::default(),
+            acknowledged: Mutex::default(),
         }
     }
 
@@ -102,6 +108,11 @@ impl HealthBoard {
     /// Since when each member has not responded to a probe that is larger than a packet.
     pub(super) fn unanswered_probes(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
         self.unanswered_probes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The latest term in which each member has followed this one, and the last index that it has acknowledged then.
+    pub(super) fn acknowledged(&self) -> MutexGuard<'_, BTreeMap<NodeId, (u64, u64)>> {
+        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the link to a member carries full packets.

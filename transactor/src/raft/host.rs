@@ -146,7 +146,9 @@ impl RaftHandle {
     ) -> Self {
         let id = *raft.node_id();
         let should_run = Arc::new(AtomicBool::new(true));
-        let published = status::watch(threads.handle(), &raft, Arc::downgrade(&should_run), retry);
+        let relocation = data_dir.as_ref().map(|data_dir| data_dir.relocation().clone()).unwrap_or_default();
+        let published =
+            status::watch(threads.handle(), &raft, relocation, Arc::downgrade(&should_run), retry);
         let participation = Participation::of(&config, data_dir.as_ref());
         let (data_dir, changing) = (Mutex::new(data_dir), tokio::sync::Mutex::default());
         let inner = Inner {
@@ -203,6 +205,18 @@ impl RaftHandle {
         self.inner.channels.as_ref()
     }
 
+    /// The id of this member's relocation, which is empty if it has never moved.
+    pub(crate) fn relocation_id(&self) -> String {
+        self.channels().map(|channels| channels.relocation().id.clone()).unwrap_or_default()
+    }
+
+    /// The envelope of a request to another member.
+    pub(super) fn envelope_to(&self, to: NodeId) -> annals_wire::v1::RaftEnvelope {
+        let qualified = self.channels().map(|channels| channels.relocation().qualify(self.cluster_id()));
+        let cluster_id = qualified.unwrap_or_else(|| self.cluster_id().to_owned());
+        super::grpc::envelope(cluster_id, self.node_id(), to, self.health())
+    }
+
     /// Updates the identity in the data directory, if there is one.
     pub(super) fn record(&self, change: impl FnOnce(&mut DataDir) -> Result<(), Error>) -> Result<(), Error> {
         let mut data_dir = self.inner.data_dir.lock().expect("the data directory lock is not poisoned");
@@ -240,9 +254,11 @@ impl RaftHandle {
         &self.inner.health
     }
 
-    /// Syncs the log, to test the disk. Blocks.
+    /// Checks the files of the log, and syncs it to test the disk. Blocks.
     pub(crate) fn check_disk(&self) -> Result<(), Error> {
-        let synced = self.disk_log().map_or(Ok(()), |log| log.sync());
+        // A single member has no other to compare its syncs with.
+        let sync = |log: DiskLog| if self.voters().len() > 1 { log.sync() } else { Ok(()) };
+        let synced = self.disk_log().map_or(Ok(()), |log| log.check_files().and_then(|()| sync(log)));
         synced.map_err(|error| Error::new(Code::Storage, error.to_string()))
     }
 
@@ -447,7 +463,7 @@ impl RaftHandle {
     ) -> Result<LogPosition, Error> {
         let channels = self.inner.channels.as_ref().ok_or_else(|| not_leader(Some(leader)))?;
         let channel = channels.get(leader, member, Purpose::Forward);
-        super::grpc::ask_read_index(channel, self.cluster_id(), self.node_id(), leader, timeout).await
+        super::grpc::ask_read_index(channel, self.envelope_to(leader), timeout).await
     }
 }
 

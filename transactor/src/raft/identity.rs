@@ -7,7 +7,8 @@
 //!
 //! ```text
 //! DIR/lock        held for the life of the process
-//! DIR/node.json   format, cluster_id, node_id, instance, initialized, raft_id?, group?
+//! DIR/node.json   format, cluster_id, node_id, instance, initialized, raft_id?, group?, relocation?
+//! DIR/diverged    exists once a quorum has contradicted the history of this member
 //! DIR/raft/       the log          DIR/snapshot   the newest snapshot
 //! ```
 
@@ -20,6 +21,7 @@ use annals_transport::auth::CLUSTER_VERSION;
 use serde::{Deserialize, Serialize};
 
 use super::log_store::DiskLog;
+use super::relocation::Relocation;
 use super::types::NodeId;
 use crate::machine::FIRST_VERSION;
 
@@ -28,6 +30,7 @@ use crate::machine::FIRST_VERSION;
 pub const DATA_FORMAT: u32 = format_of(CLUSTER_VERSION);
 /// The bits of an id that are the member's number.
 const NUMBER_BITS: u32 = 32;
+const DIVERGED_FILE: &str = "diverged";
 
 /// The format of a data directory in a cluster of this version.
 const fn format_of(cluster_version: u32) -> u32 {
@@ -64,6 +67,8 @@ pub(crate) struct Identity {
     /// The random id of the group that admitted it, which distinguishes clusters with the same name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     group: Option<String>,
+    #[serde(default, skip_serializing_if = "Relocation::is_none")]
+    relocation: Relocation,
 }
 
 /// A locked data directory of a known member.
@@ -94,6 +99,7 @@ impl DataDir {
                 initialized: false,
                 raft_id: Some(draw_id(number)),
                 group: None,
+                relocation: Relocation::default(),
             },
         };
         let this = Self { dir: dir.to_owned(), identity, log: None, _lock: lock };
@@ -131,6 +137,34 @@ impl DataDir {
     pub(crate) fn join(&mut self, group: &str) -> Result<(), Error> {
         self.identity.group = Some(group.to_owned());
         self.save()
+    }
+
+    pub(super) fn relocation(&self) -> &Relocation {
+        &self.identity.relocation
+    }
+
+    /// Durably records a relocation.
+    ///
+    /// # Errors
+    /// `STORAGE`.
+    pub(super) fn relocate(&mut self, relocation: Relocation) -> Result<(), Error> {
+        self.identity.relocation = relocation;
+        self.save()
+    }
+
+    /// Whether a quorum has contradicted the history of this member.
+    pub(super) fn has_diverged(&self) -> bool {
+        self.dir.join(DIVERGED_FILE).exists()
+    }
+
+    /// Durably records [`DataDir::has_diverged`].
+    ///
+    /// # Errors
+    /// `STORAGE`.
+    pub(super) fn mark_diverged(&mut self) -> Result<(), Error> {
+        let text =
+            b"This member has applied transactions that its cluster does not have. See 'annals doctor'.\n";
+        write_durably(&self.dir.join(DIVERGED_FILE), text).map_err(|error| storage(&self.dir, &error))
     }
 
     /// Durably records that it participates. Must be called before its first vote.
@@ -177,7 +211,7 @@ pub fn set_aside(dir: &Path) -> Result<PathBuf, Error> {
         }
         fs::create_dir(&former)?;
         // The identity is moved last, because a log without one would be mistaken for a new member's.
-        for name in ["raft", "snapshot", "node.json"] {
+        for name in ["raft", "snapshot", DIVERGED_FILE, "node.json"] {
             match fs::rename(dir.join(name), former.join(name)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
@@ -191,6 +225,11 @@ pub fn set_aside(dir: &Path) -> Result<PathBuf, Error> {
 /// Whether a member has run in `dir` before.
 pub(crate) fn has_identity(dir: &Path) -> bool {
     dir.join("node.json").exists()
+}
+
+/// Reads the relocation of the member in `dir`, which may be running.
+pub(super) fn read_relocation(dir: &Path) -> Result<Relocation, Error> {
+    Ok(read_identity(dir)?.map(|identity| identity.relocation).unwrap_or_default())
 }
 
 /// The recovery hint for a member that has lost its log. It keeps its number, certificate and configuration.

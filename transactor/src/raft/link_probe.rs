@@ -8,7 +8,6 @@ use annals_wire::v1::raft_service_client::RaftServiceClient;
 use futures_util::future::{join_all, pending};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::grpc::envelope;
 use super::{Channels, Member, NodeId, RaftHandle};
 
 /// More than an Ethernet frame holds.
@@ -37,7 +36,7 @@ impl RaftHandle {
     }
 
     async fn probe_link(&self, channels: &Channels, id: NodeId, member: &Member) {
-        let (board, envelope) = (self.health(), Some(envelope(self.cluster_id(), self.node_id(), id)));
+        let (board, envelope) = (self.health(), Some(self.envelope_to(id)));
         loop {
             // A lost packet blocks the whole connection, so the probes have their own.
             let mut client = RaftServiceClient::new(channels.open(id, member));

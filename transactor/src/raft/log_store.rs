@@ -5,7 +5,8 @@
 //! Truncation, purging and the commit mark are not awaited: the log is ordered, so the next synced record makes them
 //! durable. A failed write stops the log permanently, and nothing is acknowledged after it.
 //!
-//! [`record`] defines the format, [`recovery`] handles crashes, and [`sweep`] removes excised data early.
+//! [`record`] defines the format, [`recovery`] handles crashes, [`presence`] detects deleted files, and [`sweep`]
+//! removes excised data early.
 
 use std::fmt::Debug;
 use std::io;
@@ -29,8 +30,11 @@ use tokio::sync::oneshot;
 use super::codec;
 use super::storage_retry::run_blocking;
 use super::types::{Entry, IoFlushed, LogId, Types, Vote, log_id};
+use presence::Presence;
 use record::{Caller, Flushed, LogKey, LogTypes, PayloadRecord, VoteRecord};
 
+mod presence;
+pub(super) mod read_only;
 mod record;
 mod recovery;
 mod sweep;
@@ -58,6 +62,7 @@ pub(crate) struct DiskLog {
     retained_bytes: u64,
     /// The progress of the syncs that something waits for.
     pub(super) syncs: ProgressWatch,
+    presence: Arc<Presence>,
 }
 
 impl DiskLog {
@@ -90,7 +95,13 @@ impl DiskLog {
             log.wait_worker_idle()?;
         }
         let settled = Arc::new(AtomicU64::new(end));
-        Ok(Self { log: Arc::new(RwLock::new(log)), settled, retained_bytes, syncs: ProgressWatch::default() })
+        Ok(Self {
+            log: Arc::new(RwLock::new(log)),
+            settled,
+            retained_bytes,
+            syncs: ProgressWatch::default(),
+            presence: Arc::default(),
+        })
     }
 
     /// The index up to which the log should be purged, given a snapshot at index `covered`: the end of the newest file
@@ -113,6 +124,11 @@ impl DiskLog {
     /// Starts to sync what has been written. The commit index is otherwise synced only with the next entry.
     pub(super) fn request_sync(&self) -> io::Result<()> {
         self.change(|log| log.flush(true, None))
+    }
+
+    /// Checks that no file is missing. If one is, the next append or vote fails too. Blocks.
+    pub(super) fn check_files(&self) -> io::Result<()> {
+        self.presence.check_all(&self.read())
     }
 
     /// Syncs what has been written. Blocks.
@@ -230,6 +246,7 @@ impl RaftLogStorage<Types> for DiskLog {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
         self.change(|log| {
+            self.presence.check_all(log)?;
             let vote = VoteRecord(codec::vote_to_bytes(vote));
             let written = log.save_vote(vote.clone());
             let end = end_of(log, written, |log| log.log_state().vote() == Some(&vote))?;
@@ -262,6 +279,7 @@ impl RaftLogStorage<Types> for DiskLog {
             (id_to_key(&entry.log_id), PayloadRecord { payload, settled })
         });
         self.change(|log| {
+            self.presence.check_newest(log, settled.unwrap_or(0))?;
             let mut end = 0;
             for (key, record) in records {
                 let written = log.append([(key, record)]);

@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::grpc::{Purpose, envelope};
+use super::grpc::Purpose;
 use super::host::{RaftHandle, stopped};
 use super::identity::{number_of, replace_hint};
 use super::types::{LogId, Member, NodeId};
@@ -42,7 +42,8 @@ pub(crate) enum Unanswered {
 impl RaftHandle {
     /// This member's report of its health.
     pub(crate) fn health_report(&self) -> v1::MemberHealth {
-        self.health().own_report(&self.status().borrow())
+        let report = self.health().own_report(&self.status().borrow());
+        v1::MemberHealth { impaired: report.impaired || self.participation().is_quarantined(), ..report }
     }
 
     /// Requests the health and the time of a member, without involving Raft's thread. The caller sets the timeout.
@@ -51,9 +52,12 @@ impl RaftHandle {
         let (channels, member) = self.channels().zip(member).ok_or(Unanswered::Unknown)?;
         // This connection is almost idle, so a report does not wait for large messages.
         let mut client = RaftServiceClient::new(channels.get(id, &member, Purpose::Snapshot));
-        let envelope = Some(envelope(self.cluster_id(), self.node_id(), id));
+        let envelope = Some(self.envelope_to(id));
         match client.greet(v1::GreetRequest { envelope, ..Default::default() }).await {
-            Ok(response) if response.get_ref().node_id == id => Ok(response.into_inner()),
+            Ok(response) if response.get_ref().node_id == id => {
+                self.compare_responder(response.get_ref());
+                Ok(response.into_inner())
+            }
             Err(status) if is_broken(&status) && !may_have_acted(&status) => Err(Unanswered::Exited),
             _ => Err(Unanswered::Unknown),
         }
@@ -97,7 +101,10 @@ impl RaftHandle {
         let call = client.greet(self.greeting().await?);
         let answer = tokio::time::timeout(GREETING_TIMEOUT, call).await;
         let silent = |_| Error::new(Code::Unreachable, format!("{} does not respond", member.addr));
-        Ok(answer.map_err(silent)?.map_err(|status| annals_wire::from_status(&status))?.into_inner())
+        let response =
+            answer.map_err(silent)?.map_err(|status| annals_wire::from_status(&status))?.into_inner();
+        self.compare_responder(&response);
+        Ok(response)
     }
 
     fn client(
@@ -122,7 +129,7 @@ impl RaftHandle {
         Ok(v1::GreetRequest {
             envelope: Some(v1::RaftEnvelope {
                 group: self.group().unwrap_or_default(),
-                ..envelope(self.cluster_id(), self.node_id(), 0)
+                ..self.envelope_to(0)
             }),
             last_log_id: last.as_ref().map(wire::put_log_id),
             silent_ms: u64::try_from(silent.as_millis()).unwrap_or(u64::MAX),
@@ -135,7 +142,7 @@ impl RaftHandle {
     /// # Errors
     /// `UNREACHABLE`, `DATA_DIR_INVALID`.
     pub async fn admit(&self, id: NodeId, member: &Member, group: &str) -> Result<(), Error> {
-        let envelope = Some(envelope(self.cluster_id(), self.node_id(), id));
+        let envelope = Some(self.envelope_to(id));
         let request = v1::AdmitRequest { envelope, group: group.to_owned() };
         let mut client = self.client(id, member)?;
         let answer = tokio::time::timeout(GREETING_TIMEOUT * 4, client.admit(request)).await;
@@ -193,7 +200,7 @@ impl RaftHandle {
                 return Err(Error::new(Code::DataDirInvalid, message)
                     .hint("give each cluster its own cluster_id and CA"));
             }
-            accept(self.number(), answer)
+            self.accept(answer)
         })
     }
 
@@ -208,11 +215,14 @@ impl RaftHandle {
         let of = |standing| answers.values().find(|answer| answer.caller() == standing);
         match of(MemberStanding::Outdated) {
             // A leader cannot append to an outdated log. If the log has grown, only the greeting was outdated.
-            Some(answer) if self.last_log_id().await? == before => {
-                accept(self.number(), answer).map(|()| true)
-            }
+            Some(answer) if self.last_log_id().await? == before => self.accept(answer).map(|()| true),
             outdated => Ok(outdated.or_else(|| of(MemberStanding::Member)).is_some()),
         }
+    }
+
+    /// A quarantined member keeps running to report its state, and must not be told to discard its data.
+    fn accept(&self, answer: &v1::GreetResponse) -> Result<(), Error> {
+        if self.participation().is_quarantined() { Ok(()) } else { accept(self.number(), answer) }
     }
 }
 

@@ -159,6 +159,19 @@ impl RaftHandle {
         self.change_members(ChangeMembers::AddVoterIds(BTreeSet::new())).await.map(|()| true)
     }
 
+    /// Writes the addresses of a relocation to the log, unless it has them.
+    ///
+    /// # Errors
+    /// `NOT_LEADER`, `UNKNOWN_OUTCOME`.
+    pub(crate) async fn record_relocation(&self) -> Result<(), Error> {
+        let logged = self.raft().server_metrics().borrow_watched().membership_config.clone();
+        let moved = |(id, member): (&NodeId, &Member)| {
+            Some((*id, self.channels()?.relocation().locate(*id, member))).filter(|(_, now)| now != member)
+        };
+        let moved: BTreeMap<_, _> = logged.nodes().filter_map(moved).collect();
+        if moved.is_empty() { Ok(()) } else { self.change_members(ChangeMembers::SetNodes(moved)).await }
+    }
+
     /// Returns the preferred next leader: the responsive voter with the least lag, and a healthy one if possible.
     #[must_use]
     pub fn successor(&self) -> Option<NodeId> {
@@ -196,7 +209,7 @@ impl RaftHandle {
     /// Transfers leadership to another voter.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` if `to` is this member or not a voter; `NOT_LEADER`.
+    /// `INVALID_ARGUMENT` if `to` is this member or not a voter; `QUORUM_AT_RISK` if it does not respond; `NOT_LEADER`.
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), Error> {
         // openraft does not validate the target, and rejects all writes for an election timeout while it waits for one
         // that never starts an election.
@@ -208,7 +221,26 @@ impl RaftHandle {
             return Err(Error::new(Code::InvalidArgument, message)
                 .hint("specify another voter; 'annals cluster status' lists them"));
         }
+        self.await_response(to).await?;
         self.raft().trigger().transfer_leader(to).await.map_err(stopped)
+    }
+
+    /// Checks that a follower responds, for as long as a new leader may need to hear from it.
+    async fn await_response(&self, id: NodeId) -> Result<(), Error> {
+        let begun = Instant::now();
+        while self.leadership().borrow().is_some() {
+            if self.least_lagging(|other| other == id).is_some() {
+                return Ok(());
+            }
+            if begun.elapsed() >= self.silence_timeout() {
+                let message =
+                    format!("node {} does not respond, so it cannot become the leader", number_of(id));
+                return Err(Error::new(Code::QuorumAtRisk, message)
+                    .hint("start it, or specify another voter; 'annals cluster status' shows their state"));
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        Err(not_leader(None))
     }
 
     /// A member that has not responded for this long is considered down.

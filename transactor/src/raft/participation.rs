@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::host::RaftHandle;
 use super::identity::DataDir;
+use super::relocation::Relocation;
 use super::start::RaftConfig;
 
 pub(super) struct Participation {
@@ -25,6 +26,8 @@ pub(super) struct Participation {
     started: Instant,
     /// Another group has a member of this one's number, at this address.
     claimed: AtomicBool,
+    /// A quorum has contradicted its history. It then counts as outside.
+    quarantined: AtomicBool,
     /// Milliseconds from the start to the last message of a leader, plus one; 0 before the first.
     heard: AtomicU64,
     /// The same for the start of the last successful confirmation by a majority.
@@ -35,13 +38,15 @@ impl Participation {
     pub(super) fn of(config: &RaftConfig, data_dir: Option<&DataDir>) -> Self {
         let group = data_dir.and_then(DataDir::group).map(str::to_owned);
         let has_begun = data_dir.is_none_or(DataDir::has_begun);
-        let outside = config.of_several && !has_begun && group.is_none();
+        let quarantined = data_dir.is_some_and(DataDir::has_diverged);
+        let outside = quarantined || (config.of_several && !has_begun && group.is_none());
         Self {
             outside: watch::Sender::new(outside),
             group: Mutex::new(group),
             begun: AtomicBool::new(has_begun),
             started: Instant::now(),
             claimed: AtomicBool::new(false),
+            quarantined: AtomicBool::new(quarantined),
             heard: AtomicU64::new(0),
             confirmed: AtomicU64::new(0),
         }
@@ -52,6 +57,17 @@ impl Participation {
         self.heard.load(Ordering::Relaxed)
     }
 
+    pub(super) fn is_quarantined(&self) -> bool {
+        self.quarantined.load(Ordering::Acquire)
+    }
+
+    /// Ends this member's participation. Returns false if it has ended before.
+    pub(super) fn quarantine(&self) -> bool {
+        let is_new = !self.quarantined.swap(true, Ordering::AcqRel);
+        self.outside.send_if_modified(|outside| !std::mem::replace(outside, true));
+        is_new
+    }
+
     /// The time since this member started.
     pub(super) fn uptime(&self) -> Duration {
         self.started.elapsed()
@@ -59,7 +75,7 @@ impl Participation {
 }
 
 impl RaftHandle {
-    /// Whether this member has yet to be admitted to a group.
+    /// Whether this member has yet to be admitted to a group, or has diverged from it.
     #[must_use]
     pub fn is_outside(&self) -> bool {
         *self.participation().outside.borrow()
@@ -88,6 +104,7 @@ impl RaftHandle {
     /// # Errors
     /// `DATA_DIR_INVALID` if it belongs to another group; `STORAGE`.
     pub fn enter(&self, group: &str) -> Result<(), Error> {
+        self.check_quarantine()?;
         if self.group().is_some_and(|own| own != group) && self.has_begun() {
             return Err(Error::new(
                 Code::DataDirInvalid,
@@ -101,12 +118,24 @@ impl RaftHandle {
         Ok(())
     }
 
+    /// Durably adopts the relocation of the cluster that admits this new member.
+    ///
+    /// # Errors
+    /// `STORAGE`.
+    pub(super) fn adopt_relocation(&self, id: &str) -> Result<(), Error> {
+        let Some(channels) = self.channels().filter(|_| self.relocation_id() != id) else { return Ok(()) };
+        self.record(|data_dir| data_dir.relocate(Relocation::with_id(id)))?;
+        channels.set_relocation(Relocation::with_id(id));
+        Ok(())
+    }
+
     /// Durably records that this member participates. Must be called before it votes, appends or bootstraps.
     ///
     /// # Errors
     /// `NOT_READY` if it has not been admitted; `STORAGE`.
     pub(super) fn take_part(&self) -> Result<(), Error> {
         if self.is_outside() {
+            self.check_quarantine()?;
             return Err(Error::new(
                 Code::NotReady,
                 format!(

@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::health_board::HealthBoard;
 use super::host::RaftHandle;
 use super::identity::number_of;
+use super::relocation::Relocation;
 use super::types::NodeId;
 use super::{trace_contexts, wire};
 
@@ -67,9 +68,11 @@ impl RaftServer {
     }
 
     /// # Errors
-    /// Errors of [`RaftServer::know`]; the message is for another member; this member has not been admitted.
+    /// Errors of [`RaftServer::know`]; the message is for another member; this member has not been admitted; the sender
+    /// has another relocation or another history.
     fn check(&self, caller: Option<&Principal>, envelope: Option<&v1::RaftEnvelope>) -> Result<(), Status> {
         let envelope = self.know(caller, envelope)?;
+        self.check_relocation(envelope)?;
         if envelope.to_node_id != self.handle.node_id() {
             if number_of(envelope.to_node_id) == self.handle.number() {
                 self.handle.claim();
@@ -77,7 +80,19 @@ impl RaftServer {
             let message = format!("this is node {}, not {}", self.handle.node_id(), envelope.to_node_id);
             return Err(Status::failed_precondition(message));
         }
-        self.handle.take_part().map_err(|error| to_status(&error))
+        self.handle.take_part().map_err(|error| to_status(&error))?;
+        self.handle.check_sender(envelope).map_err(unacceptable)
+    }
+
+    /// # Errors
+    /// The sender is a copy of a member of this cluster, or the original of one.
+    fn check_relocation(&self, envelope: &v1::RaftEnvelope) -> Result<(), Status> {
+        if Relocation::split(&envelope.cluster_id).1 == self.handle.relocation_id() {
+            return Ok(());
+        }
+        let (own, sender) = (self.handle.number(), number_of(envelope.from_node_id));
+        let message = format!("node {own} and node {sender} were not relocated to the same addresses");
+        Err(Status::failed_precondition(message))
     }
 
     /// # Errors
@@ -96,7 +111,7 @@ impl RaftServer {
             let message = format!("a certificate for node {ids} is not valid for node {id}");
             return Err(Status::permission_denied(message));
         }
-        if envelope.cluster_id != self.handle.cluster_id() {
+        if Relocation::split(&envelope.cluster_id).0 != self.handle.cluster_id() {
             let message =
                 format!("this is cluster {}, not {}", self.handle.cluster_id(), envelope.cluster_id);
             return Err(Status::failed_precondition(message));
@@ -119,6 +134,7 @@ impl RaftService for RaftServer {
         let requests = request.into_inner().map(move |message| {
             let message = message?;
             this.check(caller.as_deref(), message.envelope.as_ref())?;
+            this.handle.check_entries(&message).map_err(unacceptable)?;
             replication.observe(&message, &this.handle);
             trace_contexts::receive(&message.traced);
             wire::get_append(message).map_err(invalid)
@@ -148,6 +164,11 @@ impl RaftService for RaftServer {
         let caller = caller(&request);
         let request = request.into_inner();
         self.check(caller.as_deref(), request.envelope.as_ref())?;
+        if self.handle.is_candidate_outdated(request.last_log_id) {
+            return Err(Status::aborted(
+                "another member has applied entries that the candidate does not have",
+            ));
+        }
         let pre_vote = request.pre_vote;
         let raft = self.handle.raft();
         let own_vote = raft.server_metrics().borrow_watched().vote;
@@ -163,6 +184,7 @@ impl RaftService for RaftServer {
         let caller = caller(&request);
         let request = request.into_inner();
         self.check(caller.as_deref(), request.envelope.as_ref())?;
+        self.handle.check_snapshot(&request).map_err(unacceptable)?;
         let (vote, snapshot) = wire::get_snapshot(request).map_err(invalid)?;
         let answer = self.handle.raft().install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
         self.handle.hear_leader();
@@ -196,7 +218,13 @@ impl RaftService for RaftServer {
     async fn greet(&self, request: Request<v1::GreetRequest>) -> Result<Response<v1::GreetResponse>, Status> {
         let (caller, padding) = (caller(&request), Padding::of(&request));
         let request = request.into_inner();
-        self.know(caller.as_deref(), request.envelope.as_ref())?;
+        let envelope = self.know(caller.as_deref(), request.envelope.as_ref())?;
+        // A new member has no relocation until it is admitted.
+        if !request.outside && self.handle.has_begun() {
+            self.check_relocation(envelope)?;
+        }
+        let is_member = self.handle.status().borrow().members.contains_key(&envelope.from_node_id);
+        let comparison = if is_member { self.handle.compare_sender(envelope) } else { Default::default() };
         let (standing, addr) = self.handle.check_member(&request);
         Ok(padding.response(v1::GreetResponse {
             node_id: self.handle.node_id(),
@@ -208,6 +236,8 @@ impl RaftService for RaftServer {
             wall_ms: crate::clock::now_ms(),
             supported_version: CLUSTER_VERSION,
             health: Some(self.handle.health_report()),
+            applied: self.handle.health().comparisons.history.last(),
+            comparison: comparison.into(),
         }))
     }
 
@@ -217,6 +247,10 @@ impl RaftService for RaftServer {
         let envelope = self.know(caller.as_deref(), request.envelope.as_ref())?;
         if envelope.to_node_id != self.handle.node_id() {
             return Err(Status::failed_precondition("the data directory has changed since the handshake"));
+        }
+        if !self.handle.has_begun() {
+            let relocation = Relocation::split(&envelope.cluster_id).1;
+            self.handle.adopt_relocation(relocation).map_err(|error| to_status(&error))?;
         }
         self.handle.enter(&request.group).map_err(|error| to_status(&error))?;
         Ok(Response::new(v1::AdmitResponse {}))
@@ -231,6 +265,11 @@ fn names(certified: &str, id: NodeId) -> bool {
 
 fn caller<T>(request: &Request<T>) -> Option<Arc<Principal>> {
     request.extensions().get::<Arc<Principal>>().cloned()
+}
+
+/// This code makes the sender back off.
+fn unacceptable(error: annals_edn::Error) -> Status {
+    Status::failed_precondition(error.message())
 }
 
 fn invalid(missing: wire::Missing) -> Status {

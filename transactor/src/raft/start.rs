@@ -23,6 +23,7 @@ use super::memory_log::MemoryLog;
 use super::state_machine::{Adapter, Replicated, SnapshotLocation};
 use super::storage_retry::StorageRetry;
 use super::types::{NodeId, Raft, Types};
+use crate::machine::History;
 
 /// The number of worker threads of the Raft runtime. Its tasks take short, alternating steps, for which a thread switch
 /// only adds latency. Slow work uses `run_blocking`.
@@ -131,17 +132,22 @@ impl RaftHandle {
         machine: Box<dyn Replicated>,
         channels: Channels,
     ) -> Result<Self, Error> {
-        Self::start_within(config, DEFAULT_RETAINED_BYTES, machine, channels).await
+        Self::start_within(config, DEFAULT_RETAINED_BYTES, machine, Arc::default(), channels).await
     }
 
-    /// Like [`RaftHandle::start`], for a member that caches and retains the newest `log_bytes` of its log.
+    /// Like [`RaftHandle::start`], for a member that caches and retains the newest `log_bytes` of its log, and
+    /// compares the `history` of its state machine with those of the others.
     pub(crate) async fn start_within(
         config: RaftConfig,
         log_bytes: u64,
         machine: Box<dyn Replicated>,
+        history: Arc<History>,
         channels: Channels,
     ) -> Result<Self, Error> {
-        let opened = open_store(&config, log_bytes).await?;
+        let opened = open_store(&config, log_bytes, history).await?;
+        if let Some(data_dir) = &opened.data_dir {
+            channels.set_relocation(data_dir.relocation().clone());
+        }
         let (cluster_id, node_id) = (config.cluster_id.clone(), opened.id);
         let health = Arc::clone(&opened.health);
         let network = GrpcNetwork { cluster_id, node_id, channels: channels.clone(), health };
@@ -158,7 +164,7 @@ impl RaftHandle {
     where
         N: RaftNetworkFactory<Types, Network: NetSnapshot<Types, SnapshotData = Bytes>>,
     {
-        let opened = open_store(&config, DEFAULT_RETAINED_BYTES).await?;
+        let opened = open_store(&config, DEFAULT_RETAINED_BYTES, Arc::default()).await?;
         Self::start_opened(opened, config, machine, network, channels).await
     }
 
@@ -227,7 +233,9 @@ impl RaftHandle {
 
     /// A sole voter can elect itself without waiting for a timeout.
     async fn stand_if_alone(&self) -> Result<(), Error> {
-        if self.raft().voter_ids().eq([self.node_id()]) {
+        if self.participation().is_quarantined() {
+            self.set_campaigning(false);
+        } else if self.raft().voter_ids().eq([self.node_id()]) {
             self.raft().trigger().elect(false).await.map_err(stopped)?;
         }
         Ok(())
@@ -249,13 +257,20 @@ struct OpenedStore {
 }
 
 /// Opens the data directory, with retries because an exiting process may still hold its lock.
-async fn open_store(config: &RaftConfig, log_bytes: u64) -> Result<OpenedStore, Error> {
+async fn open_store(
+    config: &RaftConfig,
+    log_bytes: u64,
+    history: Arc<History>,
+) -> Result<OpenedStore, Error> {
     let held = |error: &Error| error.code() == Code::DataDirLocked;
-    StorageRetry::default().run("opening the data directory", held, || try_open(config, log_bytes)).await
+    StorageRetry::default()
+        .run("opening the data directory", held, || try_open(config, log_bytes, &history))
+        .await
 }
 
-fn try_open(config: &RaftConfig, log_bytes: u64) -> Result<OpenedStore, Error> {
-    let board = |disk| Arc::new(HealthBoard::for_election_timeout(config.election_max_ms, disk));
+fn try_open(config: &RaftConfig, log_bytes: u64, history: &Arc<History>) -> Result<OpenedStore, Error> {
+    let board =
+        |disk| Arc::new(HealthBoard::for_election_timeout(config.election_max_ms, disk, Arc::clone(history)));
     let Some(dir) = &config.data_dir else {
         let store = Store::Memory(MemoryLog::default());
         return Ok(OpenedStore {

@@ -10,6 +10,7 @@ use openraft::errors::Fatal;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::relocation::Relocation;
 use super::storage_retry::StorageRetry;
 use super::types::{Member, NodeId, Raft, Types};
 
@@ -90,17 +91,18 @@ impl RaftStatus {
 pub(super) fn watch(
     threads: &Handle,
     raft: &Raft,
+    relocation: Relocation,
     should_run: Weak<AtomicBool>,
     retry: StorageRetry,
 ) -> Arc<StatusPublisher> {
     let (mut metrics, whole) = (raft.server_metrics(), raft.metrics());
-    let status = watch::Sender::new(status_of(&metrics.borrow_watched()));
+    let status = watch::Sender::new(status_of(&metrics.borrow_watched(), &relocation));
     let shared =
         Arc::new(StatusPublisher { id: *raft.node_id(), status, leadership: watch::Sender::new(None) });
     let publisher = Arc::clone(&shared);
     threads.spawn(async move {
         loop {
-            let mut current = status_of(&metrics.borrow_watched());
+            let mut current = status_of(&metrics.borrow_watched(), &relocation);
             publisher.update(|known| {
                 if known.term > current.term {
                     current.follow(known.term, known.leader);
@@ -130,7 +132,7 @@ pub(super) fn watch(
     shared
 }
 
-fn status_of(metrics: &openraft::metrics::RaftServerMetrics<Types>) -> RaftStatus {
+fn status_of(metrics: &openraft::metrics::RaftServerMetrics<Types>, relocation: &Relocation) -> RaftStatus {
     let stored = &metrics.membership_config;
     let committed = metrics.committed_membership_config.membership().get_joint_config();
     let voters: BTreeSet<NodeId> = stored.voter_ids().collect();
@@ -145,7 +147,10 @@ fn status_of(metrics: &openraft::metrics::RaftServerMetrics<Types>) -> RaftStatu
         },
         joint: stored.membership().get_joint_config().len() > 1,
         votes: !committed.is_empty() && committed.iter().all(|voters| voters.contains(&metrics.id)),
-        members: stored.nodes().map(|(id, member)| (*id, (member.clone(), voters.contains(id)))).collect(),
+        members: stored
+            .nodes()
+            .map(|(id, member)| (*id, (relocation.locate(*id, member), voters.contains(id))))
+            .collect(),
         fault: None,
     }
 }

@@ -65,6 +65,18 @@ pub enum ClusterCommand {
     /// Every transactor and connected peer server must run the new release. Afterwards, older processes are rejected
     /// and a rollback is not possible.
     Finalize,
+    /// Make a stopped member adopt the addresses in its configuration
+    ///
+    /// Run it on every member after the cluster has moved, with the same list of members. A relocated member
+    /// communicates only with members that were relocated to that list. It is safe to repeat.
+    #[cfg(feature = "dev")]
+    Relocate {
+        #[command(flatten)]
+        settings: super::ProcessSettings,
+        /// Change the data directory; without this option, only show which addresses would change
+        #[arg(long)]
+        yes: bool,
+    },
     /// Transfer leadership to another member
     Transfer {
         /// The node id of the member

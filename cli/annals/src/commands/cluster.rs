@@ -1,5 +1,8 @@
 //! `annals cluster`: shows and changes the membership and leadership of the Raft group.
 
+#[cfg(feature = "dev")]
+pub mod relocate;
+
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -51,6 +54,8 @@ pub async fn run(client: &Client, command: ClusterCommand) -> Outcome {
                 if changed { "now" } else { "already" }
             ))?;
         }
+        #[cfg(feature = "dev")]
+        ClusterCommand::Relocate { settings, yes } => return relocate::run(&settings, yes),
         ClusterCommand::Transfer { node } => {
             client.transfer_leader(node).await?;
             line(format_args!("node {node} is now the leader"))?;

@@ -30,7 +30,7 @@ groups:
           summary: '{{ or $labels.pod $labels.instance }} is not ready; see /readyz for the reason'
       - alert: AnnalsDegraded
         # The omitted conditions have alerts of their own.
-        expr: annals_condition{condition!~"catalog|data_loss|group|process|service"} == 1
+        expr: annals_condition{condition!~"catalog|data_loss|diverged|group|process|service|store_conflict"} == 1
         for: 30s
         labels: {severity: warning}
         annotations:
@@ -134,6 +134,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ or $labels.pod $labels.instance }} detected corrupt or missing segments'
+      - alert: AnnalsDiverged
+        expr: annals_condition{condition="diverged"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ or $labels.pod $labels.instance }} and another member have different histories; run `annals cluster status`'
+      - alert: AnnalsStoreConflict
+        expr: annals_condition{condition="store_conflict"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ or $labels.pod $labels.instance }} shares its store with a copy of its cluster, and has stopped collecting garbage'
       - alert: AnnalsRestarts
         expr: changes(annals_start_time_seconds[30m]) > 2
         labels: {severity: warning}
@@ -147,7 +157,7 @@ groups:
           summary: Cluster {{ $labels.annals }} is running mixed versions after an incomplete upgrade
       - alert: AnnalsUpgradeNotFinalized
         # 4 is the latest cluster version of this release.
-        expr: max by (namespace, annals) (annals_cluster_version) < 4
+        expr: max by (namespace, annals) (annals_cluster_version) < 5
         for: 24h
         labels: {severity: warning}
         annotations:

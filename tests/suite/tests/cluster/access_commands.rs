@@ -225,8 +225,8 @@ fn grants_and_revocations_come_back_in_a_new_cluster() {
     fails(&admin, "access grant remove us", 15, "ACCESS_NOT_FOUND");
     let key = admin.ok("access key create ops --role admin");
     admin.with_key(&key).ok("access rotate-token-secret");
-    assert_eq!(admin.with_key(&key).ok("cluster finalize"), "the cluster version is already 4\n");
-    assert_eq!(admin.json("cluster status")["cluster_version"], 4);
+    assert_eq!(admin.with_key(&key).ok("cluster finalize"), "the cluster version is already 5\n");
+    assert_eq!(admin.json("cluster status")["cluster_version"], 5);
 
     let exported = admin.ok("access export");
     assert!(!exported.contains(key.trim()));

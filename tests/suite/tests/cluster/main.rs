@@ -43,6 +43,7 @@ mod partitions;
 mod policies;
 mod publishing;
 mod read_levels;
+mod recovery;
 mod references;
 mod reindexing;
 mod repl;

@@ -191,10 +191,10 @@ impl Cluster {
     }
 
     async fn reject(&mut self, old: &Path, new: &Path) {
-        self.launch(4, old).errors.until("the cluster has version 4").expect("it is rejected");
+        self.launch(4, old).errors.until("the cluster has version 5").expect("it is rejected");
         self.restart(4, new).await;
 
-        self.launch(2, old).errors.until("has data format 5").expect("it is rejected");
+        self.launch(2, old).errors.until("has data format 6").expect("it is rejected");
         self.processes[2] = None;
         fs::remove_dir_all(self.folder.path().join("node-3")).expect("its data directory");
         self.launch(2, old);

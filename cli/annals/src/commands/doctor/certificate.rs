@@ -1,10 +1,11 @@
 //! Checks the certificate: its key, chain, validity period, identity and host names.
 
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use annals_transport::TlsIdentity;
 use annals_transport::auth::identity::Principal;
-use annals_transport::tls::certificate::Facts;
+use annals_transport::tls::certificate::{Facts, read_file};
 
 use super::examined::ExaminedProcess;
 use super::{Finding, human_duration};
@@ -27,6 +28,7 @@ pub fn check(examined: &ExaminedProcess, findings: &mut Vec<Finding>) -> Option<
     };
     let facts = identity.facts()?;
     findings.push(expiry("certificate", "the key and the CA", &facts));
+    findings.extend(ca_expiry(&examined.tls.ca));
     let own = identity.identity();
     let cluster = examined.cluster.as_deref().or(own.as_ref().map(|own| own.cluster.as_str()));
     let principal = Principal::new(cluster.unwrap_or_default(), &facts.uris, &facts.hosts);
@@ -55,6 +57,20 @@ pub fn check_web(examined: &ExaminedProcess) -> Option<Finding> {
             "set web.cert to a current certificate and its intermediate ones, and web.key to its key",
         ),
     })
+}
+
+/// Reports a CA that expires soon. A bundle is not checked, because an expired CA in it may have been replaced.
+fn ca_expiry(file: &Path) -> Option<Finding> {
+    let is_single = std::fs::read_to_string(file).ok()?.matches("BEGIN CERTIFICATE").count() == 1;
+    let left = read_file(file).ok().filter(|_| is_single)?.0.remaining(SystemTime::now());
+    let hint = "renew the CA, and copy its certificate to all servers and clients; 'annals cert node' renews the built-in one";
+    match left {
+        Duration::ZERO => Some(Finding::failure("CA", "the certificate of the CA has expired", hint)),
+        _ if left < EXPIRY_WARNING => {
+            Some(Finding::warning("CA", format!("expires in {}", human_duration(left)), hint))
+        }
+        _ => None,
+    }
 }
 
 fn expiry(check: &'static str, matched: &str, facts: &Facts) -> Finding {

@@ -6,6 +6,8 @@ use std::time::Duration;
 use annals_client::{Bearer, Profile};
 use annals_edn::Error;
 use annals_peer_server::config::Web;
+use annals_transactor::node::internal::{MovedMember, pending_moves};
+use annals_transport::machine_name;
 use annals_transport::process::settings::Kind;
 use annals_transport::{Settings, TlsFiles};
 
@@ -30,6 +32,8 @@ pub struct ExaminedProcess {
     pub others: Vec<String>,
     /// The maximum acceptable round-trip time to those addresses.
     pub round_trip: Duration,
+    /// The members whose configured address is not the one in the data directory.
+    pub moved: Vec<MovedMember>,
 }
 
 impl ExaminedProcess {
@@ -37,7 +41,10 @@ impl ExaminedProcess {
     /// The configuration is invalid.
     pub fn of(kind: Kind, settings: &Settings) -> Result<ExaminedProcess, Error> {
         match kind {
-            Kind::Transactor => annals_transactor::config::Config::of(settings).map(transactor),
+            Kind::Transactor => {
+                let config = annals_transactor::config::Config::of(settings)?;
+                config.of_host(&machine_name().unwrap_or_default()).map(transactor)
+            }
             Kind::PeerServer => {
                 annals_peer_server::ServerConfig::of(settings).map(|config| peer_server(config.core))
             }
@@ -59,6 +66,8 @@ fn transactor(config: annals_transactor::config::Config) -> ExaminedProcess {
         web: Web::default(),
         others: others.into_iter().map(|member| member.addr.clone()).chain(config.join.clone()).collect(),
         round_trip: Duration::from_millis(config.raft.resolved().0),
+        // A configuration without members has nothing to compare, and a member reports an unreadable log itself.
+        moved: pending_moves(&config).unwrap_or_default(),
         data_dir: config.data_dir,
     }
 }
@@ -74,6 +83,7 @@ fn peer_server(config: annals_peer_server::Config) -> ExaminedProcess {
         data_dir: None,
         others: config.transactors,
         round_trip: ROUND_TRIP,
+        moved: Vec::new(),
     }
 }
 
@@ -92,5 +102,6 @@ fn client(profile: Profile) -> Result<ExaminedProcess, Error> {
         data_dir: None,
         others: endpoints.into_iter().chain(transactors.into_iter().filter(|_| !only_peers)).collect(),
         round_trip: ROUND_TRIP,
+        moved: Vec::new(),
     })
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_edn::{Code, Error, Kind};
+use annals_transactor::node::internal::MovedMember;
 use annals_transport::{Channel, ConnectOptions, TlsIdentity, connect};
 use annals_wire::v1::admin_service_client::AdminServiceClient;
 use annals_wire::{from_status, v1};
@@ -20,8 +21,16 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
 const SLOW_LOOKUP: Duration = Duration::from_secs(1);
 /// The maximum clock skew, including the one-second resolution of the `date` header.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
+const DIVERGED_HINT: &str = "see AnnalsDiverged in docs/runbooks.md";
 
 pub async fn check(examined: &ExaminedProcess, identity: &TlsIdentity, findings: &mut Vec<Finding>) {
+    for MovedMember { number, recorded, configured } in &examined.moved {
+        findings.push(Finding::warning(
+            "address",
+            format!("the cluster knows node {number} at {recorded}, but `members` lists it at {configured}"),
+            "correct `members`; if the cluster has moved, stop each member and run 'annals cluster relocate --config FILE --yes'",
+        ));
+    }
     for address in &examined.others {
         let hint = "check the address and the DNS configuration of this host";
         let unresolved =
@@ -63,7 +72,16 @@ async fn check_conditions(examined: &ExaminedProcess, identity: &TlsIdentity, fi
                 let state = if condition.blocks_readiness { " is not ready" } else { "" };
                 let message =
                     format!("{kind} {}{state} ({}): {}", process.id, condition.name, condition.message);
-                findings.push(Finding::warning("health", message, "see AnnalsDegraded in docs/runbooks.md"));
+                findings.push(match condition.name.as_str() {
+                    "diverged" if condition.blocks_readiness => {
+                        Finding::failure("health", message, DIVERGED_HINT)
+                    }
+                    "diverged" => Finding::warning("health", message, DIVERGED_HINT),
+                    "store_conflict" => {
+                        Finding::warning("health", message, "see AnnalsStoreConflict in docs/runbooks.md")
+                    }
+                    _ => Finding::warning("health", message, "see AnnalsDegraded in docs/runbooks.md"),
+                });
             }
         }
     }
