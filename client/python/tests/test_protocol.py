@@ -15,6 +15,7 @@ import pytest
 
 import annalsdb
 from annalsdb import _profile
+from annalsdb._outcomes import UnknownIds
 from annalsdb._pool import Pool
 from annalsdb._proto import query_pb2, transact_pb2
 from annalsdb._proto.error_pb2 import ErrorDetail
@@ -31,6 +32,7 @@ def status(code, kind, field="", **details):
 
 
 CONFLICT, LOST = status("TX_CONFLICT", "conflict"), status("UNKNOWN_OUTCOME", "unavailable")
+FINAL_CONFLICT = status("TX_CONFLICT", "conflict", final="true")
 OLD_SERVER = status("EDN_UNEXPECTED_EOF", "incorrect", "tx_data")
 
 
@@ -106,16 +108,45 @@ def write(tx):
 
 
 def test_a_resend_keeps_its_id_and_a_retry_does_not(server, db):
-    server.errors = [LOST, CONFLICT]
+    server.errors = [LOST, FINAL_CONFLICT]
     assert db.run_transaction(write).report.read_token == db.read_token == f"{PREFIX}.5"
     first, resent, retried = server.commits
+    assert [commit.resent for commit in server.commits] == [False, True, False]
+    resent.resent = False
     assert first == resent and first.tx_id != retried.tx_id and first.data == retried.data
+
+
+def test_a_call_with_an_id_whose_outcome_is_unknown_is_resent(server: Server, db: annalsdb.Database) -> None:
+    missing, tx_id = status("DB_NOT_FOUND", "not-found"), UUID(int=1)
+    server.errors = [LOST, missing, missing, missing]
+    for _ in range(2):
+        with pytest.raises(annalsdb.Unavailable, match=r"UNKNOWN_OUTCOME.*DB_NOT_FOUND") as raised:
+            db.transact([], tx_id=tx_id)
+        assert raised.value.details["tx-id"] == str(tx_id)
+    with pytest.raises(annalsdb.NotFound):
+        db.transact([], tx_id=UUID(int=2))
+    assert [commit.resent for commit in server.commits] == [False, True, True, False]
+
+
+def test_an_error_that_answers_an_attempt_does_not_mark_its_retry(server: Server, db: annalsdb.Database) -> None:
+    server.errors = [status("NOT_LEADER", "unavailable"), CONFLICT]
+    with pytest.raises(annalsdb.Conflict):
+        db.transact([])
+    assert [commit.resent for commit in server.commits] == [False, False]
+
+
+def test_only_the_latest_unknown_ids_are_remembered() -> None:
+    unknown, ids = UnknownIds(), [UUID(int=n).bytes for n in range(1025)]
+    for tx_id in [*ids[:1024], ids[0], ids[1024]]:
+        unknown.add(tx_id)
+    assert [tx_id for tx_id in ids if tx_id not in unknown] == [ids[1]]
 
 
 @pytest.mark.parametrize(
     ("errors", "timeout", "code"),
     [
-        ([LOST, CONFLICT], 0, "TX_CONFLICT"),
+        ([LOST, FINAL_CONFLICT], 0, "TX_CONFLICT"),
+        ([LOST, CONFLICT], 9, "UNKNOWN_OUTCOME"),
         ([OLD_SERVER], 9, "UNSUPPORTED"),
         ([LOST, OLD_SERVER], 9, "UNKNOWN_OUTCOME"),
         ([status("STORAGE", "fault")], 9, "STORAGE"),
@@ -127,7 +158,7 @@ def test_a_resend_keeps_its_id_and_a_retry_does_not(server, db):
 )
 def test_final_errors_of_a_commit(server, db, errors, timeout, code):
     server.errors = list(errors)
-    with pytest.raises(annalsdb.AnnalsError, match=code):
+    with pytest.raises(annalsdb.AnnalsError, match=f"^{code}"):
         db.run_transaction(write, timeout)
 
 

@@ -12,8 +12,9 @@ from uuid import UUID
 from google.protobuf.empty_pb2 import Empty
 
 from annalsdb import _access, _encode, _results
-from annalsdb._errors import AnnalsError, Fault, Incorrect, Interrupted, Unavailable, add_tx_id
+from annalsdb._errors import AnnalsError, Incorrect, add_tx_id
 from annalsdb._freshness import parse_token
+from annalsdb._outcomes import UnknownIds, is_final, unknown_outcome
 from annalsdb._proto import access_pb2, database_pb2, live_pb2, query_pb2, transact_pb2
 from annalsdb._proto.common_pb2 import ResultHeader
 from annalsdb._results import Batch, Report
@@ -74,7 +75,7 @@ class Call(ABC, Generic[T]):
     endless = False
     """Whether the call has no deadline, and is retried for as long as its errors are transient."""
     in_doubt = False
-    """Whether a failed attempt may have taken effect."""
+    """Whether an attempt was unanswered, so that it may take effect."""
     is_sent = False
     """Whether any attempt has sent the request."""
     note: Note | None = None
@@ -102,16 +103,15 @@ class Call(ABC, Generic[T]):
         """Returns true if the error does not count as a failure."""
         return False
 
-    def disconnected(self, error: AnnalsError, may_have_applied: bool) -> None:
-        """Is called for every attempt that fails."""
+    def disconnected(self, error: AnnalsError, is_sent: bool) -> None:
+        """Is called for every attempt that fails. `is_sent` is false if it has certainly reached no server."""
 
     def final(self, error: AnnalsError) -> AnnalsError:
         """Returns the error that the caller sees."""
         return error
 
-    def pending_tx_id(self) -> bytes | None:
-        """Returns the id of the oldest transaction that has no outcome yet."""
-        return None
+    def cancelled(self, cancellation: BaseException) -> None:
+        """Is called with the exception that cancels this call."""
 
     def noting(self, note: Note) -> "Call[T]":
         """Sets `note`, and returns this call."""
@@ -126,12 +126,12 @@ class Call(ABC, Generic[T]):
 
     @contextmanager
     def cancellable(self) -> Iterator[None]:
-        """Adds the id of a transaction that may have been committed to an exception that cancels this call."""
+        """Passes a `CancelledError` or a `KeyboardInterrupt` to `cancelled`."""
         try:
             yield
         except BaseException as error:
-            if not isinstance(error, Exception) and self.is_sent and (tx_id := self.pending_tx_id()):
-                add_tx_id(error, tx_id)
+            if not isinstance(error, Exception):
+                self.cancelled(error)
             raise
 
 
@@ -163,6 +163,11 @@ class CatalogChange(Unary[None]):
             self.accept(database_pb2.DeleteDatabaseResponse())
         return self.done
 
+    def final(self, error: AnnalsError) -> AnnalsError:
+        if not self.in_doubt or error.code == "DB_EXISTS":  # It exists with other options.
+            return error
+        return unknown_outcome(error, "list the databases to learn the outcome")
+
 
 class ListDatabases(Call[list[str]]):
     """The request has no read level, so the server first catches up with the database that the client last changed."""
@@ -186,16 +191,55 @@ class ListDatabases(Call[list[str]]):
         return caught_up
 
 
-class Transact(Unary[Report]):
-    """One transaction. The server commits it once however often it is sent, because its id stays the same."""
+class Commits(Call[Report]):
+    """Commits transactions. The server commits each once however often it is sent, because its id stays the same."""
+
+    unknown_ids: UnknownIds
+
+    @abstractmethod
+    def pending_tx_id(self) -> bytes | None:
+        """Returns the id of the oldest transaction that has no outcome yet."""
+
+    @abstractmethod
+    def hint(self, tx_id: UUID) -> str:
+        """Returns how to learn an unknown outcome."""
 
     def final(self, error: AnnalsError) -> AnnalsError:
-        tx_id = UUID(bytes=self._request.tx_id)
-        hint = f"to learn the outcome, send the same data again with tx_id=UUID('{tx_id}')"
-        return _unknown_outcome(self, error, hint, {"tx-id": str(tx_id)})
+        if self.in_doubt and not is_final(error) and (tx_id := self.pending_tx_id()):
+            return self.unknown_ids.report(tx_id, error, self.hint(UUID(bytes=tx_id)))
+        return error
+
+    def cancelled(self, cancellation: BaseException) -> None:
+        if (self.is_sent or self.in_doubt) and (tx_id := self.pending_tx_id()):
+            self.unknown_ids.add(tx_id)
+            add_tx_id(cancellation, tx_id)
+
+
+class Transact(Commits):
+    """One transaction."""
+
+    method = TRANSACT
+
+    def __init__(
+        self, request: transact_pb2.TransactRequest, timeout: float | None, note: Note, unknown_ids: UnknownIds
+    ) -> None:
+        self._request, self.timeout, self._note, self.note = request, timeout, note, note
+        self.unknown_ids, self.in_doubt = unknown_ids, request.tx_id in unknown_ids
+
+    def request(self) -> Any:
+        self._request.resent = self.in_doubt
+        return self._request
+
+    def accept(self, response: Any) -> list[Report]:
+        self.done = True
+        self._note(response.report.incarnation, response.report.t)
+        return [_results.report(response.report)]
 
     def pending_tx_id(self) -> bytes:
-        return bytes(self._request.tx_id)
+        return self._request.tx_id
+
+    def hint(self, tx_id: UUID) -> str:
+        return f"to learn the outcome, send the same data again with tx_id=UUID('{tx_id}')"
 
 
 class Read(Call[Batch]):
@@ -237,13 +281,13 @@ class Read(Call[Batch]):
         return [Batch(self._header, response.chunk)]
 
 
-class Pipeline(Call[Report]):
+class Pipeline(Commits):
     """Transactions that are sent in order without waiting. `add` some, `advance`, drive it until `done`, and repeat."""
 
     method = TRANSACT_STREAM
 
-    def __init__(self, database: str, timeout: float | None, note: Note) -> None:
-        self.timeout, self._note, self.note = timeout, note, note
+    def __init__(self, database: str, timeout: float | None, note: Note, unknown_ids: UnknownIds) -> None:
+        self.timeout, self._note, self.note, self.unknown_ids = timeout, note, note, unknown_ids
         start = transact_pb2.TransactStreamStart(database=database, omit_datoms=True, answer_bytes=MESSAGE_BYTES)
         self._start = transact_pb2.TransactStreamRequest(start=start)
         self.queued: deque[transact_pb2.TransactStreamRequest] = deque()
@@ -266,6 +310,9 @@ class Pipeline(Call[Report]):
         return not self.done
 
     def request(self) -> Any:
+        if self.in_doubt:
+            for message in self._pending:
+                message.transaction.resent = True
         return iter([self._start, *self._pending])
 
     def source(self) -> Any:
@@ -280,10 +327,12 @@ class Pipeline(Call[Report]):
         return [_results.report(report)]
 
     def final(self, error: AnnalsError) -> AnnalsError:
-        hint = f"the first {self._committed} transactions are committed; read the log to see which others are"
-        error = _unknown_outcome(self, error, hint, {})
+        error = super().final(error)
         error.committed = self._committed
         return error
+
+    def hint(self, tx_id: UUID) -> str:
+        return f"the first {self._committed} transactions are committed; read the log to see which others are"
 
     def pending_tx_id(self) -> bytes | None:
         with suppress(IndexError):  # Another thread may be receiving the last report.
@@ -307,12 +356,3 @@ def new_tx_id() -> bytes:
     data = bytearray((time.time_ns() // 1_000_000).to_bytes(6, "big") + os.urandom(10))
     data[6], data[8] = data[6] & 0x0F | 0x70, data[8] & 0x3F | 0x80
     return bytes(data)
-
-
-def _unknown_outcome(call: Call[Any], error: AnnalsError, hint: str, details: dict[str, str]) -> AnnalsError:
-    not_evaluated = error.code in ("OVERLOADED", "DISK_FULL", "UNAUTHENTICATED", "ROLE_MISSING")
-    if call.in_doubt and (not_evaluated or isinstance(error, Unavailable | Interrupted | Fault)):
-        if error.request_id:
-            details = {**details, "request_id": error.request_id}
-        return Unavailable("UNKNOWN_OUTCOME", f"the write may have been committed: {error.message}", hint, details)
-    return error

@@ -160,17 +160,21 @@ _TLS_FAILURE = re.compile(
     # Recent versions of gRPC report only this for the alert with which a server rejects the client's certificate.
     r"|failed to connect.*TSI_DATA_CORRUPTED"
 )
+# gRPC reports only as text that a call found no connection, and which HTTP status an error page had.
+_NO_CONNECTION = re.compile(r"failed to connect to all addresses|DNS resolution failed|errors resolving")
+_PERMANENT_PAGE = re.compile(r"http2 header with status: (?!40[1348]|429)(4\d\d)")
 
 
 def from_rpc(failure: Any, request: Any, endpoint: str) -> AnnalsError:
     """Translates the `grpc.RpcError` of a call to `endpoint`."""
-    trailers = {key: value for key, value in failure.trailing_metadata() or ()}
-    if error := from_status(trailers.get("grpc-status-details-bin", b""), request):
+    if error := from_status(_status_of(failure), request):
         return error
     text = failure.details() or ""
     if _TLS_FAILURE.search(text):
         hint = "check ca, cert and key in the profile, and that the server's certificate has this host name"
         return Forbidden("UNAUTHENTICATED", f"the TLS handshake with {endpoint} failed: {text}", hint)
+    if page := _PERMANENT_PAGE.search(text):
+        return Busy("MESSAGE_TOO_LARGE", text) if page[1] == "413" else Incorrect("INVALID_ARGUMENT", text)
     if known := _FOREIGN.get(failure.code().name):
         return known[0](known[1], text)
     return unreachable(endpoint, text)
@@ -178,7 +182,12 @@ def from_rpc(failure: Any, request: Any, endpoint: str) -> AnnalsError:
 
 def is_from_annals(failure: Any) -> bool:
     """Returns whether a `grpc.RpcError` comes from a server, and not from gRPC or a proxy."""
-    return any(key == "grpc-status-details-bin" for key, _ in failure.trailing_metadata() or ())
+    return from_status(_status_of(failure), None) is not None
+
+
+def found_no_connection(failure: Any) -> bool:
+    """Returns whether a `grpc.RpcError` shows that its call was never sent."""
+    return failure.code().name == "UNAVAILABLE" and bool(_NO_CONNECTION.match(failure.details() or ""))
 
 
 def from_status(encoded: bytes, request: Any) -> AnnalsError | None:
@@ -207,6 +216,10 @@ def add_tx_id(cancellation: BaseException, tx_id: bytes) -> None:
     attributes["tx_id"] = UUID(bytes=tx_id)
     note = f"transaction {attributes['tx_id']} may have been committed"
     attributes["__notes__"] = [*attributes.get("__notes__", ()), note]
+
+
+def _status_of(failure: Any) -> bytes:
+    return next((value for key, value in failure.trailing_metadata() or () if key == "grpc-status-details-bin"), b"")
 
 
 def _position(place: SourcePlace, request: Any) -> Position | None:

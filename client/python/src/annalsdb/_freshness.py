@@ -8,6 +8,7 @@ from datetime import timedelta
 from typing import Literal, TypeAlias
 
 from annalsdb._errors import Incorrect, InvalidType
+from annalsdb._outcomes import UnknownIds
 from annalsdb._runtimes import watch_forks
 
 ReadLevel: TypeAlias = Literal["session", "linearizable"] | timedelta
@@ -29,6 +30,7 @@ class Seen:
         """The start of a linearizable read whose basis `newest` includes."""
         self.changed: str | None = None
         """The database that was last created or deleted."""
+        self.unknown_ids = UnknownIds()
         self._lock = threading.Lock()
         watch_forks(self)
 

@@ -15,8 +15,18 @@ import grpc
 
 from annalsdb._calls import HEALTH_CHECK, MESSAGE_BYTES, PROBE, READ, READ_CHUNK, Call, Method, Read
 from annalsdb._connections import CONNECT_TIMEOUT_S, Connection, Connections, Lease, is_response
-from annalsdb._errors import AnnalsError, Fault, Forbidden, Unavailable, from_rpc, is_from_annals, unreachable
+from annalsdb._errors import (
+    AnnalsError,
+    Forbidden,
+    Interrupted,
+    Unavailable,
+    found_no_connection,
+    from_rpc,
+    is_from_annals,
+    unreachable,
+)
 from annalsdb._multiplex import CROWDED_CALLS, Request, ShortReads
+from annalsdb._outcomes import is_final, is_unanswered
 from annalsdb._profile import Profile
 from annalsdb._runtimes import run_now, support_gevent, watch_forks
 
@@ -202,7 +212,11 @@ class Attempts:
                 self._pool.result_streams.add(self._lease)
             else:
                 self._call.method = READ_CHUNK
-        self._connection = self._pool.acquire(self._at, self._call.method, self._lease)
+        try:
+            self._connection = self._pool.acquire(self._at, self._call.method, self._lease)
+        except ValueError:
+            self._raise_if_in_doubt()
+            raise
         return None if self._connection.confirmed else self._invoke(HEALTH_CHECK, PROBE, ())
 
     def multiplex(self, access_key: str | None) -> Any:
@@ -253,9 +267,16 @@ class Attempts:
         except (ValueError, grpc.aio.UsageError) as closed:
             if self._lease.abandoned:
                 raise grpc.RpcError from closed
+            self._raise_if_in_doubt()
             raise
         self._lease.sent = sent if hasattr(sent, "cancel") else None
         return sent
+
+    def _raise_if_in_doubt(self) -> None:
+        """Keeps the error for a closed client from hiding that a write may have been committed."""
+        closed = Interrupted("CANCELLED", "the client is closed")
+        if self._call.in_doubt and (error := self._call.final(closed)) is not closed:
+            raise error from None
 
     def release(self) -> None:
         """Ends an attempt. This takes no lock, because the garbage collector may call it."""
@@ -284,21 +305,20 @@ class Attempts:
             return 0
         error, count = self._error_of(failure), len(self._pool.endpoints)
         self._call.note_error(error)
-        may_have_applied = self._is_sent and _may_have_applied(error)
         if error.code == "UNREACHABLE":
             self._connection.confirmed = False
-        self._call.disconnected(error, self._progressed or may_have_applied or isinstance(error, Fault))
+        self._record(failure, error)
+        if is_final(error):
+            raise self._call.final(error) from None
         if error.code == "DEADLINE_EXCEEDED" and self._progressed:
             return 0
         if self._pool.access_key and isinstance(failure, grpc.RpcError) and failure.code().name == "UNAUTHENTICATED":
             if not self._progressed:
                 raise self._call.final(error) from None
             # The key expired or was revoked during a stream. The next attempt may have a new one.
-            self._call.in_doubt = True
             return 0
         if self._call.recover(error):
             return 0
-        self._call.in_doubt |= may_have_applied or (self._progressed and error.code == "ACCESS_STALE")
         if not (_is_transient(error) or (self._call.endless and error.code == "DEADLINE_EXCEEDED")):
             raise self._call.final(error) from None
         now = time.monotonic()
@@ -314,6 +334,17 @@ class Attempts:
             raise self._call.final(error) from None
         self._cause = error
         return pause
+
+    def _record(self, failure: Exception | None, error: AnnalsError) -> None:
+        """Records whether the attempt that has failed may still take effect."""
+        call, is_status = self._call, isinstance(failure, grpc.RpcError)
+        from_annals = is_status and is_from_annals(failure)
+        is_unconnected = is_status and not (from_annals or self._progressed) and found_no_connection(failure)
+        is_sent = self._is_sent and not is_unconnected
+        call.in_doubt |= is_sent and is_unanswered(
+            error, is_from_annals=from_annals, is_stream=call.method.streams, progressed=self._progressed
+        )
+        call.disconnected(error, is_sent)
 
     def _error_of(self, failure: Exception | None) -> AnnalsError:
         endpoint = self._pool.endpoints[self._at]
@@ -364,12 +395,6 @@ def _is_transient(error: AnnalsError) -> bool:
     if "cancelled-by" in error.details:  # Stopped with `annals cancel`.
         return False
     return isinstance(error, Unavailable) or error.code in ("OVERLOADED", "CANCELLED", "UNAUTHENTICATED")
-
-
-def _may_have_applied(error: AnnalsError) -> bool:
-    if error.code == "UNREACHABLE":
-        return not any(sign in error.message for sign in ("failed to connect", "DNS resolution", "errors resolving"))
-    return error.code in ("UNKNOWN_OUTCOME", "DEADLINE_EXCEEDED", "CANCELLED")
 
 
 def _is_unrouted(failure: Any) -> bool:

@@ -109,11 +109,13 @@ class Source:
         return Unary(_calls.SYNC, request, timeout, finish)
 
     def transact(self, data: TxData, tx_id: UUID | None, timeout: float | None) -> Call[Report]:
-        return self._transact(_encode.transaction(data), tx_id, timeout)
+        request = self._transact_request(_encode.transaction(data), tx_id)
+        return Transact(request, timeout, self.note, self.seen.unknown_ids)
 
     def commit(self, tx: TxState) -> Call[Report]:
         state = common_pb2.TransactionState(token=tx.token, writes=tx.writes)
-        return Commit(self._transact(common_pb2.TransactionData(transaction=state), None, None), tx)
+        request = self._transact_request(common_pb2.TransactionData(transaction=state), None)
+        return Commit(request, self.note, self.seen.unknown_ids, tx)
 
     def preview(self, tx: TxState, timeout: float | None) -> Call[Report]:
         def finish(response: query_pb2.SpeculateResponse) -> Report:
@@ -125,23 +127,16 @@ class Source:
         call = Unary(_calls.SPECULATE, request, timeout, finish).noting(self.note)
         return TxRead(call, tx, list(tx.writes) or [_encode.transaction([])], [request.database])
 
-    def _transact(self, data: common_pb2.TransactionData, tx_id: UUID | None, timeout: float | None) -> Transact:
-        def finish(response: transact_pb2.TransactResponse) -> Report:
-            self.note(response.report.incarnation, response.report.t)
-            return _results.report(response.report)
-
-        request = transact_pb2.TransactRequest(
+    def _transact_request(self, data: common_pb2.TransactionData, tx_id: UUID | None) -> transact_pb2.TransactRequest:
+        return transact_pb2.TransactRequest(
             database=self.name,
             tx_id=tx_id.bytes if tx_id else _calls.new_tx_id(),
             data=data,
             answer_bytes=MESSAGE_BYTES,
         )
-        call = Transact(_calls.TRANSACT, request, timeout, finish)
-        call.note = self.note
-        return call
 
     def pipeline(self, timeout: float | None) -> Pipeline:
-        return Pipeline(self.name, timeout, self.note)
+        return Pipeline(self.name, timeout, self.note, self.seen.unknown_ids)
 
     def speculate(self, data: TxData, timeout: float | None) -> Call[tuple[Source, Report]]:
         """The new source is pinned to a basis and a clock, so every read of it sees the same entity ids."""

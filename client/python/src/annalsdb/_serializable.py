@@ -6,12 +6,15 @@ from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager
 from inspect import isasyncgen, isawaitable, iscoroutine, isgenerator
 from typing import Any, TypeVar
+from uuid import UUID
 
 from annalsdb import _calls, _encode
-from annalsdb._errors import AnnalsError, Interrupted, InvalidType, Unavailable, Unsupported
+from annalsdb._errors import AnnalsError, Interrupted, InvalidType, Unsupported
 from annalsdb._nesting import Scope, warn
+from annalsdb._outcomes import UnknownIds
 from annalsdb._pool import MAX_TIMEOUT_SECONDS
 from annalsdb._proto.common_pb2 import DatabaseValue, TransactionData, TransactionState
+from annalsdb._proto.transact_pb2 import TransactRequest
 from annalsdb._results import Report
 from annalsdb._values import TxData
 
@@ -174,21 +177,18 @@ class TxRead(_calls.Call[T]):
 class Commit(_calls.Transact):
     """The commit of a serializable transaction."""
 
-    def __init__(self, call: _calls.Transact, state: TxState) -> None:
-        super().__init__(call.method, call._request, call.timeout, call._finish)
-        self._state, self.note = state, call.note
+    def __init__(self, request: TransactRequest, note: _calls.Note, unknown_ids: UnknownIds, state: TxState) -> None:
+        super().__init__(request, None, note, unknown_ids)
+        self._state = state
 
     def final(self, error: AnnalsError) -> AnnalsError:
         # An older server drops the unknown field, and finds no EDN to parse.
         dropped = error.code == "EDN_UNEXPECTED_EOF" and error.position and error.position.field == "tx_data"
-        if dropped:
-            error = _unsupported()
-        error = super().final(error)
-        if error.code == "UNKNOWN_OUTCOME" or (dropped and self.in_doubt):
-            hint = "read the database to learn the outcome before you run the transaction again"
-            error = Unavailable("UNKNOWN_OUTCOME", error.message, hint, error.details)
-        self._state.failure = error
+        self._state.failure = error = super().final(_unsupported() if dropped else error)
         return error
+
+    def hint(self, tx_id: UUID) -> str:
+        return "read the database to learn the outcome before you run the transaction again"
 
 
 def _unsupported() -> Unsupported:

@@ -197,7 +197,7 @@ class Session(_calls.Call[None]):
         """Returns or raises the outcome of a transaction after `waiting_for`."""
         outcome = write.outcome
         if outcome is None:
-            outcome = _in_doubt(write, self.timed_out()) if write.sent else self.timed_out()
+            outcome = self._unknown_outcome(write, self.timed_out()) if write.sent else self.timed_out()
         if isinstance(outcome, Exception):
             raise outcome
         return outcome
@@ -210,6 +210,7 @@ class Session(_calls.Call[None]):
         except BaseException as cancellation:
             self.withdraw(write)
             if write.sent:
+                self._source.seen.unknown_ids.add(write.message.tx_id)
                 add_tx_id(cancellation, write.message.tx_id)
             raise
         self.withdraw(write)
@@ -236,7 +237,7 @@ class Session(_calls.Call[None]):
             error = failure or _closed("session")
             for write in [*self._in_flight.values(), *self._waiting]:
                 in_doubt = write.in_doubt or (write.sent and self._stream is not None)
-                write.outcome = _in_doubt(write, error) if in_doubt else error
+                write.outcome = self._unknown_outcome(write, error) if in_doubt else error
                 write.signal.set()
             self._entries, self._in_flight, self._waiting = {}, {}, deque()
             self._end_stream()
@@ -267,7 +268,7 @@ class Session(_calls.Call[None]):
             self._source.fill_resumed(request.open.database, self._incarnation, self._t)
             request.subscribe.extend(entry.message for entry in self._entries.values())
             for write in self._in_flight.values():
-                write.message.resent = True
+                write.message.resent = write.in_doubt
                 request.transactions.append(write.message)
             self._admit(request)
         return stream, request
@@ -302,12 +303,12 @@ class Session(_calls.Call[None]):
                 self.close(only_if_empty=True)
         return [None]
 
-    def disconnected(self, error: AnnalsError, may_have_applied: bool) -> None:
+    def disconnected(self, error: AnnalsError, is_sent: bool) -> None:
         with self._lock:
             if self.done:
                 return
             self.error = error
-            if may_have_applied:
+            if is_sent:  # Only a `LiveOutcome` decides, whatever the error is.
                 for write in self._in_flight.values():
                     write.in_doubt = True
             self._end_stream()
@@ -349,6 +350,11 @@ class Session(_calls.Call[None]):
             write = self._waiting.popleft()
             write.sent, self._in_flight[write.message.tx_id] = True, write
             request.transactions.append(write.message)
+
+    def _unknown_outcome(self, write: Write, cause: Exception) -> Unavailable:
+        tx_id = UUID(bytes=write.message.tx_id)
+        hint = f"to learn the outcome, pass the same data to Database.transact with tx_id=UUID('{tx_id}')"
+        return self._source.seen.unknown_ids.report(tx_id.bytes, cause, hint)
 
     def _end_stream(self) -> None:
         if self._stream:
@@ -406,9 +412,3 @@ def _summary(error: AnnalsError | None) -> tuple[str, str] | None:
 
 def _closed(what: str) -> Interrupted:
     return Interrupted("CANCELLED", f"the {what} is closed")
-
-
-def _in_doubt(write: Write, cause: Exception) -> Unavailable:
-    tx_id = UUID(bytes=write.message.tx_id)
-    hint = f"to learn the outcome, pass the same data to Database.transact with tx_id=UUID('{tx_id}')"
-    return Unavailable("UNKNOWN_OUTCOME", f"the write may have been committed: {cause}", hint, {"tx-id": str(tx_id)})

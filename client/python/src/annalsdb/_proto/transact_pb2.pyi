@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class TransactRequest(_message.Message):
-    __slots__ = ("database", "incarnation", "tx_id", "tx_data", "timeout_ms", "omit_datoms", "data", "answer_bytes", "caller")
+    __slots__ = ("database", "incarnation", "tx_id", "tx_data", "timeout_ms", "omit_datoms", "data", "answer_bytes", "caller", "resent")
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     TX_ID_FIELD_NUMBER: _ClassVar[int]
@@ -18,6 +18,7 @@ class TransactRequest(_message.Message):
     DATA_FIELD_NUMBER: _ClassVar[int]
     ANSWER_BYTES_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
+    RESENT_FIELD_NUMBER: _ClassVar[int]
     database: str
     incarnation: bytes
     tx_id: bytes
@@ -27,7 +28,8 @@ class TransactRequest(_message.Message):
     data: _common_pb2.TransactionData
     answer_bytes: int
     caller: bytes
-    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., omit_datoms: _Optional[bool] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., answer_bytes: _Optional[int] = ..., caller: _Optional[bytes] = ...) -> None: ...
+    resent: bool
+    def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., omit_datoms: _Optional[bool] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., answer_bytes: _Optional[int] = ..., caller: _Optional[bytes] = ..., resent: _Optional[bool] = ...) -> None: ...
 
 class TransactResponse(_message.Message):
     __slots__ = ("report", "replayed")
@@ -80,16 +82,18 @@ class TransactStreamStart(_message.Message):
     def __init__(self, database: _Optional[str] = ..., incarnation: _Optional[bytes] = ..., omit_datoms: _Optional[bool] = ..., answer_bytes: _Optional[int] = ..., seen_t: _Optional[int] = ..., seen_lineage: _Optional[bytes] = ...) -> None: ...
 
 class StreamedTransaction(_message.Message):
-    __slots__ = ("tx_id", "tx_data", "data", "traceparent")
+    __slots__ = ("tx_id", "tx_data", "data", "traceparent", "resent")
     TX_ID_FIELD_NUMBER: _ClassVar[int]
     TX_DATA_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     TRACEPARENT_FIELD_NUMBER: _ClassVar[int]
+    RESENT_FIELD_NUMBER: _ClassVar[int]
     tx_id: bytes
     tx_data: str
     data: _common_pb2.TransactionData
     traceparent: str
-    def __init__(self, tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., traceparent: _Optional[str] = ...) -> None: ...
+    resent: bool
+    def __init__(self, tx_id: _Optional[bytes] = ..., tx_data: _Optional[str] = ..., data: _Optional[_Union[_common_pb2.TransactionData, _Mapping]] = ..., traceparent: _Optional[str] = ..., resent: _Optional[bool] = ...) -> None: ...
 
 class TransactStreamResponse(_message.Message):
     __slots__ = ("committed",)
