@@ -2,10 +2,11 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { identity, type Identity } from "./access.js";
 import { Database } from "./database.js";
-import { AnnalsError } from "./errors.js";
+import { AnnalsError, unknownOutcome } from "./errors.js";
 import { LATEST, SessionBases, checkReadLevel, type ReadLevel } from "./freshness.js";
 import { AccessService, type WhoAmIResponse } from "./generated/annals/v1/access_pb.js";
 import * as pb from "./generated/annals/v1/database_pb.js";
+import { UnknownIds } from "./outcomes.js";
 import { Pool, run, type Call, type CallOptions } from "./pool.js";
 import { findProfile, type Profile } from "./profile.js";
 import type { Schema, Untyped } from "./schema.js";
@@ -51,6 +52,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
 export class Client implements AsyncDisposable {
   readonly #pool: Pool;
   readonly #bases = new SessionBases();
+  readonly #unknownIds = new UnknownIds();
   readonly #readLevel?: ReadLevel;
   /** The database that was last created or deleted. */
   #changed?: string;
@@ -62,7 +64,7 @@ export class Client implements AsyncDisposable {
 
   /** Returns a handle to a database, without checking that it exists. */
   database<S extends Schema = Untyped>(name: string): Database<S> {
-    return new Database<S>(this.#pool, { bases: this.#bases }, { name }, { readLevel: this.#readLevel });
+    return new Database<S>(this.#pool, { bases: this.#bases, unknownIds: this.#unknownIds }, { name }, { readLevel: this.#readLevel });
   }
 
   /** Creates a database. */
@@ -74,7 +76,10 @@ export class Client implements AsyncDisposable {
       method: CATALOG.createDatabase,
       requests: () => [{ name, ifNotExists: ifNotExists || call.inDoubt, options: { schemaFlexibility, keepHistory } }],
     };
-    const { database: created } = await run<pb.CreateDatabaseResponse>(this.#pool, call, options);
+    const { database: created } = await run<pb.CreateDatabaseResponse>(this.#pool, call, options).catch((error: unknown) => {
+      // After a retry, DB_EXISTS means that it has other options.
+      throw error instanceof AnnalsError && error.code === "DB_EXISTS" ? error : catalogError(error, call);
+    });
     const database = this.database<S>(name);
     if (created) database.note(created.incarnation, created.t);
     this.#changed = name;
@@ -85,7 +90,7 @@ export class Client implements AsyncDisposable {
   async deleteDatabase(name: string, options: CallOptions = {}): Promise<void> {
     const call: Call = { method: CATALOG.deleteDatabase, requests: () => [{ name }] };
     await run(this.#pool, call, options).catch((error: unknown) => {
-      if (!(call.inDoubt && error instanceof AnnalsError && error.code === "DB_NOT_FOUND")) throw error;
+      if (!(call.inDoubt && error instanceof AnnalsError && error.code === "DB_NOT_FOUND")) throw catalogError(error, call);
     });
     this.#bases.advance(name, LATEST); // A peer server may still know the name.
     this.#changed = name;
@@ -119,4 +124,9 @@ export class Client implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.close();
   }
+}
+
+/** Returns the error for a failed attempt to create or delete a database. */
+function catalogError(error: unknown, call: Call): unknown {
+  return call.inDoubt ? unknownOutcome(error, "list the databases to learn the outcome", {}) : error;
 }

@@ -20,7 +20,6 @@ import type { Subscription } from "./live/subscription.js";
 import { Committing, committing } from "./nesting.js";
 import { windows } from "./pipeline.js";
 import { run, type Call } from "./pool.js";
-import { isTransient } from "./retry.js";
 import type { Checked, Exact, Forms, Schema, Untyped } from "./schema.js";
 import { SerializableTransaction } from "./serializable.js";
 import { newTxId, report, type Report } from "./transactions.js";
@@ -137,6 +136,7 @@ export class Database<S extends Schema = Untyped> extends View {
       minIntervalMs: options.minIntervalMs,
       timeoutMs,
       clientBasis: this.#clientBasis(),
+      unknownIds: this.context.unknownIds,
     });
     const abort = () => stream.end(signal?.reason);
     const unregister = this.pool.onClose(() => stream.end());
@@ -184,24 +184,27 @@ export class Database<S extends Schema = Untyped> extends View {
   }
 
   async #send(data: Init<typeof TransactionDataSchema>, txId: Uint8Array): Promise<Report> {
-    const request = { database: this.name, txId, data, answerBytes: MESSAGE_BYTES };
-    const call = this.call({ method: tx.TransactService.method.transact, requests: () => [request] });
+    const [request, { unknownIds }] = [{ database: this.name, txId, data, answerBytes: MESSAGE_BYTES }, this.context];
+    const requests = () => [{ ...request, resent: call.inDoubt }];
+    const call: Call = this.call({ method: tx.TransactService.method.transact, requests, inDoubt: unknownIds.has(txId) });
     try {
-      return this.#committed(await run<tx.TransactResponse>(this.pool, call, this.options));
-    } catch (error) {
-      const [id, serializable] = [decode.uuid(txId).text, data.data?.case === "transaction"];
-      const hint = serializable
-        ? "query the data to see whether it was committed before you run the function again"
-        : `to learn the outcome, send the same data again with the txId ${id}`;
-      if (!(serializable && isDroppedState(error))) throw this.#outcome(error, call, hint, { "tx-id": id });
-      // During an upgrade, a newer server may have committed an attempt whose response was lost.
-      throw call.inDoubt ? unknownOutcome(unsupportedByServer(), hint, { "tx-id": id }) : unsupportedByServer();
+      const response = await run<tx.TransactResponse>(this.pool, call, this.options);
+      call.inDoubt = true; // in case the report is unreadable
+      return this.#committed(response);
+    } catch (failure) {
+      const serializable = data.data?.case === "transaction";
+      const error = serializable && isDroppedState(failure) ? unsupportedByServer() : failure;
+      const hint = serializable ? "query the data to see whether it was committed before you run the function again" : undefined;
+      throw call.inDoubt ? unknownIds.decide(error, txId, hint) : error;
     }
   }
 
   async *#commit(pending: tx.StreamedTransaction[], count: number): AsyncGenerator<Report> {
     const start = { request: { case: "start", value: { database: this.name, omitDatoms: true } } };
-    const requests = () => [start, ...pending.map((value) => ({ request: { case: "transaction", value } }))];
+    const requests = (): object[] => {
+      for (const transaction of pending) transaction.resent = call.inDoubt ?? false;
+      return [start, ...pending.map((value) => ({ request: { case: "transaction", value } }))];
+    };
     const method = tx.TransactService.method.transactStream;
     const [call, nested] = [this.call({ method, requests, source: () => pending[0] }), new Committing()];
     try {
@@ -213,20 +216,12 @@ export class Database<S extends Schema = Untyped> extends View {
       }
     } catch (failure) {
       const hint = `the first ${count} transactions are committed; read the log to see which others are`;
-      const error = this.#outcome(failure, call, hint, pending.length ? { "tx-id": decode.uuid(pending[0].txId).text } : {});
+      const error = call.inDoubt && pending.length ? this.context.unknownIds.decide(failure, pending[0].txId, hint) : failure;
       if (error instanceof AnnalsError) error.committed = count;
       throw error;
     } finally {
       nested.end();
     }
-  }
-
-  /** Returns the error for a failed write, which may have been committed if an attempt got no response. */
-  #outcome(error: unknown, call: Call, hint: string, details: Record<string, string>): unknown {
-    const isUndecided =
-      error instanceof AnnalsError &&
-      (isTransient(error) || ["interrupted", "fault"].includes(error.kind) || ["DISK_FULL", "ROLE_MISSING"].includes(error.code));
-    return call.inDoubt && (isUndecided || isAbort(error, this.options.signal)) ? unknownOutcome(error, hint, details) : error;
   }
 
   #committed(response?: tx.TransactResponse): Report {

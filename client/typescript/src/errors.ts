@@ -104,7 +104,8 @@ export function embeddedError(encoded: Uint8Array, request?: unknown): AnnalsErr
 /** Returns the error for a write that got no response because of `cause`, which can be the reason of an `AbortSignal`. */
 export function unknownOutcome(cause: unknown, hint: string, details: Record<string, string>): AnnalsError {
   // The message of an `AnnalsError` already ends with its request id.
-  const message = `the write may have been committed: ${Object(cause).message ?? String(cause)}`;
+  const code = cause instanceof AnnalsError && cause.code !== "UNKNOWN_OUTCOME" ? `${cause.code}: ` : "";
+  const message = `the write may have been committed: ${code}${Object(cause).message ?? String(cause)}`;
   if (cause instanceof AnnalsError && cause.requestId) details = { ...details, request_id: cause.requestId };
   return new AnnalsError("unavailable", "UNKNOWN_OUTCOME", message, { hint, details, cause });
 }

@@ -9,9 +9,10 @@ import { Connections, HEALTH_CHECK, Lease, PROBE, SILENT, isResponse, same } fro
 import * as decode from "./decode.js";
 import { AnnalsError, unreachable } from "./errors.js";
 import { ShortReads } from "./multiplex.js";
+import { isFinal, isUnanswered } from "./outcomes.js";
 import type { Settings } from "./profile.js";
 import { BACKOFF_FIRST_MS, Failover, isTransient } from "./retry.js";
-import { fromStatus, isFromAnnals } from "./status.js";
+import { foundNoConnection, fromStatus, isFromAnnals } from "./status.js";
 
 /** Options that every call takes. */
 export interface CallOptions {
@@ -37,7 +38,7 @@ export interface Call {
   text?: string;
   /** Whether a retry starts from the beginning, so that responses do not extend the timeout. */
   restarts?: boolean;
-  /** Whether a failed attempt may have taken effect. */
+  /** Whether an attempt was unanswered, so that it may take effect. */
   inDoubt?: boolean;
   /** Receives the error of each attempt. */
   onError?(error: AnnalsError): void;
@@ -129,22 +130,24 @@ export class Pool {
           progressed = true;
         }
         if (method.methodKind === "unary") continue;
-        error = unreachable(endpoints[at], "the stream ended early");
+        [error, call.inDoubt] = [unreachable(endpoints[at], "the stream ended early"), true];
       } catch (failure) {
-        if (options.signal?.aborted) call.inDoubt ||= lease.isSent;
-        options.signal?.throwIfAborted();
-        if (!(Object(failure).metadata instanceof Metadata)) throw failure;
-        error = this.#errorOf(failure as ServiceError, call, lease, endpoints[at]);
+        if (options.signal?.aborted || !isStatus(failure)) {
+          call.inDoubt ||= lease.isSent;
+          throw options.signal?.aborted ? options.signal.reason : failure;
+        }
+        error = this.#errorOf(failure, call, lease, endpoints[at]);
         call.onError?.(error);
-        if (this.profile.bearer && (failure as ServiceError).code === status.UNAUTHENTICATED) {
+        if (isFinal(error)) throw error;
+        const attempt = { isFromAnnals: isFromAnnals(failure), isStream: method.methodKind !== "unary", progressed };
+        call.inDoubt ||= lease.isSent && (progressed || !foundNoConnection(failure)) && isUnanswered(error, attempt);
+        if (this.profile.bearer && failure.code === status.UNAUTHENTICATED) {
           if (!progressed) throw error;
           // The key expired or was revoked during a stream. The next attempt may have a new one.
-          call.inDoubt = true;
           continue;
         }
       }
       if (error.code === "DEADLINE_EXCEEDED" && progressed && Date.now() < deadline) continue;
-      call.inDoubt ||= (lease.isSent && mayHaveApplied(error)) || (progressed && error.code === "ACCESS_STALE");
       if (!isTransient(error) || this.#closed) throw error;
       const pause = failover.next(error);
       const hopeless = failover.failures >= endpoints.length && ["UNAUTHENTICATED", "BASIS_NOT_REACHED"].includes(error.code);
@@ -157,6 +160,7 @@ export class Pool {
   }
 
   async *#send(at: number, call: Call, lease: Lease, deadline: number, signal?: AbortSignal): AsyncGenerator<Uint8Array> {
+    lease.isSent = false;
     signal?.throwIfAborted();
     const isShort = call.text !== undefined && this.#shortReads.has(call.text);
     call.text = undefined;
@@ -295,9 +299,8 @@ async function* responses(stream: Readable): AsyncGenerator<Buffer> {
   }
 }
 
-function mayHaveApplied({ code, message }: AnnalsError): boolean {
-  if (code === "UNREACHABLE") return !/No connection established|Name resolution failed/.test(message);
-  return ["UNKNOWN_OUTCOME", "DEADLINE_EXCEEDED", "CANCELLED"].includes(code);
+function isStatus(failure: unknown): failure is ServiceError {
+  return Object(failure).metadata instanceof Metadata;
 }
 
 /** Returns the response of a unary call. */

@@ -10,6 +10,7 @@ import { LATEST, basisOf, checkReadLevel, type ReadLevel, type SessionBases } fr
 import { ViewSchema, type DatabaseValueSchema, type ResultHeader } from "./generated/annals/v1/common_pb.js";
 import * as q from "./generated/annals/v1/query_pb.js";
 import type { Basis } from "./live/basis.js";
+import type { UnknownIds } from "./outcomes.js";
 import { run, type Call, type CallOptions, type Pool } from "./pool.js";
 import { Rows, type Batch } from "./rows.js";
 import { uncommittedReport, type Datom, type Report } from "./transactions.js";
@@ -31,6 +32,7 @@ export interface ReadOptions extends CallOptions {
 /** @internal What a handle passes on to those that are derived from it. */
 export interface Context {
   bases: SessionBases;
+  unknownIds: UnknownIds;
   /** The basis of a read token. It is untrusted, so it never enters `bases`. */
   token?: Basis;
   attempt?: Attempt;

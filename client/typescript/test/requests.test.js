@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { AnnalsError, Client, patch } from "../dist/index.js";
+import { AnnalsError, Client, Uuid, patch } from "../dist/index.js";
 
 const incarnation = new Uint8Array(16).fill(0xab);
 const token = (t) => `${"ab".repeat(16)}.${t}`;
@@ -102,6 +102,23 @@ test("a retry that is not evaluated does not decide the outcome of a commit whos
     await assert.rejects(db.transact([]), { code });
     await assert.rejects(db.transact([]), { code: "UNKNOWN_OUTCOME" });
   }
+});
+
+test("after a lost response, only a final conflict runs the function again", async () => {
+  const lostThen = (details) => (call) => (call.inDoubt = true) && new AnnalsError("conflict", "TX_CONFLICT", "changed", { details });
+  const { db, sent } = scripted([lostThen({ final: "true" }), lostThen({})]);
+  await assert.rejects(db.runTransaction(write), { code: "UNKNOWN_OUTCOME", message: /TX_CONFLICT/ });
+  assert.equal(sent.length, 2);
+});
+
+test("a call with one of the latest 1,024 ids whose outcome is unknown is resent", async () => {
+  const missing = new AnnalsError("not-found", "DB_NOT_FOUND", "no such database");
+  const { db, sent } = scripted([...Array(1025).fill((call) => (call.inDoubt = true) && missing), missing, missing]);
+  const ids = [];
+  while (ids.length < 1025) ids.push(await db.transact([]).catch(({ details }) => new Uuid(details["tx-id"])));
+  await assert.rejects(db.transact([], { txId: ids[1] }), { code: "UNKNOWN_OUTCOME" });
+  await assert.rejects(db.transact([], { txId: ids[0] }), { code: "DB_NOT_FOUND" });
+  assert.deepEqual(sent.slice(-3).map(({ resent }) => resent), [false, true, false]);
 });
 
 test("no read escapes its transaction", async () => {

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { uuid } from "../dist/decode.js";
 import { ResultShape } from "../dist/generated/annals/v1/common_pb.js";
+import { AnnalsError, Uuid } from "../dist/index.js";
 import { newTxId } from "../dist/transactions.js";
 import { INCARNATION, committed, reset, scripted, settled, splice, status } from "./scripted.js";
 
@@ -164,12 +165,38 @@ test("a transaction that times out is in doubt only if it was sent, and is not s
   assert.deepEqual([server.connections, server.requests[0].transactions], [2, []]);
 });
 
-test("a rejected connection fails everything with its error", async (t) => {
+test("a transaction is not marked as resent after a connection that reached no server", async (t) => {
   const { session, server } = scripted(t);
-  const pending = [session.subscribe("q").next(), session.transact([])];
+  const sent = session.transact([]);
+  await settled();
+  server.connection.failed(new AnnalsError("unavailable", "UNREACHABLE", "refused"), true);
+  t.mock.timers.tick(1000);
+  await settled();
+  assert.deepEqual([server.connections, server.requests[0].transactions.map(({ resent }) => resent)], [2, [false]]);
+  server.connection.failed(new AnnalsError("forbidden", "UNAUTHENTICATED", "handshake"), true);
+  await assert.rejects(sent, { code: "UNAUTHENTICATED" });
+});
+
+test("a transaction with an id whose outcome is unknown is resent", async (t) => {
+  const { session, server } = scripted(t, { timeoutMs: 10 });
+  const failed = session.transact([]).catch(({ details }) => new Uuid(details["tx-id"]));
+  await settled();
+  t.mock.timers.tick(10);
+  const txId = await failed;
+  const again = session.transact([], { txId });
+  await settled();
+  assert.equal(server.requests[1].transactions[0].resent, true);
+  session.close();
+  for (const promise of [again, session.transact([], { txId })]) await assert.rejects(promise, { code: "UNKNOWN_OUTCOME" });
+});
+
+test("a rejected connection fails everything with its error, except a transaction that was sent", async (t) => {
+  const { session, server } = scripted(t);
+  const [next, sent] = [session.subscribe("q").next(), session.transact([])];
   await settled();
   server.fail("not-found", "DB_NOT_FOUND");
-  for (const promise of [...pending, session.transact([])]) await assert.rejects(promise, { code: "DB_NOT_FOUND" });
+  for (const promise of [next, session.transact([])]) await assert.rejects(promise, { code: "DB_NOT_FOUND" });
+  await assert.rejects(sent, { code: "UNKNOWN_OUTCOME", message: /DB_NOT_FOUND/ });
   assert.deepEqual([session.state, session.error.code], ["closed", "DB_NOT_FOUND"]);
 });
 

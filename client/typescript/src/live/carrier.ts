@@ -22,8 +22,8 @@ export interface Connection {
   opened(send: (request: Uint8Array) => void, backlog?: () => number): void;
   /** Delivers an encoded `LiveResponse`. */
   received(response: Uint8Array): void;
-  /** Ends the connection. The stream decides whether to open another. */
-  failed(error: unknown): void;
+  /** Ends the connection. The stream decides whether to open another. `isUnsent` means that nothing has reached a server. */
+  failed(error: unknown, isUnsent?: boolean): void;
 }
 
 /** Protobuf parses concatenated messages as one message with the fields of all of them. */

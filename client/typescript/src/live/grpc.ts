@@ -5,7 +5,7 @@ import { unreachable } from "../errors.js";
 import { LiveService } from "../generated/annals/v1/live_pb.js";
 import type { Pool } from "../pool.js";
 import type { Failover } from "../retry.js";
-import { fromStatus } from "../status.js";
+import { foundNoConnection, fromStatus } from "../status.js";
 import type { Carrier, Connection } from "./carrier.js";
 
 /** Each connection is one call on the client's channel to an endpoint. */
@@ -22,7 +22,11 @@ export class GrpcCarrier implements Carrier {
   async connect(connection: Connection): Promise<void> {
     const [{ signal }, endpoint] = [connection, this.pool.endpoints[this.failover.at]];
     const call = await this.pool.duplex(this.failover.at, LiveService.method.live, this.#lease, signal);
-    call.on("error", (failure: ServiceError) => connection.failed(this.#translate(failure, endpoint)));
+    let hasResponded = false;
+    call.once("metadata", () => (hasResponded = true));
+    call.on("error", (failure: ServiceError) => {
+      connection.failed(this.#translate(failure, endpoint), !hasResponded && foundNoConnection(failure));
+    });
     if (signal.aborted) return call.cancel();
     signal.addEventListener("abort", () => call.cancel());
     call.on("data", (response: Buffer) => connection.received(response));

@@ -28,6 +28,8 @@ export interface LinkEvents<R extends Parsed> {
 export class Link<R extends Parsed = LiveResponse> implements Connection {
   /** Set while the connection is open. */
   send?: (request: Uint8Array) => void;
+  /** Whether a request may have reached a server. */
+  isSent = false;
   /** When the first update arrived. */
   workingSince?: number;
   /** When the latest response arrived, or else when the connection opened or the attempt began. */
@@ -61,6 +63,7 @@ export class Link<R extends Parsed = LiveResponse> implements Connection {
       this.#backlog = backlog;
       this.#heard();
       this.send = (request) => {
+        this.isSent = true;
         this.#sentBytes += request.length;
         send(request);
       };
@@ -82,8 +85,9 @@ export class Link<R extends Parsed = LiveResponse> implements Connection {
     });
   }
 
-  failed(error: unknown): void {
+  failed(error: unknown, isUnsent = false): void {
     if (this.signal.aborted) return;
+    if (isUnsent) this.isSent = false;
     this.close();
     this.events.failed(error);
   }

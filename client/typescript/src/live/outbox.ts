@@ -2,8 +2,9 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 import * as decode from "../decode.js";
 import * as encode from "../encode.js";
-import { AnnalsError, embeddedError, unknownOutcome } from "../errors.js";
+import { AnnalsError, embeddedError } from "../errors.js";
 import { LiveRequestSchema, type LiveOutcome, type LiveRequest } from "../generated/annals/v1/live_pb.js";
+import type { UnknownIds } from "../outcomes.js";
 import { MAX_TIMER_MS } from "../retry.js";
 import { report, type Report } from "../transactions.js";
 import { Edn, type TxData } from "../values.js";
@@ -21,7 +22,7 @@ interface Pending {
   request: Uint8Array;
   /** The text that the position of an error refers to. */
   edn?: string;
-  /** Whether a server may have accepted it, even if the current connection is rejected. */
+  /** Whether an earlier connection or call may have sent it. Only an outcome decides then. */
   resent: boolean;
   /** Unset once the caller has a result. */
   caller?: { resolve(report: Report): void; reject(error: unknown): void; timer: ReturnType<typeof setTimeout> };
@@ -34,6 +35,7 @@ export class Outbox {
 
   constructor(
     private readonly timeoutMs: number,
+    private readonly unknownIds: UnknownIds,
     /** Returns the error for a transaction whose time is up. */
     private readonly timeoutError: () => AnnalsError,
     /** Receives each rejection before its caller does. */
@@ -41,9 +43,10 @@ export class Outbox {
   ) {}
 
   add(data: TxData, txId: Uint8Array): Promise<Report> {
-    const message = create(LiveRequestSchema, { transactions: [{ txId, data: encode.transaction(data) }] });
+    const resent = this.unknownIds.has(txId);
+    const message = create(LiveRequestSchema, { transactions: [{ txId, data: encode.transaction(data), resent }] });
     const edn = data instanceof Edn ? data.text : undefined;
-    const pending: Pending = { txId, request: toBinary(LiveRequestSchema, message), edn, resent: false };
+    const pending: Pending = { txId, request: toBinary(LiveRequestSchema, message), edn, resent };
     if (pending.request.length > REQUEST_BYTES) {
       const text = `the transaction has ${pending.request.length} bytes, and the maximum is ${REQUEST_BYTES}`;
       throw new AnnalsError("busy", "MESSAGE_TOO_LARGE", text, { hint: "split the transaction" });
@@ -51,7 +54,7 @@ export class Outbox {
     this.#waiting.add(pending);
     return new Promise((resolve, reject) => {
       // One that is in flight keeps its place in the window, because the server still counts it.
-      const expire = () => fail(pending, this.timeoutError(), !this.#waiting.delete(pending));
+      const expire = () => this.#fail(pending, this.timeoutError(), !this.#waiting.delete(pending) || pending.resent);
       pending.caller = { resolve, reject, timer: setTimeout(expire, Math.min(this.timeoutMs, MAX_TIMER_MS)) };
     });
   }
@@ -92,7 +95,7 @@ export class Outbox {
     if (outcome.case === "rejected") {
       const error = embeddedError(outcome.value, { data: pending.edn });
       this.onRejection(error);
-      fail(pending, error, false);
+      this.#fail(pending, error, false);
     } else {
       const committed = report(outcome.value);
       takeCaller(pending)?.resolve(committed);
@@ -100,11 +103,19 @@ export class Outbox {
     this.#inFlight.splice(at, 1);
   }
 
-  /** Fails all transactions. `refused` means that the server rejected the current connection before it did anything. */
-  end(error: unknown, refused: boolean): void {
-    for (const pending of this.#inFlight.splice(0)) fail(pending, error, pending.resent || !refused);
-    for (const pending of this.#waiting) fail(pending, error, false);
+  /** Fails all transactions, after `disconnected` if those in flight may have been sent. */
+  end(error: unknown): void {
+    for (const pending of [...this.#inFlight.splice(0), ...this.#waiting]) this.#fail(pending, error, pending.resent);
     this.#waiting.clear();
+  }
+
+  /** Returns the error for a transaction that cannot be added. An earlier call may have sent its id. */
+  unsentError(error: unknown, txId: Uint8Array): unknown {
+    return this.unknownIds.has(txId) ? this.unknownIds.decide(error, txId) : error;
+  }
+
+  #fail(pending: Pending, error: unknown, inDoubt: boolean): void {
+    takeCaller(pending)?.reject(inDoubt ? this.unknownIds.decide(error, pending.txId) : error);
   }
 }
 
@@ -113,12 +124,4 @@ function takeCaller(pending: Pending): Pending["caller"] {
   clearTimeout(caller?.timer);
   pending.caller = undefined;
   return caller;
-}
-
-function fail(pending: Pending, error: unknown, inDoubt: boolean): void {
-  if (inDoubt) {
-    const id = decode.uuid(pending.txId).text;
-    error = unknownOutcome(error, `to learn the outcome, send the same data again with the txId ${id}`, { "tx-id": id });
-  }
-  takeCaller(pending)?.reject(error);
 }

@@ -7,6 +7,7 @@ import { AnnalsError, embeddedError } from "../errors.js";
 import { basisOf } from "../freshness.js";
 import * as pb from "../generated/annals/v1/live_pb.js";
 import { committing, outsideTransactions } from "../nesting.js";
+import { UnknownIds } from "../outcomes.js";
 import { isTransient } from "../retry.js";
 import type { Report } from "../transactions.js";
 import type { TxData } from "../values.js";
@@ -39,6 +40,8 @@ export interface StreamSettings {
   /** The time that a transaction may take, including reconnections. */
   timeoutMs: number;
   clientBasis?: ClientBasis;
+  /** Those of the client, if the session belongs to one. */
+  unknownIds?: UnknownIds;
 }
 
 interface Entry {
@@ -77,7 +80,7 @@ export class LiveStream {
     private readonly carrier: Carrier,
     private readonly settings: StreamSettings,
   ) {
-    const { minIntervalMs = 0, timeoutMs } = settings;
+    const { minIntervalMs = 0, timeoutMs, unknownIds = new UnknownIds() } = settings;
     if (!(minIntervalMs >= 0 && minIntervalMs <= MIN_INTERVAL_MAX_MS)) {
       throw new RangeError(`minIntervalMs must be between 0 and ${MIN_INTERVAL_MAX_MS}, not ${minIntervalMs}`);
     }
@@ -85,7 +88,7 @@ export class LiveStream {
       if (this.error instanceof AnnalsError) return this.error;
       return new AnnalsError("interrupted", "DEADLINE_EXCEEDED", `the transaction had no outcome after ${timeoutMs} ms`);
     };
-    this.#outbox = new Outbox(timeoutMs, timeoutError, (error) => this.#noteError(error));
+    this.#outbox = new Outbox(timeoutMs, unknownIds, timeoutError, (error) => this.#noteError(error));
   }
 
   /** Adds a subscription, and returns a function that removes it. */
@@ -104,7 +107,7 @@ export class LiveStream {
 
   /** Resolves after the update that contains the effect of the transaction has been applied. */
   transact(data: TxData, txId: Uint8Array): Promise<Report> {
-    if (this.state === "closed") return Promise.reject(this.error ?? closedError());
+    if (this.state === "closed") return Promise.reject(this.#outbox.unsentError(this.error ?? closedError(), txId));
     return committing(() => {
       const outcome = this.#outbox.add(data, txId);
       this.#scheduleFlush();
@@ -113,13 +116,14 @@ export class LiveStream {
   }
 
   /** Ends the stream for good, with an error unless the application closes it. */
-  end(error?: Error, refused = false): void {
+  end(error?: Error): void {
     if (this.state === "closed") return;
     [this.state, this.error] = ["closed", error];
     clearTimeout(this.#backoff);
     this.#link?.close();
     this.#lifetime.abort();
-    this.#outbox.end(error ?? closedError(), refused);
+    if (this.#link?.isSent) this.#outbox.disconnected();
+    this.#outbox.end(error ?? closedError());
     const sinks = Array.from(this.#entries.values(), ({ sink }) => sink);
     this.#entries.clear();
     for (const sink of sinks) sink.end(error);
@@ -222,13 +226,11 @@ export class LiveStream {
     }
   }
 
-  #failed({ workingSince }: Link, error: unknown): void {
+  #failed({ workingSince, isSent }: Link, error: unknown): void {
     const worked = workingSince !== undefined;
     this.#noteError(error);
-    if (!(error instanceof AnnalsError && isRetryable(error, worked))) {
-      return this.end(error as Error, !worked && error instanceof AnnalsError && error.kind !== "fault");
-    }
-    this.#outbox.disconnected();
+    if (!(error instanceof AnnalsError && isRetryable(error, worked))) return this.end(error as Error);
+    if (isSent) this.#outbox.disconnected();
     if (worked && Date.now() - workingSince >= STABLE_MS) this.carrier.failover.failures = 0;
     this.#backoff = setTimeout(() => this.#connect(), this.carrier.failover.next(error));
     [this.state, this.error] = ["reconnecting", error];

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/transact.proto.
  */
 export const file_annals_v1_transact: GenFile = /*@__PURE__*/
-  fileDesc("Chhhbm5hbHMvdjEvdHJhbnNhY3QucHJvdG8SCWFubmFscy52MSLRAQoPVHJhbnNhY3RSZXF1ZXN0EhAKCGRhdGFiYXNlGAEgASgJEhMKC2luY2FybmF0aW9uGAIgASgMEg0KBXR4X2lkGAMgASgMEg8KB3R4X2RhdGEYBCABKAkSEgoKdGltZW91dF9tcxgFIAEoDRITCgtvbWl0X2RhdG9tcxgGIAEoCBIoCgRkYXRhGAcgASgLMhouYW5uYWxzLnYxLlRyYW5zYWN0aW9uRGF0YRIUCgxhbnN3ZXJfYnl0ZXMYCCABKA0SDgoGY2FsbGVyGAkgASgMIlIKEFRyYW5zYWN0UmVzcG9uc2USLAoGcmVwb3J0GAEgASgLMhwuYW5uYWxzLnYxLlRyYW5zYWN0aW9uUmVwb3J0EhAKCHJlcGxheWVkGAIgASgIIkcKD1R4U3RhdHVzUmVxdWVzdBIQCghkYXRhYmFzZRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDBINCgV0eF9pZBgDIAEoDCI9ChBUeFN0YXR1c1Jlc3BvbnNlEg4KAXQYASABKARIAIgBARITCgtpbmNhcm5hdGlvbhgCIAEoDEIECgJfdCKKAQoVVHJhbnNhY3RTdHJlYW1SZXF1ZXN0Ei8KBXN0YXJ0GAEgASgLMh4uYW5uYWxzLnYxLlRyYW5zYWN0U3RyZWFtU3RhcnRIABI1Cgt0cmFuc2FjdGlvbhgCIAEoCzIeLmFubmFscy52MS5TdHJlYW1lZFRyYW5zYWN0aW9uSABCCQoHcmVxdWVzdCKNAQoTVHJhbnNhY3RTdHJlYW1TdGFydBIQCghkYXRhYmFzZRgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDBITCgtvbWl0X2RhdG9tcxgDIAEoCBIUCgxhbnN3ZXJfYnl0ZXMYBCABKA0SDgoGc2Vlbl90GAUgASgEEhQKDHNlZW5fbGluZWFnZRgGIAEoDCJ0ChNTdHJlYW1lZFRyYW5zYWN0aW9uEg0KBXR4X2lkGAEgASgMEg8KB3R4X2RhdGEYAiABKAkSKAoEZGF0YRgDIAEoCzIaLmFubmFscy52MS5UcmFuc2FjdGlvbkRhdGESEwoLdHJhY2VwYXJlbnQYBCABKAkiSAoWVHJhbnNhY3RTdHJlYW1SZXNwb25zZRIuCgljb21taXR0ZWQYASABKAsyGy5hbm5hbHMudjEuVHJhbnNhY3RSZXNwb25zZSJLChNUcmFuc2FjdE1hbnlSZXF1ZXN0EjQKDHRyYW5zYWN0aW9ucxgBIAMoCzIeLmFubmFscy52MS5OdW1iZXJlZFRyYW5zYWN0aW9uImcKE051bWJlcmVkVHJhbnNhY3Rpb24SDgoGbnVtYmVyGAEgASgEEisKB3JlcXVlc3QYAiABKAsyGi5hbm5hbHMudjEuVHJhbnNhY3RSZXF1ZXN0EhMKC3RyYWNlcGFyZW50GAMgASgJIkQKFFRyYW5zYWN0TWFueVJlc3BvbnNlEiwKCG91dGNvbWVzGAEgAygLMhouYW5uYWxzLnYxLk51bWJlcmVkT3V0Y29tZSJxCg9OdW1iZXJlZE91dGNvbWUSDgoGbnVtYmVyGAEgASgEEjAKCWNvbW1pdHRlZBgCIAEoCzIbLmFubmFscy52MS5UcmFuc2FjdFJlc3BvbnNlSAASEQoHcmVmdXNlZBgDIAEoDEgAQgkKB291dGNvbWUyywIKD1RyYW5zYWN0U2VydmljZRJDCghUcmFuc2FjdBIaLmFubmFscy52MS5UcmFuc2FjdFJlcXVlc3QaGy5hbm5hbHMudjEuVHJhbnNhY3RSZXNwb25zZRJDCghUeFN0YXR1cxIaLmFubmFscy52MS5UeFN0YXR1c1JlcXVlc3QaGy5hbm5hbHMudjEuVHhTdGF0dXNSZXNwb25zZRJZCg5UcmFuc2FjdFN0cmVhbRIgLmFubmFscy52MS5UcmFuc2FjdFN0cmVhbVJlcXVlc3QaIS5hbm5hbHMudjEuVHJhbnNhY3RTdHJlYW1SZXNwb25zZSgBMAESUwoMVHJhbnNhY3RNYW55Eh4uYW5uYWxzLnYxLlRyYW5zYWN0TWFueVJlcXVlc3QaHy5hbm5hbHMudjEuVHJhbnNhY3RNYW55UmVzcG9uc2UoATABQiEKCWFubmFscy52MVABWhJhbm5hbHMvdjE7YW5uYWxzdjFiBnByb3RvMw", [file_annals_v1_common]);
+  fileDesc("Chhhbm5hbHMvdjEvdHJhbnNhY3QucHJvdG8SCWFubmFscy52MSLhAQoPVHJhbnNhY3RSZXF1ZXN0EhAKCGRhdGFiYXNlGAEgASgJEhMKC2luY2FybmF0aW9uGAIgASgMEg0KBXR4X2lkGAMgASgMEg8KB3R4X2RhdGEYBCABKAkSEgoKdGltZW91dF9tcxgFIAEoDRITCgtvbWl0X2RhdG9tcxgGIAEoCBIoCgRkYXRhGAcgASgLMhouYW5uYWxzLnYxLlRyYW5zYWN0aW9uRGF0YRIUCgxhbnN3ZXJfYnl0ZXMYCCABKA0SDgoGY2FsbGVyGAkgASgMEg4KBnJlc2VudBgKIAEoCCJSChBUcmFuc2FjdFJlc3BvbnNlEiwKBnJlcG9ydBgBIAEoCzIcLmFubmFscy52MS5UcmFuc2FjdGlvblJlcG9ydBIQCghyZXBsYXllZBgCIAEoCCJHCg9UeFN0YXR1c1JlcXVlc3QSEAoIZGF0YWJhc2UYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAwSDQoFdHhfaWQYAyABKAwiPQoQVHhTdGF0dXNSZXNwb25zZRIOCgF0GAEgASgESACIAQESEwoLaW5jYXJuYXRpb24YAiABKAxCBAoCX3QiigEKFVRyYW5zYWN0U3RyZWFtUmVxdWVzdBIvCgVzdGFydBgBIAEoCzIeLmFubmFscy52MS5UcmFuc2FjdFN0cmVhbVN0YXJ0SAASNQoLdHJhbnNhY3Rpb24YAiABKAsyHi5hbm5hbHMudjEuU3RyZWFtZWRUcmFuc2FjdGlvbkgAQgkKB3JlcXVlc3QijQEKE1RyYW5zYWN0U3RyZWFtU3RhcnQSEAoIZGF0YWJhc2UYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAwSEwoLb21pdF9kYXRvbXMYAyABKAgSFAoMYW5zd2VyX2J5dGVzGAQgASgNEg4KBnNlZW5fdBgFIAEoBBIUCgxzZWVuX2xpbmVhZ2UYBiABKAwihAEKE1N0cmVhbWVkVHJhbnNhY3Rpb24SDQoFdHhfaWQYASABKAwSDwoHdHhfZGF0YRgCIAEoCRIoCgRkYXRhGAMgASgLMhouYW5uYWxzLnYxLlRyYW5zYWN0aW9uRGF0YRITCgt0cmFjZXBhcmVudBgEIAEoCRIOCgZyZXNlbnQYBSABKAgiSAoWVHJhbnNhY3RTdHJlYW1SZXNwb25zZRIuCgljb21taXR0ZWQYASABKAsyGy5hbm5hbHMudjEuVHJhbnNhY3RSZXNwb25zZSJLChNUcmFuc2FjdE1hbnlSZXF1ZXN0EjQKDHRyYW5zYWN0aW9ucxgBIAMoCzIeLmFubmFscy52MS5OdW1iZXJlZFRyYW5zYWN0aW9uImcKE051bWJlcmVkVHJhbnNhY3Rpb24SDgoGbnVtYmVyGAEgASgEEisKB3JlcXVlc3QYAiABKAsyGi5hbm5hbHMudjEuVHJhbnNhY3RSZXF1ZXN0EhMKC3RyYWNlcGFyZW50GAMgASgJIkQKFFRyYW5zYWN0TWFueVJlc3BvbnNlEiwKCG91dGNvbWVzGAEgAygLMhouYW5uYWxzLnYxLk51bWJlcmVkT3V0Y29tZSJxCg9OdW1iZXJlZE91dGNvbWUSDgoGbnVtYmVyGAEgASgEEjAKCWNvbW1pdHRlZBgCIAEoCzIbLmFubmFscy52MS5UcmFuc2FjdFJlc3BvbnNlSAASEQoHcmVmdXNlZBgDIAEoDEgAQgkKB291dGNvbWUyywIKD1RyYW5zYWN0U2VydmljZRJDCghUcmFuc2FjdBIaLmFubmFscy52MS5UcmFuc2FjdFJlcXVlc3QaGy5hbm5hbHMudjEuVHJhbnNhY3RSZXNwb25zZRJDCghUeFN0YXR1cxIaLmFubmFscy52MS5UeFN0YXR1c1JlcXVlc3QaGy5hbm5hbHMudjEuVHhTdGF0dXNSZXNwb25zZRJZCg5UcmFuc2FjdFN0cmVhbRIgLmFubmFscy52MS5UcmFuc2FjdFN0cmVhbVJlcXVlc3QaIS5hbm5hbHMudjEuVHJhbnNhY3RTdHJlYW1SZXNwb25zZSgBMAESUwoMVHJhbnNhY3RNYW55Eh4uYW5uYWxzLnYxLlRyYW5zYWN0TWFueVJlcXVlc3QaHy5hbm5hbHMudjEuVHJhbnNhY3RNYW55UmVzcG9uc2UoATABQiEKCWFubmFscy52MVABWhJhbm5hbHMvdjE7YW5uYWxzdjFiBnByb3RvMw", [file_annals_v1_common]);
 
 /**
  * @generated from message annals.v1.TransactRequest
@@ -84,6 +84,15 @@ export type TransactRequest = Message<"annals.v1.TransactRequest"> & {
    * @generated from field: bytes caller = 9;
    */
   caller: Uint8Array;
+
+  /**
+   * Must be true if an earlier attempt with this id may have been committed, or may still be. If the writer rejects the
+   * transaction, it then makes sure that no attempt can commit, and adds the detail `final` to the error. Without that
+   * detail, the outcome remains unknown.
+   *
+   * @generated from field: bool resent = 10;
+   */
+  resent: boolean;
 };
 
 /**
@@ -295,6 +304,13 @@ export type StreamedTransaction = Message<"annals.v1.StreamedTransaction"> & {
    * @generated from field: string traceparent = 4;
    */
   traceparent: string;
+
+  /**
+   * See `TransactRequest.resent`.
+   *
+   * @generated from field: bool resent = 5;
+   */
+  resent: boolean;
 };
 
 /**
@@ -463,7 +479,7 @@ export const TransactService: GenService<{
    * The first rejected transaction ends the call. The status then refers to the first transaction without a response,
    * and no later transaction is applied. If the call ends in any other way (unavailable, interrupted, or OK with
    * responses missing), the outcome of the transactions without a response is unknown. Resend them on a new call, in
-   * order and with the same ids.
+   * order, with the same ids and with `resent`.
    *
    * @generated from rpc annals.v1.TransactService.TransactStream
    */
@@ -475,7 +491,7 @@ export const TransactService: GenService<{
   /**
    * Commits independent transactions, each as if by a separate Transact call but with much less overhead. Each outcome
    * is returned as soon as it is known, in any order. If the call ends, resend the transactions without an outcome on a
-   * new call, with the same ids.
+   * new call, with the same ids and with `resent`.
    *
    * @generated from rpc annals.v1.TransactService.TransactMany
    */
