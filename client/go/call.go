@@ -29,11 +29,12 @@ type call struct {
 	timeout time.Duration
 	short   proto.Message // the request, if the next attempt may use a shared stream
 
-	at           int         // the endpoint of the current attempt
-	deadline     time.Time   // of the current wait
-	failures     int         // during the current wait
-	notBefore    []time.Time // by endpoint, as requested by its last error
-	maybeApplied bool        // an attempt was sent and its outcome is unknown
+	at        int         // the endpoint of the current attempt
+	deadline  time.Time   // of the current wait
+	failures  int         // during the current wait
+	notBefore []time.Time // by endpoint, as requested by its last error
+	inDoubt   bool        // an attempt was unanswered, so it may take effect
+	onDoubt   func()      // if set, is called after each unanswered attempt
 
 	stream    grpc.ClientStream // nil between attempts
 	lease     lease             // held during a separate gRPC call
@@ -93,7 +94,14 @@ func (c *call) invoke(ctx context.Context, request, response proto.Message) (sen
 	defer c.lease.release()
 	var server peer.Peer
 	err = connection.Invoke(ctx, c.method, request, response, grpc.Peer(&server))
-	return server.Addr != nil, c.explain(err)
+	return server.Addr != nil && !isEncodingError(err), c.explain(err)
+}
+
+// markUnanswered records that an attempt may take effect.
+func (c *call) markUnanswered() {
+	if c.inDoubt = true; c.onDoubt != nil {
+		c.onDoubt()
+	}
 }
 
 // errorOf converts the error of an attempt, and makes later reads include the state that it depends on.
@@ -144,7 +152,7 @@ func (c *call) receive(start func(grpc.ClientStream) error, response proto.Messa
 
 // await reads the next message of an endless stream, such as that of a session. It replaces a stream that fails, ends
 // or stays silent for as long as the error is transient, and passes each such error to failed.
-func (c *call) await(start func(grpc.ClientStream) error, response proto.Message, failed func(e *Error, maybeApplied bool)) error {
+func (c *call) await(start func(grpc.ClientStream) error, response proto.Message, failed func(e *Error, sent bool)) error {
 	for c.failures = 0; ; {
 		c.deadline = time.Now().Add(silenceLimit)
 		ctx, err := c.ctx, error(nil)
@@ -168,7 +176,7 @@ func (c *call) await(start func(grpc.ClientStream) error, response proto.Message
 		case !time.Now().Before(c.deadline):
 			e = unreachable("the stream was silent for " + silenceLimit.String())
 		}
-		failed(e, c.responded || sent && (e.isLost() || e.Kind == KindFault))
+		failed(e, sent)
 		if !c.reconnect(e) {
 			return e
 		}
@@ -289,16 +297,20 @@ func (c *call) startWait() {
 // retry prepares the next attempt, or returns the error that ends the call. It pauses after each round of endpoints.
 func (c *call) retry(cause error, sent bool) error {
 	e, endpoint, now := c.errorOf(cause), c.pool.endpoints[c.at], time.Now()
+	if e.isFinal() {
+		return e
+	}
+	if sent && c.isUnanswered(e) {
+		c.markUnanswered()
+	}
 	if c.pool.accessKey != nil && e.status == codes.Unauthenticated {
 		if !c.responded {
 			return e
 		}
 		// The key expired or was revoked during a stream. The next attempt may have a new one.
-		c.maybeApplied = true
 		return nil
 	}
 	lost := e.isLost()
-	c.maybeApplied = c.maybeApplied || sent && lost || c.responded && e.Code == AccessStale
 	// Another server may accept the certificate or have the requested t, but waiting does not help.
 	oneRound := e.Code == Unauthenticated || e.Code == BasisNotReached && e.status == codes.OutOfRange
 	switch {

@@ -22,7 +22,8 @@ type Client struct {
 	mutex sync.Mutex
 	seen  map[string]basis // by database name; reads ask for at least this
 
-	changed atomic.Pointer[string] // the database that was last created or deleted
+	changed    atomic.Pointer[string] // the database that was last created or deleted
+	unknownIDs unknownIDs
 }
 
 // A basis is a t of one incarnation of a database.
@@ -121,12 +122,12 @@ func (c *Client) CreateDatabase(ctx context.Context, name string, options ...Cre
 	}
 	var response pb.CreateDatabaseResponse
 	call := c.pool.call(ctx, c.timeout, "DatabaseService/CreateDatabase", nil)
-	err := call.unary(request, &response)
-	if errors.Is(err, DBExists) && call.maybeApplied && !request.IfNotExists {
-		return c.CreateDatabase(ctx, name, append(slices.Clip(options), IfNotExists)...)
-	}
-	if err != nil {
+	// A retry may find that an unanswered attempt has created it, so DBExists then means that it has other options.
+	call.onDoubt = func() { request.IfNotExists = true }
+	if err := call.unary(request, &response); errors.Is(err, DBExists) {
 		return nil, err
+	} else if err != nil {
+		return nil, call.catalogOutcome(err)
 	}
 	c.changed.Store(&name)
 	c.observe(name, response.Database.GetIncarnation(), response.Database.GetT())
@@ -137,8 +138,8 @@ func (c *Client) CreateDatabase(ctx context.Context, name string, options ...Cre
 func (c *Client) DeleteDatabase(ctx context.Context, name string) error {
 	call := c.pool.call(ctx, c.timeout, "DatabaseService/DeleteDatabase", nil)
 	err := call.unary(&pb.DeleteDatabaseRequest{Name: name}, &pb.DeleteDatabaseResponse{})
-	if err != nil && !(errors.Is(err, DBNotFound) && call.maybeApplied) {
-		return err
+	if err != nil && !(errors.Is(err, DBNotFound) && call.inDoubt) {
+		return call.catalogOutcome(err)
 	}
 	c.changed.Store(&name)
 	// No database has this incarnation, so a peer server that still knows the name catches up before it reads.

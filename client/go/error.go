@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -56,9 +57,10 @@ type Error struct {
 	// RequestID identifies the request in the server's logs. It is empty if no server responded.
 	RequestID string
 
-	source string     // the text that Position refers to
-	status codes.Code // as received
-	cause  error
+	source       string     // the text that Position refers to
+	status       codes.Code // as received
+	isFromAnnals bool       // and not from gRPC, a proxy or this library
+	cause        error
 }
 
 // A Position locates an error in a request.
@@ -121,7 +123,7 @@ func (e *Error) withHint(hint string) *Error {
 	return e
 }
 
-// isLost reports whether a request that was sent has an unknown outcome.
+// isLost reports whether an attempt has ended before its result.
 func (e *Error) isLost() bool {
 	return e.Code == Unreachable || e.Code == UnknownOutcome || e.Kind == KindInterrupted
 }
@@ -159,6 +161,7 @@ func fromStatus(err error, sources texts) *Error {
 			var info errdetails.ErrorInfo
 			if proto.Unmarshal(detail.Value, &info) == nil && info.Domain == "annals" {
 				facts := info.Metadata
+				e.isFromAnnals = true
 				e.Kind, e.Code = cmp.Or(Kind(facts["anomaly"]), e.Kind), Code(info.Reason)
 				e.Message, e.Hint, e.RequestID, e.Details = received.Message(), facts["hint"], facts["request_id"], facts
 				maps.DeleteFunc(facts, func(name, _ string) bool {
@@ -186,6 +189,14 @@ func fromEncodedStatus(encoded []byte, sources texts) *Error {
 	return fromStatus(status.ErrorProto(&decoded), sources)
 }
 
+// clientErrorPage finds the HTTP status of a proxy's rejection. gRPC gives most of them the code of a broken stream.
+var clientErrorPage = regexp.MustCompile(`HTTP status code received from server: (4\d\d)`)
+
+// isEncodingError reports whether gRPC could not encode a request, and so has not sent it.
+func isEncodingError(err error) bool {
+	return status.Code(err) == codes.Internal && strings.HasPrefix(status.Convert(err).Message(), "grpc: error while marshaling")
+}
+
 // foreign classifies a status that comes from the transport or a proxy.
 func foreign(received *status.Status) *Error {
 	message := received.Message()
@@ -194,8 +205,15 @@ func foreign(received *status.Status) *Error {
 	case strings.Contains(message, "x509: "), strings.Contains(message, "remote error: tls: "):
 		return newError(KindForbidden, Unauthenticated, "%s", message).
 			withHint("check ca, cert and key in the profile, and that the server certificate names the endpoint's host")
-	case strings.Contains(message, "error while marshaling"):
+	case isEncodingError(received.Err()):
 		return invalid("%s", message)
+	}
+	if page := clientErrorPage.FindStringSubmatch(message); page != nil {
+		if page[1] == "413" {
+			return newError(KindBusy, MessageTooLarge, "%s", message)
+		} else if page[1] != "408" && (received.Code() == codes.Unknown || received.Code() == codes.Internal) {
+			return invalid("%s", message)
+		}
 	}
 	switch received.Code() {
 	case codes.DeadlineExceeded:

@@ -33,7 +33,16 @@ var (
 )
 
 func statusOf(kind Kind, code Code, details ...protoadapt.MessageV1) error {
-	info := &errdetails.ErrorInfo{Domain: "annals", Reason: string(code), Metadata: map[string]string{"anomaly": string(kind)}}
+	return statusWith(code, map[string]string{"anomaly": string(kind)}, details...)
+}
+
+// finalStatusOf is the writer's rejection of a resent transaction.
+func finalStatusOf(kind Kind, code Code) error {
+	return statusWith(code, map[string]string{"anomaly": string(kind), "final": "true"})
+}
+
+func statusWith(code Code, facts map[string]string, details ...protoadapt.MessageV1) error {
+	info := &errdetails.ErrorInfo{Domain: "annals", Reason: string(code), Metadata: facts}
 	detailed, _ := status.New(codes.Aborted, "scripted").WithDetails(append(details, info)...)
 	wire := detailed.Proto()
 	for i := range details {

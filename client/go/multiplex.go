@@ -126,7 +126,7 @@ func (c *call) multiplex(ctx context.Context) *replay {
 	case outcome == nil || outcome.Declined:
 		return nil
 	case outcome.TooLarge:
-		c.maybeApplied = true
+		c.markUnanswered()
 		return nil
 	case len(outcome.Status) == 0:
 		return &replay{responses: outcome.Responses, err: io.EOF}

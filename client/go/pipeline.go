@@ -34,6 +34,7 @@ func (db *Database) Pipeline(ctx context.Context, transactions iter.Seq[[]any]) 
 			db: db, call: db.call(ctx, transactStream, nil),
 			slots: make(chan struct{}, maxInFlight), queue: make(chan element, maxInFlight+1),
 		}
+		p.call.onDoubt = p.markResent
 		defer p.call.close()
 		enclosing := enclosingScopes(ctx)
 		go p.read(ctx, transactions)
@@ -138,15 +139,21 @@ func (p *pipeline) receive() (*Report, error) {
 	p.call.sources = transactionTexts(oldest.transaction.Data)
 	var response pb.TransactStreamResponse
 	if err := p.call.receive(p.start, &response, func() bool { return true }); err != nil {
-		return nil, p.call.outcome(err, uuid.UUID(oldest.transaction.TxId))
+		return nil, p.db.client.unknownIDs.outcome(err, uuid.UUID(oldest.transaction.TxId), p.pending[0].transaction.Resent)
 	}
 	p.pending[0] = element{}
 	p.pending = p.pending[1:]
-	p.call.maybeApplied = p.call.maybeApplied && len(p.pending) > 0
 	for range oldest.slots {
 		<-p.slots
 	}
 	return p.db.committed(response.Committed.GetReport())
+}
+
+// markResent replaces the pending transactions, because the sender of the failed stream may still be reading them.
+func (p *pipeline) markResent() {
+	for at, sent := range p.pending {
+		p.pending[at].transaction = &pb.StreamedTransaction{TxId: sent.transaction.TxId, Data: sent.transaction.Data, Resent: true}
+	}
 }
 
 // start sends everything pending on a new stream. A goroutine sends, because the server stops reading while its

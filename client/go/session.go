@@ -177,7 +177,7 @@ func (s *Session) withdraw(w *write, cause *Error) writeOutcome {
 		s.waiting = slices.Delete(s.waiting, at, at+1)
 		return writeOutcome{err: cause}
 	}
-	return writeOutcome{err: unknownOutcome(cause, w.id)}
+	return writeOutcome{err: s.db.client.unknownIDs.outcome(cause, w.id, true)}
 }
 
 // admit moves waiting transactions into a request while there is room. The caller holds the mutex.
@@ -208,11 +208,7 @@ func (s *Session) finish(cause *Error) {
 		sub.end(cause)
 	}
 	for _, w := range s.inFlight {
-		if w.inDoubt || s.stream != nil {
-			w.outcome <- writeOutcome{err: unknownOutcome(cause, w.id)}
-		} else {
-			w.outcome <- writeOutcome{err: cause}
-		}
+		w.outcome <- writeOutcome{err: s.db.client.unknownIDs.outcome(cause, w.id, w.inDoubt || s.stream != nil)}
 	}
 	for _, w := range s.waiting {
 		w.outcome <- writeOutcome{err: cause}

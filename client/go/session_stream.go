@@ -43,8 +43,8 @@ func (s *Session) run() {
 			s.onState(state, err)
 		}
 	}
-	failed := func(e *Error, maybeApplied bool) {
-		s.disconnected(e, maybeApplied)
+	failed := func(e *Error, sent bool) {
+		s.disconnected(e, sent)
 		report()
 	}
 	for reported != Closed {
@@ -123,14 +123,15 @@ func requests(subscriptions map[uint64]*Subscription) []*pb.Subscription {
 	return mapCells(slices.Sorted(maps.Keys(subscriptions)), func(id uint64) *pb.Subscription { return subscriptions[id].request() })
 }
 
-func (s *Session) disconnected(e *Error, maybeApplied bool) {
+// disconnected discards the stream. If it was open, only a LiveOutcome decides its transactions, whatever e is.
+func (s *Session) disconnected(e *Error, sent bool) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	if s.state == Closed {
 		return
 	}
 	for _, w := range s.inFlight {
-		w.inDoubt = w.inDoubt || maybeApplied
+		w.inDoubt = w.inDoubt || sent
 	}
 	if s.stream, s.err = nil, e; s.state == Connected {
 		s.state = Reconnecting

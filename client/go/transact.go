@@ -2,7 +2,6 @@ package annals
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -61,7 +60,7 @@ func (db *Database) TransactWithID(ctx context.Context, id uuid.UUID, forms ...a
 		return nil, err
 	}
 	return enclosingScopes(ctx).committing(func() (*Report, error) {
-		return db.commit(db.call(ctx, transactMethod, transactionTexts(data)), id, data)
+		return db.commit(ctx, id, data)
 	})
 }
 
@@ -90,12 +89,19 @@ func (db *Database) Declare(ctx context.Context, definitions ...Entity) error {
 	return nil
 }
 
-func (db *Database) commit(call *call, id uuid.UUID, data *pb.TransactionData) (*Report, error) {
+func (db *Database) commit(ctx context.Context, id uuid.UUID, data *pb.TransactionData) (*Report, error) {
 	request := &pb.TransactRequest{Database: db.name, TxId: id[:], Data: data, OmitDatoms: db.omitDatoms, AnswerBytes: maxMessageBytes}
+	call := db.call(ctx, transactMethod, transactionTexts(data))
+	call.short, call.onDoubt = request, func() { request.Resent = true }
+	if db.client.unknownIDs.contains(id) {
+		call.markUnanswered()
+	}
 	var response pb.TransactResponse
-	call.short = request
 	if err := call.unary(request, &response); err != nil {
-		return nil, call.outcome(err, id)
+		if data.GetTransaction() != nil && isDroppedState(asError(err)) {
+			err = transactionsUnsupported()
+		}
+		return nil, db.client.unknownIDs.outcome(err, id, call.inDoubt)
 	}
 	return db.committed(response.Report)
 }
@@ -160,24 +166,6 @@ func decodeCommitted(wire *pb.TransactionReport) (*Report, error) {
 		report.committed = basis{wire.Incarnation, wire.T}
 	}
 	return report, err
-}
-
-// outcome turns the error of a transaction that may have been committed into UnknownOutcome.
-func (c *call) outcome(err error, id uuid.UUID) error {
-	var e *Error
-	if !c.maybeApplied || !errors.As(err, &e) {
-		return err
-	}
-	if e.Kind == KindIncorrect || e.Kind == KindConflict || e.Code == TxTooLarge || e.Code == PolicyDenied || e.Code == EntityNotFound {
-		return err // the writer evaluated it, so its id was not committed
-	}
-	return unknownOutcome(e, id)
-}
-
-func unknownOutcome(e *Error, id uuid.UUID) *Error {
-	unknown := newError(KindUnavailable, UnknownOutcome, "transaction %s may have been committed: %s", id, e.Message)
-	unknown.cause, unknown.RequestID, unknown.Details = e.cause, e.RequestID, map[string]string{"tx-id": id.String()}
-	return unknown.withHint("send it again under the same id with TransactWithID")
 }
 
 func decodeReport(wire *pb.TransactionReport) (*Report, error) {

@@ -128,20 +128,20 @@ func (db *Database) commitState(ctx context.Context, state *pb.TransactionState)
 	if err != nil {
 		return nil, err
 	}
-	call := db.call(ctx, transactMethod, nil)
-	report, err := db.commit(call, id, &pb.TransactionData{Data: &pb.TransactionData_Transaction{Transaction: state}})
+	report, err := db.commit(ctx, id, &pb.TransactionData{Data: &pb.TransactionData_Transaction{Transaction: state}})
 	if err == nil {
 		return report, nil
 	}
 	e := asError(err)
-	if e.Code == EDNUnexpectedEOF && e.Position.Field == "tx_data" && e.Position.End == 0 {
-		// An old server sees empty data. It has not looked up the id, which a newer one may have committed.
-		e = asError(call.outcome(transactionsUnsupported(), id))
-	}
 	if e.Code == UnknownOutcome {
 		e.Hint = "check whether its writes are in the database before you run it again"
 	}
 	return nil, e
+}
+
+// isDroppedState reports whether an old server has taken the commit of a Tx for empty data.
+func isDroppedState(e *Error) bool {
+	return e.Code == EDNUnexpectedEOF && e.Position.Field == "tx_data" && e.Position.End == 0
 }
 
 func transactionsUnsupported() *Error {

@@ -39,6 +39,8 @@ func TestTxRetriesAConflictWithANewStateAndID(t *testing.T) {
 	}
 	first, second, resent := <-m.commits, <-m.commits, <-m.commits
 	same(t, "id is reused", bytes.Equal(first.TxId, second.TxId), false)
+	same(t, "marked as resent", []bool{first.Resent, second.Resent, resent.Resent}, []bool{false, false, true})
+	resent.Resent = false
 	same(t, "resent", resent.String(), second.String())
 	state := resent.Data.GetTransaction()
 	same(t, "state", []any{string(state.Token), len(state.Writes)}, []any{"b", 1})
@@ -57,7 +59,8 @@ func TestTxOutcomesWithoutARetry(t *testing.T) {
 		"old server":               {Unsupported, []reply{read, old}},
 		"resent to an old server":  {UnknownOutcome, []reply{read, {brokenStatus}, old}},
 		"another kind of conflict": {UniqueConflict, []reply{read, {statusOf(KindConflict, UniqueConflict)}}},
-		"resent patch is rejected": {EntityNotFound, []reply{read, {brokenStatus}, {statusOf(KindNotFound, EntityNotFound)}}},
+		"resent patch is rejected": {EntityNotFound, []reply{read, {brokenStatus}, {finalStatusOf(KindNotFound, EntityNotFound)}}},
+		"conflict is not final":    {UnknownOutcome, []reply{read, {brokenStatus}, {conflictStatus}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := newMock(t, c.replies...).db.RunTransaction(background, readAndWrite)
