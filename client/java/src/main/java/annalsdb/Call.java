@@ -20,6 +20,7 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Predicate;
+import java.util.function.Supplier;
 
 /**
  * One operation with all its attempts. It owns the retry policy. Only {@link #send} and {@link #cancel} are
@@ -37,8 +38,10 @@ final class Call<R extends Message> {
 
     /** The endpoint of the current attempt. */
     int at;
-    /** An attempt was sent, and its outcome is unknown. */
-    boolean maybeApplied;
+    /** An attempt was unanswered, so it may take effect. */
+    boolean inDoubt;
+    /** False if the latest attempt has ended without reaching a server. */
+    boolean wasSent;
     /** The text in the fields of the request, for marking the position of an error. */
     Map<String, String> sources = Map.of();
     /** The query or pattern of a read, or null. If its latest run was short, the first attempt may be multiplexed. */
@@ -126,7 +129,12 @@ final class Call<R extends Message> {
 
     /** Sends an idempotent request until it gets a response or a permanent error. */
     R unary(Message request) {
-        return receive(MethodDescriptor.MethodType.UNARY, () -> send(request, true), response -> true);
+        return unary(() -> request);
+    }
+
+    /** As {@link #unary(Message)}, for a request that depends on {@link #inDoubt}. */
+    R unary(Supplier<Message> request) {
+        return receive(MethodDescriptor.MethodType.UNARY, () -> send(request.get(), true), response -> true);
     }
 
     /** Sends a request on the current attempt, if there is one. */
@@ -155,7 +163,7 @@ final class Call<R extends Message> {
                 if (event == null) event = new End(Status.DEADLINE_EXCEEDED, new Metadata());
                 if (event instanceof End end) {
                     if (SUSPENDED.equals(end.status().getDescription())) abandon();
-                    else retry(end, ++failures, deadline);
+                    else retry(end, type != MethodDescriptor.MethodType.UNARY, ++failures, deadline);
                     continue;
                 }
                 current.responded = true;
@@ -165,8 +173,11 @@ final class Call<R extends Message> {
                 if (wanted.test(response)) return response;
             }
         } catch (InterruptedException e) {
-            maybeApplied = true;
+            inDoubt |= attempt != null;
             throw interrupted();
+        } catch (AnnalsException e) {
+            inDoubt |= attempt != null; // cancelled with an attempt in flight
+            throw e;
         } finally {
             if (Thread.currentThread().isInterrupted() || cancelled.getCount() == 0) abandon();
         }
@@ -198,30 +209,33 @@ final class Call<R extends Message> {
             .withOption(Multiplexer.SHORT, text != null && pool.shortReads.contains(text));
         context.run(() -> attempt = new Attempt(pool.newCall(at, descriptor, marked)));
         text = null;
+        wasSent = true;
         attempt.call.start(attempt, headers);
         attempt.call.request(3); // a header, a chunk and a trailer
     }
 
     /** Prepares the next attempt, or throws the error that ends the call. It pauses after each round of endpoints. */
-    private void retry(End end, int failures, long deadline) throws InterruptedException {
-        boolean sent = attempt.call.getAttributes().get(Grpc.TRANSPORT_ATTR_REMOTE_ADDR) != null;
+    private void retry(End end, boolean isStream, int failures, long deadline) throws InterruptedException {
         boolean responded = attempt.responded;
-        abandon();
-        var failure = Failure.of(end.status(), end.trailers(), sources);
+        var ended = attempt.call;
+        abandon(); // first, so that it cannot get a connection after this check
+        wasSent = responded || ended.getAttributes().get(Grpc.TRANSPORT_ATTR_REMOTE_ADDR) != null;
+        var fromAnnals = Failure.fromAnnals(end.status(), end.trailers(), sources);
+        var failure = fromAnnals.orElseGet(() -> Failure.foreign(end.status()));
         onFailure.accept(failure);
+        if (Outcomes.isFinal(failure.details())) throw failure.exception();
+        inDoubt |= wasSent && Outcomes.isUnanswered(failure, fromAnnals.isPresent(), isStream, responded);
         if (failure.details().containsKey("cancelled-by")) throw failure.exception(); // stopped with `annals cancel`
         boolean renewable = pool.accessKey != null || endless && responded;
         if (renewable && end.status().getCode() == Status.Code.UNAUTHENTICATED) {
             if (!responded) throw failure.exception();
             // The credential expired or was revoked during a stream. The next attempt may have a new one.
-            maybeApplied = true;
             onRetry.accept(failure);
             return;
         }
         boolean interrupted = failure.kind().equals("interrupted");
         boolean lost = interrupted || failure.code().equals("UNREACHABLE") || failure.code().equals("UNKNOWN_OUTCOME");
-        maybeApplied |= sent && lost || responded && failure.code().equals("ACCESS_STALE");
-        if (interrupted && !sent) failure = Failure.unreachable("timed out while connecting");
+        if (interrupted && !wasSent) failure = Failure.unreachable("timed out while connecting");
         // Another server may accept the certificate or have the requested t, but waiting does not help.
         boolean oneRound = failure.code().equals("UNAUTHENTICATED") || !endless
             && failure.code().equals("BASIS_NOT_REACHED") && end.status().getCode() == Status.Code.OUT_OF_RANGE;

@@ -38,6 +38,7 @@ public final class Client implements AutoCloseable {
         final Map<String, Basis> seen = new ConcurrentHashMap<>();
         /** By database, the {@code nanoTime} at which the last successful sync started. */
         final Map<String, Long> syncedAt = new ConcurrentHashMap<>();
+        final Outcomes outcomes = new Outcomes();
         volatile String lastChanged;
     }
 
@@ -83,10 +84,12 @@ public final class Client implements AutoCloseable {
         var call = call("CreateDatabase", CreateDatabaseResponse.getDefaultInstance());
         DatabaseInfo created;
         try {
-            created = call.unary(request.build()).getDatabase();
-        } catch (ConflictException e) {
-            if (!call.maybeApplied) throw e;
-            created = call.unary(request.setIfNotExists(true).build()).getDatabase();
+            // A retry may find that an unanswered attempt has created it.
+            created = call.unary(() -> request.setIfNotExists(request.getIfNotExists() || call.inDoubt).build())
+                .getDatabase();
+        } catch (AnnalsException e) {
+            // After such a retry, DB_EXISTS means that it has other options.
+            throw Outcomes.ofCatalogChange(e, call.inDoubt && !e.code().equals("DB_EXISTS"));
         }
         session.lastChanged = name;
         observe(name, created.getIncarnation(), created.getT());
@@ -98,8 +101,8 @@ public final class Client implements AutoCloseable {
         var call = call("DeleteDatabase", DeleteDatabaseResponse.getDefaultInstance());
         try {
             call.unary(DeleteDatabaseRequest.newBuilder().setName(name).build());
-        } catch (NotFoundException e) {
-            if (!call.maybeApplied) throw e;
+        } catch (AnnalsException e) {
+            if (!(call.inDoubt && e.code().equals("DB_NOT_FOUND"))) throw Outcomes.ofCatalogChange(e, call.inDoubt);
         }
         session.lastChanged = name;
         // No database has this incarnation, so a peer server that still knows the name catches up before it reads.
@@ -138,6 +141,10 @@ public final class Client implements AutoCloseable {
     void observe(String name, ByteString incarnation, long t) {
         if (incarnation.isEmpty()) return;
         session.seen.merge(name, new Basis(incarnation, t), Basis::max);
+    }
+
+    Outcomes outcomes() {
+        return session.outcomes;
     }
 
     Basis observed(String name) {

@@ -202,14 +202,19 @@ public final class Database implements DatabaseReader {
 
     Report commit(UUID id, TransactionData data) {
         var request = TransactRequest.newBuilder().setDatabase(name()).setTxId(Encoder.bytes(id))
-            .setData(data).setAnswerBytes(Pool.MAX_MESSAGE_BYTES).build();
-        var sources = Map.of("tx_data", request.getData().getEdn());
+            .setData(data).setAnswerBytes(Pool.MAX_MESSAGE_BYTES);
+        var sources = Map.of("tx_data", data.getEdn());
         var call = call("TransactService/Transact", TransactResponse.getDefaultInstance(), sources);
+        call.inDoubt = outcomes().isUnknown(id);
         try {
-            return committed(call.unary(request));
+            return committed(call.unary(() -> request.setResent(call.inDoubt).build()));
         } catch (AnnalsException e) {
-            throw Pipeline.outcome(data.hasTransaction() ? TxAttempt.commitError(e) : e, call, id);
+            throw outcomes().decide(data.hasTransaction() ? TxAttempt.commitError(e) : e, id, call.inDoubt);
         }
+    }
+
+    Outcomes outcomes() {
+        return client.outcomes();
     }
 
     /**

@@ -12,13 +12,16 @@ import java.io.Serializable;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
-import java.util.UUID;
+import java.util.Optional;
 import java.util.concurrent.TimeUnit;
+import java.util.regex.Pattern;
 import javax.net.ssl.SSLException;
 
 /** The content of an error. The field is the part of the request at fault, or "". */
 record Failure(String kind, String code, String message, String hint, Map<String, String> details, String where,
     String field) implements Serializable {
+    /** The HTTP status of a proxy's rejection, if gRPC gives it the code of a broken stream. */
+    private static final Pattern PERMANENT_PAGE = Pattern.compile("HTTP status code (?!40[1348]|429)(4\\d\\d)");
 
     Failure(String kind, String code, String message, String hint) {
         this(kind, code, message, hint, Map.of(), "", "");
@@ -41,15 +44,6 @@ record Failure(String kind, String code, String message, String hint, Map<String
         return new Failure("interrupted", "CANCELLED", message, null);
     }
 
-    /** Returns the error of a transaction that may have been committed before the cause occurred. */
-    static Failure unknownOutcome(UUID id, AnnalsException cause) {
-        var details = new HashMap<>(Map.of("tx-id", id.toString()));
-        cause.requestId().ifPresent(request -> details.put("request_id", request));
-        return new Failure("unavailable", "UNKNOWN_OUTCOME",
-            "transaction " + id + " may have been committed: " + cause.code(),
-            "send it again under the same id", Map.copyOf(details), "", "");
-    }
-
     /** Converts an encoded google.rpc.Status. */
     static Failure of(ByteString encoded, Map<String, String> sources) {
         try {
@@ -62,6 +56,11 @@ record Failure(String kind, String code, String message, String hint, Map<String
 
     /** Converts a status. The sources map the fields of the request to the text that they hold. */
     static Failure of(Status status, Metadata trailers, Map<String, String> sources) {
+        return fromAnnals(status, trailers, sources).orElseGet(() -> foreign(status));
+    }
+
+    /** As {@code of}, but empty if the status comes from the transport or a proxy. */
+    static Optional<Failure> fromAnnals(Status status, Metadata trailers, Map<String, String> sources) {
         ErrorInfo info = null;
         var place = SourcePlace.getDefaultInstance();
         try {
@@ -70,19 +69,19 @@ record Failure(String kind, String code, String message, String hint, Map<String
                 if (detail.is(ErrorInfo.class)) info = detail.unpack(ErrorInfo.class);
                 if (detail.is(ErrorDetail.class)) place = detail.unpack(ErrorDetail.class).getPlace();
             }
-            if (info == null || !info.getDomain().equals("annals")) return foreign(status);
+            if (info == null || !info.getDomain().equals("annals")) return Optional.empty();
             var facts = new HashMap<>(info.getMetadataMap());
             String kind = Objects.requireNonNullElse(facts.remove("anomaly"), "fault"), hint = facts.remove("hint");
             facts.remove("span");
-            return new Failure(kind, info.getReason(), received.getMessage(), hint, Map.copyOf(facts),
-                mark(place, sources), place.getField());
+            return Optional.of(new Failure(kind, info.getReason(), received.getMessage(), hint, Map.copyOf(facts),
+                mark(place, sources), place.getField()));
         } catch (InvalidProtocolBufferException | IllegalArgumentException malformed) {
-            return foreign(status);
+            return Optional.empty();
         }
     }
 
     /** Classifies a status that comes from the transport or a proxy. */
-    private static Failure foreign(Status status) {
+    static Failure foreign(Status status) {
         String message = status.getDescription() + (status.getCause() == null ? "" : ": " + status.getCause());
         for (var cause = status.getCause(); cause != null; cause = cause.getCause()) {
             if (cause instanceof SSLException
@@ -90,6 +89,11 @@ record Failure(String kind, String code, String message, String hint, Map<String
                 return new Failure("forbidden", "UNAUTHENTICATED", message,
                     "check ca, cert and key in the profile, and that the server certificate names the endpoint's host");
             }
+        }
+        var page = PERMANENT_PAGE.matcher(message);
+        if (page.find()) {
+            return page.group(1).equals("413") ? new Failure("busy", "MESSAGE_TOO_LARGE", message, null)
+                : new Failure("incorrect", "INVALID_ARGUMENT", message, null);
         }
         return switch (status.getCode()) {
             case OK -> unreachable("the stream ended early");

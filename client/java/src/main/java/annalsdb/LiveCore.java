@@ -67,16 +67,15 @@ final class LiveCore {
         final UUID id = Pipeline.newId();
         final CompletableFuture<Report> outcome = new CompletableFuture<>();
         private final TransactionData data;
-        private boolean sent;
+        /** Whether a stream that has ended may have sent it. Only an outcome decides then. */
+        private boolean inDoubt;
 
         private Write(TransactionData data) {
             this.data = data;
         }
 
         private LiveTransaction send() {
-            var request = LiveTransaction.newBuilder().setTxId(Encoder.bytes(id)).setData(data).setResent(sent);
-            sent = true;
-            return request.build();
+            return LiveTransaction.newBuilder().setTxId(Encoder.bytes(id)).setData(data).setResent(inDoubt).build();
         }
     }
 
@@ -182,30 +181,26 @@ final class LiveCore {
         });
     }
 
-    /** Discards the stream and its incomplete update. */
-    void disconnect(Failure cause) {
+    /** Discards the stream and its incomplete update. The flag is false if the stream has reached no server. */
+    void disconnect(Failure cause, boolean wasSent) {
         update(() -> {
             if (state == State.CLOSED) return;
-            connection = null;
+            dropConnection(wasSent);
             enter(basis == null ? State.CONNECTING : State.RECONNECTING, cause.exception());
         });
     }
 
-    /**
-     * Ends the session with an error, or closes it if that is null. The flag is false if no server has processed a
-     * request since the last update.
-     */
-    void end(Throwable cause, boolean maybeApplied) {
+    /** Ends the session with an error, or closes it if that is null. The flag is that of {@link #disconnect}. */
+    void end(Throwable cause, boolean wasSent) {
         update(() -> {
             if (state == State.CLOSED) return;
-            connection = null;
+            dropConnection(wasSent);
             enter(State.CLOSED, cause == null ? null : AnnalsException.of(cause));
             subscriptions.values().forEach(subscription -> subscription.end(error));
             subscriptions.clear();
             var reason = error == null ? closed() : error;
             for (var write : writes.values()) {
-                boolean unknown = write.sent && (maybeApplied || basis != null);
-                var thrown = unknown ? Failure.unknownOutcome(write.id, reason).exception() : reason;
+                var thrown = database.outcomes().decide(reason, write.id, write.inDoubt);
                 afterUpdate(() -> write.outcome.completeExceptionally(thrown));
             }
             writes.clear();
@@ -264,6 +259,12 @@ final class LiveCore {
     /** Returns the most likely reason why a wait was too long. */
     AnnalsException timedOut() {
         return error != null ? error : Failure.timedOut().exception();
+    }
+
+    /** Every transaction without an outcome was passed to the current stream, if there is one. */
+    private void dropConnection(boolean wasSent) {
+        if (connection != null && wasSent) writes.values().forEach(write -> write.inDoubt = true);
+        connection = null;
     }
 
     private void apply(List<LiveResponse> parts, LiveAdvance advance) {

@@ -37,7 +37,7 @@ public final class LiveSession implements AutoCloseable {
         this.database = database;
         this.core = core;
         call.retryEndlessly(Call.MAX_SILENCE);
-        call.onRetry = core::disconnect;
+        call.onRetry = failure -> core.disconnect(failure, call.wasSent);
         var reader = new Thread(() -> read(call, core), "annals-live");
         reader.setDaemon(true);
         reader.start();
@@ -91,9 +91,9 @@ public final class LiveSession implements AutoCloseable {
         } catch (ExecutionException e) {
             throw AnnalsException.of(e.getCause());
         } catch (TimeoutException e) {
-            throw Failure.unknownOutcome(write.id, core.locked(core::timedOut)).exception();
+            throw database.outcomes().decide(core.locked(core::timedOut), write.id, true);
         } catch (InterruptedException e) {
-            throw Failure.unknownOutcome(write.id, Call.interrupted()).exception();
+            throw database.outcomes().decide(Call.interrupted(), write.id, true);
         }
     }
 
@@ -145,7 +145,7 @@ public final class LiveSession implements AutoCloseable {
                 });
             }
         } catch (Throwable thrown) {
-            core.end(thrown, call.maybeApplied || thrown instanceof CallInterruptedException);
+            core.end(thrown, call.wasSent);
         } finally {
             call.close();
         }

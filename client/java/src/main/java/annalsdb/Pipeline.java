@@ -33,6 +33,8 @@ final class Pipeline {
     private final Semaphore slots = new Semaphore(MAX_IN_FLIGHT);
     private final BlockingQueue<Element> queue = new LinkedBlockingQueue<>();
     private final ArrayDeque<TransactStreamRequest> pending = new ArrayDeque<>();
+    /** So many of the oldest pending transactions have had an unanswered attempt. */
+    private int resent;
     /** Set once the source has ended. */
     private Element last;
     private volatile boolean stopped;
@@ -51,14 +53,6 @@ final class Pipeline {
         var random = UUID.randomUUID();
         long high = System.currentTimeMillis() << 16 | 0x7000 | random.getMostSignificantBits() & 0xfff;
         return new UUID(high, random.getLeastSignificantBits());
-    }
-
-    /** Turns the error of a transaction that may have been committed into UNKNOWN_OUTCOME. */
-    static AnnalsException outcome(AnnalsException e, Call<?> call, UUID id) {
-        if (!call.maybeApplied || e instanceof IncorrectException || e instanceof ConflictException) return e;
-        // The writer evaluated it, so its id was not committed.
-        if (e.code().equals("POLICY_DENIED") || e.code().equals("ENTITY_NOT_FOUND")) return e;
-        return Failure.unknownOutcome(id, e).exception();
     }
 
     void run(Iterable<? extends List<?>> transactions) {
@@ -126,10 +120,10 @@ final class Pipeline {
         try {
             response = call.receive(MethodDescriptor.MethodType.BIDI_STREAMING, this::start, any -> true);
         } catch (AnnalsException e) {
-            throw outcome(e, call, Decoder.uuid(oldest.getTxId()));
+            throw database.outcomes().decide(e, Decoder.uuid(oldest.getTxId()), call.inDoubt || resent > 0);
         }
         slots.release(slotsOf(pending.removeFirst()));
-        call.maybeApplied &= !pending.isEmpty();
+        resent = Math.max(resent - 1, 0);
         reports.accept(database.committed(response.getCommitted()));
     }
 
@@ -137,6 +131,13 @@ final class Pipeline {
         var start =
             TransactStreamStart.newBuilder().setDatabase(database.name()).setAnswerBytes(Pool.MAX_MESSAGE_BYTES);
         call.send(TransactStreamRequest.newBuilder().setStart(start).build(), false);
-        pending.forEach(request -> call.send(request, false));
+        if (call.inDoubt) resent = pending.size();
+        call.inDoubt = false;
+        int position = 0;
+        for (var request : pending) call.send(position++ < resent ? markResent(request) : request, false);
+    }
+
+    private static TransactStreamRequest markResent(TransactStreamRequest request) {
+        return request.toBuilder().setTransaction(request.getTransaction().toBuilder().setResent(true)).build();
     }
 }

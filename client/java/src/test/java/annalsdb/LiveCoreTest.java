@@ -133,7 +133,7 @@ final class LiveCoreTest {
         equal(client.observed("db"), new Basis(INCARNATION, 1));
         var first = submit();
         core.receive(LiveResponse.newBuilder().addChanges(insert(9).setResumeToken(INCARNATION)).build());
-        core.disconnect(Failure.unreachable("test"));
+        core.disconnect(Failure.unreachable("test"), true);
         equal(core.state(), State.RECONNECTING);
         var second = submit();
         client.observe("db", INCARNATION, 5);
@@ -182,7 +182,7 @@ final class LiveCoreTest {
         advance(insert(4));
         equal(visible.join(), List.of(4));
         equal(code(writes.get(1).outcome), "NIL_VALUE");
-        core.disconnect(Failure.unreachable("test"));
+        core.disconnect(Failure.unreachable("test"), true);
         var unsent = submit();
         core.end(null, true);
         equal(List.of(code(writes.get(2).outcome), code(unsent.outcome)), List.of("UNKNOWN_OUTCOME", "CANCELLED"));
@@ -240,7 +240,7 @@ final class LiveCoreTest {
 
     private void breakDuringAnUpdate(LiveChange.Builder lost) {
         core.receive(LiveResponse.newBuilder().addChanges(lost).build());
-        core.disconnect(Failure.unreachable("test"));
+        core.disconnect(Failure.unreachable("test"), true);
         core.connect(sent::add);
     }
 

@@ -13,6 +13,8 @@ import annalsdb.internal.TransactRequest;
 import annalsdb.internal.TransactResponse;
 import annalsdb.internal.TransactionReport;
 import com.google.protobuf.ByteString;
+import io.grpc.Metadata;
+import io.grpc.Status;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
@@ -26,7 +28,7 @@ final class ProtocolTest {
     private static final ByteString INCARNATION = ByteString.fromHex(HEX);
     private static final List<?> WRITE = List.of(Annals.patch(1, Map.of("a/b", Optional.empty())));
     private static final Object CONFLICT = error("conflict", "TX_CONFLICT", "attribute", ":a/b");
-    private static final Object BROKEN = error("unavailable", "UNREACHABLE");
+    private static final Object BROKEN = Status.UNAVAILABLE.asRuntimeException(new Metadata());
     private static final Object DROPPED = error("incorrect", "EDN_UNEXPECTED_EOF", "field", "tx_data");
     private static final Object COMMITTED = TransactResponse.newBuilder()
         .setReport(TransactionReport.newBuilder().setIncarnation(INCARNATION).setT(7)).build();
@@ -49,7 +51,8 @@ final class ProtocolTest {
                 ProtocolTest::aResendToAnEarlierServerIsInDoubt, ProtocolTest::onlyCommittedBasesEnterTheSession,
                 ProtocolTest::aReissuedTokenNeverGoesBackwards, ProtocolTest::anInterruptedCommitNamesItsTransaction,
                 ProtocolTest::concurrentReadsChainTheirTokens, ProtocolTest::aTxCannotEscape,
-                ProtocolTest::aReadTokenStaysInItsHandle, ProtocolTest::readLevelsIncludeOwnWrites)) {
+                ProtocolTest::aReadTokenStaysInItsHandle, ProtocolTest::readLevelsIncludeOwnWrites,
+                ProtocolTest::onlyAFinalConflictIsRetriedAfterALostResponse, ProtocolTest::anUnknownIdIsResent)) {
                 var fixture = new ProtocolTest(certificates.profile());
                 try (fixture.client) {
                     test.accept(fixture);
@@ -66,13 +69,33 @@ final class ProtocolTest {
         var first = server.sent(TransactRequest.class);
         equal(sentRead(), firstRead);
         var second = server.sent(TransactRequest.class);
-        equal(server.sent(TransactRequest.class), second);
+        equal(second.getResent(), false);
+        equal(server.sent(TransactRequest.class), second.toBuilder().setResent(true).build());
         equal(first.getTxId().equals(second.getTxId()), false);
         var state = second.getData().getTransaction();
         equal(List.of(state.getToken().toStringUtf8(), state.getWritesCount()), List.of("b", 1));
         var patch = state.getWrites(0).getForms().getValues(0).getVectorValue();
         equal(patch.getValues(2).getMapValue().getValues(0).hasNilValue(), true);
         equal(List.of(report.readToken(), db.readToken()), List.of(HEX + ".7", HEX + ".7"));
+    }
+
+    private void onlyAFinalConflictIsRetriedAfterALostResponse() {
+        server.respond(trailer("a")).respond(BROKEN).respond(error("conflict", "TX_CONFLICT", "final", "true"));
+        server.respond(trailer("b")).respond(BROKEN).respond(CONFLICT);
+        fails("UNKNOWN_OUTCOME", () -> db.runTransaction(ProtocolTest::readAndWrite));
+        equal(server.requests.size(), 6);
+    }
+
+    private void anUnknownIdIsResent() {
+        var missing = error("not-found", "DB_NOT_FOUND");
+        var id = Pipeline.newId();
+        server.respond(BROKEN).respond(missing).respond(missing).respond(missing);
+        fails("UNKNOWN_OUTCOME", () -> db.transact(id, WRITE));
+        fails("UNKNOWN_OUTCOME", () -> db.withReadLevel(ReadLevel.LINEARIZABLE).transact(id, WRITE));
+        fails("DB_NOT_FOUND", () -> db.transact(WRITE));
+        for (boolean resent : List.of(false, true, true, false)) {
+            equal(server.sent(TransactRequest.class).getResent(), resent);
+        }
     }
 
     private void aBrokenResultStartsOver() {
