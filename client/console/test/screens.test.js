@@ -416,7 +416,7 @@ test("a failing query is not repeated, and a failing poll keeps the screen", asy
   const overloaded = {
     status: 429,
     contentType: "application/problem+json",
-    json: { code: "OVERLOADED", detail: "busy" },
+    json: { type: "urn:annals:error:OVERLOADED", code: "OVERLOADED", detail: "busy" },
   };
   await page.route(`**/databases/${db}?*`, (route) => route.fulfill(overloaded), { times: 1 });
   await polls(4);

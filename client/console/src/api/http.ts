@@ -11,10 +11,12 @@ export interface Place {
 }
 
 interface ProblemBody {
+  type?: string;
   code: string;
   detail: string;
   hint?: string;
   place?: Place;
+  details?: Record<string, string>;
   request_id?: string;
 }
 
@@ -25,6 +27,11 @@ export class Problem extends Error {
     readonly body: ProblemBody,
   ) {
     super(body.detail);
+  }
+
+  /** Whether a server has sent it, and not a proxy or this page. */
+  get isFromAnnals(): boolean {
+    return this.body.type?.startsWith("urn:annals:error:") ?? false;
   }
 
   /** Whether another server, or the same one a moment later, may succeed. */
@@ -46,6 +53,8 @@ export interface RequestOptions {
   signal?: AbortSignal;
   /** Whether its failure means that the server cannot be reached. That of a query can be a proxy's timeout. */
   isProbe?: boolean;
+  /** Receives the error of each attempt, and can return the path of the next one. */
+  onFailure?: (problem: Problem) => string | undefined;
 }
 
 /** The pauses before further attempts, which a load balancer can send to another server. */
@@ -72,6 +81,7 @@ async function withRetries<T>(path: string, options: RequestOptions, read: (resp
     } catch (error) {
       options.signal?.throwIfAborted();
       const problem = error instanceof Problem ? error : unreachable(0);
+      path = options.onFailure?.(problem) ?? path;
       const pause = problem.isTransient && problem.status !== 504 ? pauses.shift() : undefined;
       if (pause === undefined) {
         if (options.isProbe && problem.body.code === "DISCONNECTED") reportConnection(false);
@@ -95,15 +105,20 @@ async function send(path: string, { method, body, headers, signal }: RequestOpti
     },
     signal,
   });
-  const isProblem = response.headers.get("Content-Type")?.startsWith("application/problem+json");
-  if (!response.ok && !isProblem && response.status !== 401) throw unreachable(response.status);
+  const reported = response.ok ? undefined : await problemOf(response);
+  if (!response.ok && !reported && response.status !== 401) throw unreachable(response.status);
   reportConnection(true);
   if (response.ok) return response;
-  const problem = isProblem
-    ? new Problem(response.status, (await response.json()) as ProblemBody)
-    : new Problem(401, { code: "UNAUTHENTICATED", detail: "a proxy has rejected the request" });
+  const problem = reported ?? new Problem(401, { code: "UNAUTHENTICATED", detail: "a proxy has rejected the request" });
   if (problem.status === 401 && credential === session().credential) reportRejection(problem.message);
   throw problem;
+}
+
+/** Returns the error in a response, unless a proxy has sent it. */
+async function problemOf(response: Response): Promise<Problem | undefined> {
+  if (!response.headers.get("Content-Type")?.startsWith("application/problem+json")) return undefined;
+  const problem = new Problem(response.status, (await response.json()) as ProblemBody);
+  return problem.isFromAnnals ? problem : undefined;
 }
 
 /** `fetch` throws for a character that no header can have. The server rejects this form with an explanation. */

@@ -3,6 +3,7 @@ import { useState } from "react";
 import { request } from "../../api/http.ts";
 import { databasePath } from "../../api/reader.ts";
 import type { DatabaseInfo } from "../../api/types.ts";
+import { write } from "../../api/write.ts";
 import { Button } from "../../components/Button.tsx";
 import { Dialog } from "../../components/Dialog.tsx";
 import { Form } from "../../components/Form.tsx";
@@ -83,7 +84,7 @@ function DatabaseList({ databases }: { databases: DatabaseInfo[] }) {
 function CreateDialog({ onClose }: { onClose: () => void }) {
   const action = useAction();
   const create = async (name: string) => {
-    await request(databasePath(name), { method: "PUT" });
+    await write(databasePath(name), { method: "PUT" });
     navigate(link("overview", { db: name }));
   };
   return (

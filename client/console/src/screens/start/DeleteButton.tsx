@@ -1,6 +1,6 @@
 import { useState } from "react";
-import { request } from "../../api/http.ts";
 import { databasePath } from "../../api/reader.ts";
+import { write } from "../../api/write.ts";
 import { Button } from "../../components/Button.tsx";
 import { ConfirmDialog } from "../../components/Dialog.tsx";
 import { Failure } from "../../components/States.tsx";
@@ -15,7 +15,7 @@ export function DeleteButton() {
   const [isOpen, setOpen] = useState(false);
   const action = useAction();
   const remove = async () => {
-    await request(databasePath(name), { method: "DELETE" });
+    await write(databasePath(name), { method: "DELETE" });
     navigate(link(""));
   };
   return (

@@ -1,8 +1,9 @@
 // Commits a transaction at most once, also across lost responses and reloads.
 import { useEffect, useRef, useState } from "react";
-import { Problem, request } from "../../api/http.ts";
+import { Problem } from "../../api/http.ts";
 import { store, stored } from "../../api/storage.ts";
 import type { Report } from "../../api/types.ts";
+import { isUnknownOutcome, transact } from "../../api/write.ts";
 import { useDatabase } from "../../state/database.ts";
 import { pathOf } from "./preview.ts";
 
@@ -59,16 +60,15 @@ export function useCommit(onCommitted: (text: string) => void, onConflict: () =>
     remember({ text, id, transaction });
     setState({ isBusy: true });
     try {
-      const options = { body: { data: text, transaction }, headers: { "Idempotency-Key": id } };
-      setState({ isBusy: false, report: await request<Report>(`${pathOf(latest, "transact")}&omit_datoms`, options) });
+      const path = `${pathOf(latest, "transact")}&omit_datoms`;
+      setState({ isBusy: false, report: await transact(path, { data: text, transaction }, id, isResent) });
       refresh();
       if (notify.current) remember(undefined);
       notify.current?.(text);
     } catch (error) {
       const renewed = isConflict(error) && retries > 0 ? await renew?.() : undefined;
       if (renewed && notify.current) return send({ text, transaction: renewed }, renew, retries - 1);
-      // Any other error can follow an attempt that was committed.
-      if (notify.current && error instanceof Problem && [400, 409].includes(error.status)) remember(undefined);
+      if (notify.current && !isUnknownOutcome(error)) remember(undefined);
       setState({ isBusy: false, failure: { text, error: error as Error } });
       if (isConflict(error)) onConflict();
     }
