@@ -52,7 +52,8 @@ def _network_cases(smoke: bool) -> list[cases.Case]:
             names.append("balancers")
         else:
             print("SKIPPED clients behind a load balancer: install haproxy")
-    return [case for name in names for case in cases.scripted(name)]
+    outcomes = [case for case in cases.scripted("outcomes") if not smoke or case.id.startswith("outcomes/quick")]
+    return [*(case for name in names for case in cases.scripted(name)), *outcomes]
 
 
 def _start(servers: Servers, smoke: bool, in_process: str | None) -> str | None:

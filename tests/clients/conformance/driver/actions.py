@@ -10,7 +10,8 @@ import edn
 from edn import Form
 from launcher import IS_LINUX, Servers, peak_memory_bytes, reserve_address, tls
 
-from . import balancer, faulty, keys, pem, silent
+from . import balancer, faulty, keys, outcomes, pem, silent
+from .proxy import Proxy
 from .relay import Relay
 from .session import TIMEOUT_MS, Mismatch, Session, Step, plain
 
@@ -40,10 +41,10 @@ def connect(
 ) -> None:
     """Connects with a certificate of another `:role`, or `:to` something instead of the peer servers, or `:and-peers`.
 
-    That is `:nobody`, `:one-peer`, `:relay`, `:tcp-balancer`, `:http-balancer`, `:faulty-server`, or one of these with
-    a `:detail`: `:overloaded-server` first asks for a delay in the error detail of that name, `:holding-server` fails
-    calls once so many are open, and `:silent-server` stops at that stage of a handshake. A certificate with the role
-    `:untrusted` is of another CA.
+    That is `:nobody`, `:one-peer`, `:relay`, `:proxy`, `:tcp-balancer`, `:http-balancer`, `:faulty-server`, or one of
+    these with a `:detail`: `:overloaded-server` first asks for a delay in the error detail of that name,
+    `:holding-server` fails calls once so many are open, and `:silent-server` stops at that stage of a handshake. A
+    certificate with the role `:untrusted` is of another CA.
     """
     servers = session.servers
     endpoints = [_address_of(session, plain(to), plain(detail))] if to else []
@@ -73,6 +74,9 @@ def _address_of(session: Session, name: str, detail: Form) -> str:
     if name == "relay":
         session.relay = Relay(servers.endpoints())
         return session.relay.address
+    if name == "proxy":
+        session.proxy = Proxy(servers)
+        return session.proxy.address
     if name == "nobody":
         return reserve_address()
     if name == "one-peer":
@@ -251,6 +255,7 @@ ACTIONS = {
         *(connect, environment, renew, kill, restart, repeat, pipeline, interrupt, fails, eventually, memory),
         *(reconnect, pause, resume, freeze, slow_down, await_requests, await_exit),
         *(keys.create_key, keys.revoke_key, keys.use_key, keys.use_profile, keys.use_open_server),
+        *(outcomes.lose_responses, outcomes.reject_retries, outcomes.lose_catalog_responses),
         *(pem.use_pem_text, pem.misplace_keys, pem.bypass_proxy),
     )
 }

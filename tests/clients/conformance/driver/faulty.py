@@ -73,7 +73,7 @@ async def _serve(on_call: Callable[[Respond], None], incoming: asyncio.StreamRea
             elif kind == DATA and stream in opened:
                 opened.remove(stream)
                 if payload == EMPTY_MESSAGE:
-                    respond(_trailers(GRPC_UNIMPLEMENTED, {}))
+                    respond(_only_trailers(_trailers(GRPC_UNIMPLEMENTED)))
                 else:
                     on_call(respond)
             elif kind in (SETTINGS, PING) and not flags & ACK:
@@ -96,6 +96,10 @@ def _responses(detail: str | None) -> Iterator[bytes]:
 
 
 def _response(grpc_status: int, code: str, details: dict[str, str]) -> bytes:
+    return _only_trailers(error_trailers(grpc_status, code, details))
+
+
+def error_trailers(grpc_status: int, code: str, details: dict[str, str]) -> dict[bytes, bytes]:
     """Returns the trailers of an error of Annals."""
 
     def field(number: int, body: bytes) -> bytes:
@@ -105,22 +109,23 @@ def _response(grpc_status: int, code: str, details: dict[str, str]) -> bytes:
     info = field(1, code.encode()) + field(2, b"annals") + entries
     detail = field(1, b"type.googleapis.com/google.rpc.ErrorInfo") + field(2, info)
     status = bytes([1 << 3, grpc_status]) + field(2, b"failed") + field(3, detail)
-    return _trailers(grpc_status, {b"grpc-status-details-bin": b64encode(status).rstrip(b"=")})
+    return _trailers(grpc_status) | {b"grpc-status-details-bin": b64encode(status).rstrip(b"=")}
 
 
-def _trailers(grpc_status: int, more: dict[bytes, bytes]) -> bytes:
-    """Returns the HPACK block of a response that has only trailers."""
+def _trailers(grpc_status: int) -> dict[bytes, bytes]:
+    return {b"grpc-status": b"%d" % grpc_status, b"grpc-message": b"failed"}
+
+
+def _only_trailers(trailers: dict[bytes, bytes]) -> bytes:
+    return header_block({b":status": b"200", b"content-type": b"application/grpc", **trailers})
+
+
+def header_block(headers: dict[bytes, bytes]) -> bytes:
+    """Returns an HPACK block that uses no table."""
 
     def string(text: bytes) -> bytes:
         return (bytes([len(text)]) if len(text) < 127 else b"\x7f" + _varint(len(text) - 127)) + text
 
-    headers = {
-        b":status": b"200",
-        b"content-type": b"application/grpc",
-        b"grpc-status": b"%d" % grpc_status,
-        b"grpc-message": b"failed",
-        **more,
-    }
     return b"".join(b"\0" + string(name) + string(value) for name, value in headers.items())
 
 

@@ -10,6 +10,7 @@ from edn import Form
 from launcher import Servers
 
 from . import compare, snapshots
+from .proxy import Proxy
 from .relay import Relay
 from .runner import Runner
 
@@ -39,6 +40,7 @@ class Session:
         self.memory_mib = 0
         self.outstanding: deque[Step] = deque()
         self.relay: Relay | None = None
+        self.proxy: Proxy | None = None
         self._snapshots: dict[str, snapshots.Snapshot | None] = {}
         self._tempids: dict[str, str] = {}
         self._reports: list[dict[str, Any] | None] = []
@@ -47,6 +49,11 @@ class Session:
         """Executes a step and checks its response."""
         self.send(step)
         self.check_next()
+
+    def exchange(self, step: Step) -> dict[str, Any]:
+        """Executes a step, and returns its response unchecked."""
+        self.runner.send(self._request(step))
+        return self.runner.receive()
 
     def send(self, step: Step) -> None:
         """Sends a step, leaving its response to `check_next`."""
