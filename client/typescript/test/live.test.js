@@ -53,7 +53,9 @@ for (const [carrier, open] of Object.entries(SESSIONS)) {
   });
 
   test(`${carrier}: a missing database fails the session`, async () => {
-    await assert.rejects(open(server.client.database("missing")).transact([]), { code: "DB_NOT_FOUND" });
+    const session = open(server.client.database("missing"));
+    await assert.rejects(session.transact([]), { code: "UNKNOWN_OUTCOME", message: /DB_NOT_FOUND/ });
+    await assert.rejects(session.transact([]), { code: "DB_NOT_FOUND" });
   });
 }
 
