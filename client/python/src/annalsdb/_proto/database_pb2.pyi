@@ -71,10 +71,26 @@ class DeleteDatabaseRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class DeleteDatabaseResponse(_message.Message):
-    __slots__ = ("incarnation",)
+    __slots__ = ("incarnation", "deleted")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    DELETED_FIELD_NUMBER: _ClassVar[int]
     incarnation: bytes
-    def __init__(self, incarnation: _Optional[bytes] = ...) -> None: ...
+    deleted: DeletedDatabase
+    def __init__(self, incarnation: _Optional[bytes] = ..., deleted: _Optional[_Union[DeletedDatabase, _Mapping]] = ...) -> None: ...
+
+class DeletedDatabase(_message.Message):
+    __slots__ = ("t", "root_hash", "root_t", "retain_seconds", "loss_reason")
+    T_FIELD_NUMBER: _ClassVar[int]
+    ROOT_HASH_FIELD_NUMBER: _ClassVar[int]
+    ROOT_T_FIELD_NUMBER: _ClassVar[int]
+    RETAIN_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    LOSS_REASON_FIELD_NUMBER: _ClassVar[int]
+    t: int
+    root_hash: bytes
+    root_t: int
+    retain_seconds: int
+    loss_reason: str
+    def __init__(self, t: _Optional[int] = ..., root_hash: _Optional[bytes] = ..., root_t: _Optional[int] = ..., retain_seconds: _Optional[int] = ..., loss_reason: _Optional[str] = ...) -> None: ...
 
 class ListDatabasesRequest(_message.Message):
     __slots__ = ()

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/database.proto.
  */
 export const file_annals_v1_database: GenFile = /*@__PURE__*/
-  fileDesc("Chhhbm5hbHMvdjEvZGF0YWJhc2UucHJvdG8SCWFubmFscy52MSJ3Cg9EYXRhYmFzZU9wdGlvbnMSOAoSc2NoZW1hX2ZsZXhpYmlsaXR5GAEgASgOMhwuYW5uYWxzLnYxLlNjaGVtYUZsZXhpYmlsaXR5EhkKDGtlZXBfaGlzdG9yeRgCIAEoCEgAiAEBQg8KDV9rZWVwX2hpc3RvcnkinQEKDERhdGFiYXNlSW5mbxIMCgRuYW1lGAEgASgJEhMKC2luY2FybmF0aW9uGAIgASgMEisKB29wdGlvbnMYAyABKAsyGi5hbm5hbHMudjEuRGF0YWJhc2VPcHRpb25zEgkKAXQYBCABKAQSDwoHbGluZWFnZRgFIAEoDBIRCglyb290X2hhc2gYBiABKAwSDgoGcm9vdF90GAcgASgEIn0KFUNyZWF0ZURhdGFiYXNlUmVxdWVzdBIMCgRuYW1lGAEgASgJEisKB29wdGlvbnMYAiABKAsyGi5hbm5hbHMudjEuRGF0YWJhc2VPcHRpb25zEhIKCnRpbWVvdXRfbXMYAyABKA0SFQoNaWZfbm90X2V4aXN0cxgEIAEoCCJUChZDcmVhdGVEYXRhYmFzZVJlc3BvbnNlEikKCGRhdGFiYXNlGAEgASgLMhcuYW5uYWxzLnYxLkRhdGFiYXNlSW5mbxIPCgdjcmVhdGVkGAIgASgIIjkKFURlbGV0ZURhdGFiYXNlUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnRpbWVvdXRfbXMYAiABKA0iLQoWRGVsZXRlRGF0YWJhc2VSZXNwb25zZRITCgtpbmNhcm5hdGlvbhgBIAEoDCIWChRMaXN0RGF0YWJhc2VzUmVxdWVzdCJDChVMaXN0RGF0YWJhc2VzUmVzcG9uc2USKgoJZGF0YWJhc2VzGAEgAygLMhcuYW5uYWxzLnYxLkRhdGFiYXNlSW5mbyIgCgxCYXNpc1JlcXVlc3QSEAoIZGF0YWJhc2UYASABKAkiOgoNQmFzaXNSZXNwb25zZRIpCghkYXRhYmFzZRgBIAEoCzIXLmFubmFscy52MS5EYXRhYmFzZUluZm8iSQoLU3luY1JlcXVlc3QSEAoIZGF0YWJhc2UYASABKAkSDgoBdBgCIAEoBEgAiAEBEhIKCnRpbWVvdXRfbXMYAyABKA1CBAoCX3QiLgoMU3luY1Jlc3BvbnNlEhMKC2luY2FybmF0aW9uGAEgASgMEgkKAXQYAiABKAQqcgoRU2NoZW1hRmxleGliaWxpdHkSIgoeU0NIRU1BX0ZMRVhJQklMSVRZX1VOU1BFQ0lGSUVEEAASHAoYU0NIRU1BX0ZMRVhJQklMSVRZX1dSSVRFEAESGwoXU0NIRU1BX0ZMRVhJQklMSVRZX1JFQUQQAjKIAwoPRGF0YWJhc2VTZXJ2aWNlElUKDkNyZWF0ZURhdGFiYXNlEiAuYW5uYWxzLnYxLkNyZWF0ZURhdGFiYXNlUmVxdWVzdBohLmFubmFscy52MS5DcmVhdGVEYXRhYmFzZVJlc3BvbnNlElUKDkRlbGV0ZURhdGFiYXNlEiAuYW5uYWxzLnYxLkRlbGV0ZURhdGFiYXNlUmVxdWVzdBohLmFubmFscy52MS5EZWxldGVEYXRhYmFzZVJlc3BvbnNlElIKDUxpc3REYXRhYmFzZXMSHy5hbm5hbHMudjEuTGlzdERhdGFiYXNlc1JlcXVlc3QaIC5hbm5hbHMudjEuTGlzdERhdGFiYXNlc1Jlc3BvbnNlEjoKBUJhc2lzEhcuYW5uYWxzLnYxLkJhc2lzUmVxdWVzdBoYLmFubmFscy52MS5CYXNpc1Jlc3BvbnNlEjcKBFN5bmMSFi5hbm5hbHMudjEuU3luY1JlcXVlc3QaFy5hbm5hbHMudjEuU3luY1Jlc3BvbnNlQiEKCWFubmFscy52MVABWhJhbm5hbHMvdjE7YW5uYWxzdjFiBnByb3RvMw");
+  fileDesc("Chhhbm5hbHMvdjEvZGF0YWJhc2UucHJvdG8SCWFubmFscy52MSJ3Cg9EYXRhYmFzZU9wdGlvbnMSOAoSc2NoZW1hX2ZsZXhpYmlsaXR5GAEgASgOMhwuYW5uYWxzLnYxLlNjaGVtYUZsZXhpYmlsaXR5EhkKDGtlZXBfaGlzdG9yeRgCIAEoCEgAiAEBQg8KDV9rZWVwX2hpc3RvcnkinQEKDERhdGFiYXNlSW5mbxIMCgRuYW1lGAEgASgJEhMKC2luY2FybmF0aW9uGAIgASgMEisKB29wdGlvbnMYAyABKAsyGi5hbm5hbHMudjEuRGF0YWJhc2VPcHRpb25zEgkKAXQYBCABKAQSDwoHbGluZWFnZRgFIAEoDBIRCglyb290X2hhc2gYBiABKAwSDgoGcm9vdF90GAcgASgEIn0KFUNyZWF0ZURhdGFiYXNlUmVxdWVzdBIMCgRuYW1lGAEgASgJEisKB29wdGlvbnMYAiABKAsyGi5hbm5hbHMudjEuRGF0YWJhc2VPcHRpb25zEhIKCnRpbWVvdXRfbXMYAyABKA0SFQoNaWZfbm90X2V4aXN0cxgEIAEoCCJUChZDcmVhdGVEYXRhYmFzZVJlc3BvbnNlEikKCGRhdGFiYXNlGAEgASgLMhcuYW5uYWxzLnYxLkRhdGFiYXNlSW5mbxIPCgdjcmVhdGVkGAIgASgIIjkKFURlbGV0ZURhdGFiYXNlUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnRpbWVvdXRfbXMYAiABKA0iWgoWRGVsZXRlRGF0YWJhc2VSZXNwb25zZRITCgtpbmNhcm5hdGlvbhgBIAEoDBIrCgdkZWxldGVkGAIgASgLMhouYW5uYWxzLnYxLkRlbGV0ZWREYXRhYmFzZSJsCg9EZWxldGVkRGF0YWJhc2USCQoBdBgBIAEoBBIRCglyb290X2hhc2gYAiABKAwSDgoGcm9vdF90GAMgASgEEhYKDnJldGFpbl9zZWNvbmRzGAQgASgEEhMKC2xvc3NfcmVhc29uGAUgASgJIhYKFExpc3REYXRhYmFzZXNSZXF1ZXN0IkMKFUxpc3REYXRhYmFzZXNSZXNwb25zZRIqCglkYXRhYmFzZXMYASADKAsyFy5hbm5hbHMudjEuRGF0YWJhc2VJbmZvIiAKDEJhc2lzUmVxdWVzdBIQCghkYXRhYmFzZRgBIAEoCSI6Cg1CYXNpc1Jlc3BvbnNlEikKCGRhdGFiYXNlGAEgASgLMhcuYW5uYWxzLnYxLkRhdGFiYXNlSW5mbyJJCgtTeW5jUmVxdWVzdBIQCghkYXRhYmFzZRgBIAEoCRIOCgF0GAIgASgESACIAQESEgoKdGltZW91dF9tcxgDIAEoDUIECgJfdCIuCgxTeW5jUmVzcG9uc2USEwoLaW5jYXJuYXRpb24YASABKAwSCQoBdBgCIAEoBCpyChFTY2hlbWFGbGV4aWJpbGl0eRIiCh5TQ0hFTUFfRkxFWElCSUxJVFlfVU5TUEVDSUZJRUQQABIcChhTQ0hFTUFfRkxFWElCSUxJVFlfV1JJVEUQARIbChdTQ0hFTUFfRkxFWElCSUxJVFlfUkVBRBACMogDCg9EYXRhYmFzZVNlcnZpY2USVQoOQ3JlYXRlRGF0YWJhc2USIC5hbm5hbHMudjEuQ3JlYXRlRGF0YWJhc2VSZXF1ZXN0GiEuYW5uYWxzLnYxLkNyZWF0ZURhdGFiYXNlUmVzcG9uc2USVQoORGVsZXRlRGF0YWJhc2USIC5hbm5hbHMudjEuRGVsZXRlRGF0YWJhc2VSZXF1ZXN0GiEuYW5uYWxzLnYxLkRlbGV0ZURhdGFiYXNlUmVzcG9uc2USUgoNTGlzdERhdGFiYXNlcxIfLmFubmFscy52MS5MaXN0RGF0YWJhc2VzUmVxdWVzdBogLmFubmFscy52MS5MaXN0RGF0YWJhc2VzUmVzcG9uc2USOgoFQmFzaXMSFy5hbm5hbHMudjEuQmFzaXNSZXF1ZXN0GhguYW5uYWxzLnYxLkJhc2lzUmVzcG9uc2USNwoEU3luYxIWLmFubmFscy52MS5TeW5jUmVxdWVzdBoXLmFubmFscy52MS5TeW5jUmVzcG9uc2VCIQoJYW5uYWxzLnYxUAFaEmFubmFscy92MTthbm5hbHN2MWIGcHJvdG8z");
 
 /**
  * The options that a database is created with.
@@ -197,6 +197,14 @@ export type DeleteDatabaseResponse = Message<"annals.v1.DeleteDatabaseResponse">
    * @generated from field: bytes incarnation = 1;
    */
   incarnation: Uint8Array;
+
+  /**
+   * What can be recovered. Unset for a standalone store, for a caller with a policy, and if the response of the attempt
+   * that deleted the database was lost.
+   *
+   * @generated from field: annals.v1.DeletedDatabase deleted = 2;
+   */
+  deleted?: DeletedDatabase | undefined;
 };
 
 /**
@@ -205,6 +213,55 @@ export type DeleteDatabaseResponse = Message<"annals.v1.DeleteDatabaseResponse">
  */
 export const DeleteDatabaseResponseSchema: GenMessage<DeleteDatabaseResponse> = /*@__PURE__*/
   messageDesc(file_annals_v1_database, 5);
+
+/**
+ * What remains of a deleted database. `AdminService.RestoreDatabase` with `root_hash` undoes the deletion.
+ *
+ * @generated from message annals.v1.DeletedDatabase
+ */
+export type DeletedDatabase = Message<"annals.v1.DeletedDatabase"> & {
+  /**
+   * The last t of the database.
+   *
+   * @generated from field: uint64 t = 1;
+   */
+  t: bigint;
+
+  /**
+   * The hash of its last root. Empty if nothing can be recovered.
+   *
+   * @generated from field: bytes root_hash = 2;
+   */
+  rootHash: Uint8Array;
+
+  /**
+   * The latest t that the root includes. Later transactions cannot be recovered.
+   *
+   * @generated from field: uint64 root_t = 3;
+   */
+  rootT: bigint;
+
+  /**
+   * The approximate time for which the segments of the root are retained, in seconds.
+   *
+   * @generated from field: uint64 retain_seconds = 4;
+   */
+  retainSeconds: bigint;
+
+  /**
+   * Why `root_t` is less than `t`, for people.
+   *
+   * @generated from field: string loss_reason = 5;
+   */
+  lossReason: string;
+};
+
+/**
+ * Describes the message annals.v1.DeletedDatabase.
+ * Use `create(DeletedDatabaseSchema)` to create a new message.
+ */
+export const DeletedDatabaseSchema: GenMessage<DeletedDatabase> = /*@__PURE__*/
+  messageDesc(file_annals_v1_database, 6);
 
 /**
  * @generated from message annals.v1.ListDatabasesRequest
@@ -217,7 +274,7 @@ export type ListDatabasesRequest = Message<"annals.v1.ListDatabasesRequest"> & {
  * Use `create(ListDatabasesRequestSchema)` to create a new message.
  */
 export const ListDatabasesRequestSchema: GenMessage<ListDatabasesRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_database, 6);
+  messageDesc(file_annals_v1_database, 7);
 
 /**
  * @generated from message annals.v1.ListDatabasesResponse
@@ -236,7 +293,7 @@ export type ListDatabasesResponse = Message<"annals.v1.ListDatabasesResponse"> &
  * Use `create(ListDatabasesResponseSchema)` to create a new message.
  */
 export const ListDatabasesResponseSchema: GenMessage<ListDatabasesResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_database, 7);
+  messageDesc(file_annals_v1_database, 8);
 
 /**
  * @generated from message annals.v1.BasisRequest
@@ -255,7 +312,7 @@ export type BasisRequest = Message<"annals.v1.BasisRequest"> & {
  * Use `create(BasisRequestSchema)` to create a new message.
  */
 export const BasisRequestSchema: GenMessage<BasisRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_database, 8);
+  messageDesc(file_annals_v1_database, 9);
 
 /**
  * @generated from message annals.v1.BasisResponse
@@ -272,7 +329,7 @@ export type BasisResponse = Message<"annals.v1.BasisResponse"> & {
  * Use `create(BasisResponseSchema)` to create a new message.
  */
 export const BasisResponseSchema: GenMessage<BasisResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_database, 9);
+  messageDesc(file_annals_v1_database, 10);
 
 /**
  * @generated from message annals.v1.SyncRequest
@@ -305,7 +362,7 @@ export type SyncRequest = Message<"annals.v1.SyncRequest"> & {
  * Use `create(SyncRequestSchema)` to create a new message.
  */
 export const SyncRequestSchema: GenMessage<SyncRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_database, 10);
+  messageDesc(file_annals_v1_database, 11);
 
 /**
  * @generated from message annals.v1.SyncResponse
@@ -329,7 +386,7 @@ export type SyncResponse = Message<"annals.v1.SyncResponse"> & {
  * Use `create(SyncResponseSchema)` to create a new message.
  */
 export const SyncResponseSchema: GenMessage<SyncResponse> = /*@__PURE__*/
-  messageDesc(file_annals_v1_database, 11);
+  messageDesc(file_annals_v1_database, 12);
 
 /**
  * Whether attributes must be declared before they are used.
@@ -382,7 +439,7 @@ export const DatabaseService: GenService<{
     output: typeof CreateDatabaseResponseSchema;
   },
   /**
-   * Deletes a database.
+   * Deletes a database. A cluster first tries to index it, for at most 10 seconds, so that the deletion can be undone.
    *
    * @generated from rpc annals.v1.DatabaseService.DeleteDatabase
    */
