@@ -151,7 +151,8 @@ func (c *call) receive(start func(grpc.ClientStream) error, response proto.Messa
 }
 
 // await reads the next message of an endless stream, such as that of a session. It replaces a stream that fails, ends
-// or stays silent for as long as the error is transient, and passes each such error to failed.
+// or stays silent for as long as the error is transient, and passes each such error to failed. A stream that Annals
+// rejects before its first response counts as not sent.
 func (c *call) await(start func(grpc.ClientStream) error, response proto.Message, failed func(e *Error, sent bool)) error {
 	for c.failures = 0; ; {
 		c.deadline = time.Now().Add(silenceLimit)
@@ -176,7 +177,7 @@ func (c *call) await(start func(grpc.ClientStream) error, response proto.Message
 		case !time.Now().Before(c.deadline):
 			e = unreachable("the stream was silent for " + silenceLimit.String())
 		}
-		failed(e, sent)
+		failed(e, sent && (c.responded || !e.rejectsStream()))
 		if !c.reconnect(e) {
 			return e
 		}

@@ -98,6 +98,10 @@ func (m *mock) serve(stream grpc.ServerStream, messages reply) error {
 		request := &pb.TransactRequest{}
 		_ = stream.RecvMsg(request)
 		m.commits <- request
+	} else if method == "/annals.v1."+liveMethod { // replies once a transaction is in flight
+		var request pb.LiveRequest
+		for len(request.Transactions) == 0 && stream.RecvMsg(&request) == nil {
+		}
 	} else {
 		request := &pb.ReadRequest{}
 		_ = stream.RecvMsg(request)

@@ -31,6 +31,12 @@ func (c *call) isUnanswered(e *Error) bool {
 	return c.lease.isPipeline && (e.Kind == KindUnavailable || c.responded && e.Code == Unauthenticated)
 }
 
+// rejectsStream reports whether a live stream that ends with e before its first response has applied nothing. With any
+// other kind, the server may have started on the transactions, and then failed for a reason of its own.
+func (e *Error) rejectsStream() bool {
+	return e.isFromAnnals && slices.Contains([]Kind{KindIncorrect, KindForbidden, KindNotFound, KindUnsupported}, e.Kind)
+}
+
 // isFinal reports whether the writer has made sure that no attempt of the transaction can commit.
 func (e *Error) isFinal() bool { return e.Details["final"] == "true" }
 

@@ -4,6 +4,10 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"annals.example/annals/internal/pb"
 )
 
 func TestACallWithAnIDWhoseOutcomeIsUnknownIsResent(t *testing.T) {
@@ -25,6 +29,28 @@ func TestAnErrorThatAnswersAnAttemptDoesNotMarkItsRetry(t *testing.T) {
 	_, err := m.db.Transact(background)
 	is(t, err, TxConflict)
 	same(t, "resent", []bool{(<-m.commits).Resent, (<-m.commits).Resent}, []bool{false, false})
+}
+
+func TestAStreamThatIsRejectedBeforeItsFirstResponseHasAppliedNothing(t *testing.T) {
+	missing := statusOf(KindNotFound, DBNotFound)
+	for name, c := range map[string]struct {
+		want    Code
+		replies []reply
+	}{
+		"missing database":        {DBNotFound, []reply{{missing}}},
+		"missing role":            {RoleMissing, []reply{{statusOf(KindForbidden, RoleMissing)}}},
+		"another kind":            {UnknownOutcome, []reply{{statusOf(KindFault, Internal)}}},
+		"proxy":                   {UnknownOutcome, []reply{{status.Error(codes.PermissionDenied, "proxy")}}},
+		"after a response":        {UnknownOutcome, []reply{{&pb.LiveResponse{}, missing}}},
+		"after an earlier stream": {UnknownOutcome, []reply{{brokenStatus}, {missing}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			session := newMock(t, c.replies...).db.Live(background)
+			defer session.Close()
+			_, err := session.Transact(background)
+			is(t, err, c.want)
+		})
+	}
 }
 
 func TestOnlyTheLatestUnknownIDsAreRemembered(t *testing.T) {

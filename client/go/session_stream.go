@@ -92,7 +92,7 @@ func (s *Session) open() (*liveStream, *pb.LiveRequest) {
 	open := &pb.LiveOpen{Database: s.db.resumed(s.basis), MinIntervalMs: uint32(s.minInterval.Milliseconds()), RowFormat: rowFormat}
 	request := &pb.LiveRequest{Open: open, Subscribe: requests(s.subscriptions)}
 	for _, w := range s.inFlight {
-		request.Transactions = append(request.Transactions, &pb.LiveTransaction{TxId: w.id[:], Data: w.data, Resent: true})
+		request.Transactions = append(request.Transactions, &pb.LiveTransaction{TxId: w.id[:], Data: w.data, Resent: w.inDoubt})
 	}
 	s.admit(request)
 	return stream, request
@@ -123,7 +123,7 @@ func requests(subscriptions map[uint64]*Subscription) []*pb.Subscription {
 	return mapCells(slices.Sorted(maps.Keys(subscriptions)), func(id uint64) *pb.Subscription { return subscriptions[id].request() })
 }
 
-// disconnected discards the stream. If it was open, only a LiveOutcome decides its transactions, whatever e is.
+// disconnected discards the stream. If it was sent, only a LiveOutcome decides its transactions, whatever e is.
 func (s *Session) disconnected(e *Error, sent bool) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()

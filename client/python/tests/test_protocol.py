@@ -17,7 +17,7 @@ import annalsdb
 from annalsdb import _profile
 from annalsdb._outcomes import UnknownIds
 from annalsdb._pool import Pool
-from annalsdb._proto import query_pb2, transact_pb2
+from annalsdb._proto import live_pb2, query_pb2, transact_pb2
 from annalsdb._proto.error_pb2 import ErrorDetail
 from annalsdb._proto.status_pb2 import ErrorInfo, Status
 
@@ -42,6 +42,7 @@ class Server(grpc.GenericRpcHandler):
     def __init__(self):
         self.errors, self.reads, self.commits, self.suffix = [], [], [], b"r"
         self.on_commit = lambda: None
+        self.live_responses = []
 
     def service(self, details):
         """Returns the handler of a method. Like some proxies, it does not route health checks."""
@@ -49,6 +50,7 @@ class Server(grpc.GenericRpcHandler):
             return None
         kind, handler, request = {
             "Read": (grpc.unary_stream_rpc_method_handler, self._read, query_pb2.ReadRequest),
+            "Live": (grpc.stream_stream_rpc_method_handler, self._live, live_pb2.LiveRequest),
             "Pull": (grpc.unary_unary_rpc_method_handler, self._pull, query_pb2.PullRequest),
             "Transact": (grpc.unary_unary_rpc_method_handler, self._transact, transact_pb2.TransactRequest),
         }[details.method.rpartition("/")[2]]
@@ -72,6 +74,11 @@ class Server(grpc.GenericRpcHandler):
         yield query_pb2.ReadResponse(header=BASIS)
         yield query_pb2.ReadResponse(chunk={"row_count": 1, "columns": [column], "resume_token": b"x"})
         yield query_pb2.ReadResponse(trailer={"transaction_token": self._token(query.database, context)})
+
+    def _live(self, requests, context):
+        next(request for request in requests if request.transactions)
+        yield from self.live_responses
+        self._fail(context)
 
     def _pull(self, request, context):
         values = [{"long_value": len(request.database.transaction.writes)}]
@@ -133,6 +140,24 @@ def test_an_error_that_answers_an_attempt_does_not_mark_its_retry(server: Server
     with pytest.raises(annalsdb.Conflict):
         db.transact([])
     assert [commit.resent for commit in server.commits] == [False, False]
+
+
+@pytest.mark.parametrize(
+    ("responses", "errors", "code"),
+    [
+        (0, [status("DB_NOT_FOUND", "not-found")], "DB_NOT_FOUND"),
+        (0, [status("ROLE_MISSING", "forbidden")], "ROLE_MISSING"),
+        (0, [status("INTERNAL", "fault")], "UNKNOWN_OUTCOME"),
+        (0, [LOST, status("DB_NOT_FOUND", "not-found")], "UNKNOWN_OUTCOME"),
+        (1, [status("DB_NOT_FOUND", "not-found")], "UNKNOWN_OUTCOME"),
+    ],
+)
+def test_a_live_stream_that_is_rejected_before_its_first_response_has_applied_nothing(
+    server, db, responses, errors, code
+):
+    server.live_responses, server.errors = [live_pb2.LiveResponse()] * responses, list(errors)
+    with db.live() as session, pytest.raises(annalsdb.AnnalsError, match=f"^{code}"):
+        session.transact([])
 
 
 def test_only_the_latest_unknown_ids_are_remembered() -> None:

@@ -21,6 +21,12 @@ export function isUnanswered({ kind, code, details }: AnnalsError, attempt: Fail
   return attempt.isStream && (kind === "unavailable" || (attempt.progressed && code === "UNAUTHENTICATED"));
 }
 
+/** @internal Whether an Annals error before the first response shows that a live stream has applied nothing. */
+export function rejectsStream({ kind }: AnnalsError): boolean {
+  // With any other kind, the server may have started on the transactions, and then failed for a reason of its own.
+  return kind === "incorrect" || kind === "forbidden" || kind === "not-found" || kind === "unsupported";
+}
+
 /** @internal Whether the writer has made sure that no attempt of the transaction can commit. */
 export function isFinal(error: unknown): boolean {
   return error instanceof AnnalsError && error.details.final === "true";

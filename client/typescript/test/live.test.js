@@ -53,9 +53,7 @@ for (const [carrier, open] of Object.entries(SESSIONS)) {
   });
 
   test(`${carrier}: a missing database fails the session`, async () => {
-    const session = open(server.client.database("missing"));
-    await assert.rejects(session.transact([]), { code: "UNKNOWN_OUTCOME", message: /DB_NOT_FOUND/ });
-    await assert.rejects(session.transact([]), { code: "DB_NOT_FOUND" });
+    await assert.rejects(open(server.client.database("missing")).transact([]), { code: "DB_NOT_FOUND" });
   });
 }
 

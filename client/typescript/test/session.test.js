@@ -190,14 +190,30 @@ test("a transaction with an id whose outcome is unknown is resent", async (t) =>
   for (const promise of [again, session.transact([], { txId })]) await assert.rejects(promise, { code: "UNKNOWN_OUTCOME" });
 });
 
-test("a rejected connection fails everything with its error, except a transaction that was sent", async (t) => {
+test("a rejected connection fails everything with its error", async (t) => {
   const { session, server } = scripted(t);
-  const [next, sent] = [session.subscribe("q").next(), session.transact([])];
+  const pending = [session.subscribe("q").next(), session.transact([])];
   await settled();
   server.fail("not-found", "DB_NOT_FOUND");
-  for (const promise of [next, session.transact([])]) await assert.rejects(promise, { code: "DB_NOT_FOUND" });
-  await assert.rejects(sent, { code: "UNKNOWN_OUTCOME", message: /DB_NOT_FOUND/ });
+  for (const promise of [...pending, session.transact([])]) await assert.rejects(promise, { code: "DB_NOT_FOUND" });
   assert.deepEqual([session.state, session.error.code], ["closed", "DB_NOT_FOUND"]);
+});
+
+test("any other end of a connection leaves its transactions in doubt", async (t) => {
+  const reject = (server) => server.fail("not-found", "DB_NOT_FOUND");
+  const ends = {
+    "another kind": (server) => server.fail("fault", "INTERNAL"),
+    "a proxy": (server) => server.connection.failed(new AnnalsError("forbidden", "ROLE_MISSING", "403")),
+    "after a part of an update": (server) => (server.part({}), reject(server)),
+    "after an earlier connection": (server) => server.reconnect().then(() => reject(server)),
+  };
+  for (const [name, end] of Object.entries(ends)) {
+    const { session, server } = scripted(t);
+    const code = session.transact([]).catch((error) => error.code);
+    await settled();
+    await end(server);
+    assert.equal(await code, "UNKNOWN_OUTCOME", name);
+  }
 });
 
 test("UNAUTHENTICATED is retried once after a connection has worked", async (t) => {

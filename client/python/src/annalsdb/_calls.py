@@ -104,7 +104,7 @@ class Call(ABC, Generic[T]):
         return False
 
     def disconnected(self, error: AnnalsError, is_sent: bool) -> None:
-        """Is called for every attempt that fails. `is_sent` is false if it has certainly reached no server."""
+        """Is called for every attempt that fails. `is_sent` is false if it has certainly applied nothing."""
 
     def final(self, error: AnnalsError) -> AnnalsError:
         """Returns the error that the caller sees."""

@@ -4,7 +4,7 @@ from collections import OrderedDict
 from contextlib import suppress
 from uuid import UUID
 
-from annalsdb._errors import AnnalsError, Unavailable
+from annalsdb._errors import AnnalsError, Forbidden, Incorrect, NotFound, Unavailable, Unsupported
 
 _MAX_UNKNOWN_IDS = 1024
 
@@ -42,6 +42,12 @@ def is_unanswered(error: AnnalsError, *, is_from_annals: bool, is_stream: bool, 
         return "cancelled-by" not in error.details
     # A server can end a stream regardless of its transactions, such as at shutdown or when the credential expires.
     return is_stream and (isinstance(error, Unavailable) or (progressed and error.code == "UNAUTHENTICATED"))
+
+
+def rejects_stream(error: AnnalsError) -> bool:
+    """Returns whether an Annals error before the first response shows that a live stream has applied nothing."""
+    # With any other kind, the server may have started on the transactions, and then failed for a reason of its own.
+    return isinstance(error, (Incorrect, Forbidden, NotFound, Unsupported))
 
 
 def is_final(error: AnnalsError) -> bool:

@@ -26,7 +26,7 @@ from annalsdb._errors import (
     unreachable,
 )
 from annalsdb._multiplex import CROWDED_CALLS, Request, ShortReads
-from annalsdb._outcomes import is_final, is_unanswered
+from annalsdb._outcomes import is_final, is_unanswered, rejects_stream
 from annalsdb._profile import Profile
 from annalsdb._runtimes import run_now, support_gevent, watch_forks
 
@@ -344,7 +344,8 @@ class Attempts:
         call.in_doubt |= is_sent and is_unanswered(
             error, is_from_annals=from_annals, is_stream=call.method.streams, progressed=self._progressed
         )
-        call.disconnected(error, is_sent)
+        is_rejected = from_annals and not self._progressed and rejects_stream(error)
+        call.disconnected(error, is_sent and not is_rejected)
 
     def _error_of(self, failure: Exception | None) -> AnnalsError:
         endpoint = self._pool.endpoints[self._at]

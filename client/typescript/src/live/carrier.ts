@@ -22,7 +22,10 @@ export interface Connection {
   opened(send: (request: Uint8Array) => void, backlog?: () => number): void;
   /** Delivers an encoded `LiveResponse`. */
   received(response: Uint8Array): void;
-  /** Ends the connection. The stream decides whether to open another. `isUnsent` means that nothing has reached a server. */
+  /**
+   * Ends the connection. The stream decides whether to open another. `isUnsent` means that nothing has reached a server,
+   * or that Annals has rejected the connection before its first response.
+   */
   failed(error: unknown, isUnsent?: boolean): void;
 }
 

@@ -1,11 +1,12 @@
 /** Carries a live stream over gRPC. */
 import { status, type ServiceError } from "@grpc/grpc-js";
 import { Lease, SILENT } from "../connections.js";
-import { unreachable } from "../errors.js";
+import { unreachable, type AnnalsError } from "../errors.js";
 import { LiveService } from "../generated/annals/v1/live_pb.js";
+import { rejectsStream } from "../outcomes.js";
 import type { Pool } from "../pool.js";
 import type { Failover } from "../retry.js";
-import { foundNoConnection, fromStatus } from "../status.js";
+import { foundNoConnection, fromStatus, isFromAnnals } from "../status.js";
 import type { Carrier, Connection } from "./carrier.js";
 
 /** Each connection is one call on the client's channel to an endpoint. */
@@ -22,14 +23,19 @@ export class GrpcCarrier implements Carrier {
   async connect(connection: Connection): Promise<void> {
     const [{ signal }, endpoint] = [connection, this.pool.endpoints[this.failover.at]];
     const call = await this.pool.duplex(this.failover.at, LiveService.method.live, this.#lease, signal);
-    let hasResponded = false;
-    call.once("metadata", () => (hasResponded = true));
+    let [hasHeaders, hasResponded] = [false, false];
+    call.once("metadata", () => (hasHeaders = true));
     call.on("error", (failure: ServiceError) => {
-      connection.failed(this.#translate(failure, endpoint), !hasResponded && foundNoConnection(failure));
+      const error = this.#translate(failure, endpoint);
+      const isRejected = !hasResponded && isFromAnnals(failure) && rejectsStream(error);
+      connection.failed(error, isRejected || (!hasHeaders && foundNoConnection(failure)));
     });
     if (signal.aborted) return call.cancel();
     signal.addEventListener("abort", () => call.cancel());
-    call.on("data", (response: Buffer) => connection.received(response));
+    call.on("data", (response: Buffer) => {
+      hasResponded = true;
+      connection.received(response);
+    });
     call.on("status", ({ code }) => {
       if (code === status.OK) connection.failed(unreachable(endpoint, "the stream ended early"));
     });
@@ -37,7 +43,7 @@ export class GrpcCarrier implements Carrier {
   }
 
   /** A failed handshake is final only if it fails with every endpoint. */
-  #translate(failure: ServiceError, endpoint: string): Error {
+  #translate(failure: ServiceError, endpoint: string): AnnalsError {
     if (this.#lease.abandoned) return unreachable(endpoint, SILENT);
     const error = fromStatus(failure, undefined, endpoint);
     const isTls = error.code === "UNAUTHENTICATED" && failure.code !== status.UNAUTHENTICATED;

@@ -2,6 +2,7 @@
 import * as decode from "../decode.js";
 import { AnnalsError, embeddedError } from "../errors.js";
 import { LiveResponseSchema, type LiveResponse } from "../generated/annals/v1/live_pb.js";
+import { rejectsStream } from "../outcomes.js";
 import type { Connection } from "./carrier.js";
 
 /** An idle server sends an update every 10 seconds. */
@@ -28,7 +29,7 @@ export interface LinkEvents<R extends Parsed> {
 export class Link<R extends Parsed = LiveResponse> implements Connection {
   /** Set while the connection is open. */
   send?: (request: Uint8Array) => void;
-  /** Whether a request may have reached a server. */
+  /** Whether a request may have reached a server that did not reject the connection before its first response. */
   isSent = false;
   /** When the first update arrived. */
   workingSince?: number;
@@ -36,6 +37,7 @@ export class Link<R extends Parsed = LiveResponse> implements Connection {
   #heardAt = 0;
   /** Whether a part of an update has arrived, and its end has not. */
   #isReceiving = false;
+  #hasResponded = false;
   #sentBytes = 0;
   #backlog = () => 0;
   readonly #controller = new AbortController();
@@ -75,7 +77,11 @@ export class Link<R extends Parsed = LiveResponse> implements Connection {
     this.#guarded(() => {
       this.#heard();
       const response = this.parse(bytes);
-      if (response.error.length) throw embeddedError(response.error);
+      if (response.error.length) {
+        const error = embeddedError(response.error); // A status that is not from Annals becomes a fault.
+        return this.failed(error, !this.#hasResponded && rejectsStream(error));
+      }
+      this.#hasResponded = true;
       this.#isReceiving = !response.advance;
       if (!response.advance && this.events.partial) return this.events.partial(response);
       this.#responses.push(response);

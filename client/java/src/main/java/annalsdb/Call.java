@@ -40,7 +40,7 @@ final class Call<R extends Message> {
     int at;
     /** An attempt was unanswered, so it may take effect. */
     boolean inDoubt;
-    /** False if the latest attempt has ended without reaching a server. */
+    /** False if the latest attempt reached no server, or was an endless stream that Annals rejected at once. */
     boolean wasSent;
     /** The text in the fields of the request, for marking the position of an error. */
     Map<String, String> sources = Map.of();
@@ -222,6 +222,7 @@ final class Call<R extends Message> {
         wasSent = responded || ended.getAttributes().get(Grpc.TRANSPORT_ATTR_REMOTE_ADDR) != null;
         var fromAnnals = Failure.fromAnnals(end.status(), end.trailers(), sources);
         var failure = fromAnnals.orElseGet(() -> Failure.foreign(end.status()));
+        if (endless && !responded && fromAnnals.isPresent() && Outcomes.rejectsStream(failure)) wasSent = false;
         onFailure.accept(failure);
         if (Outcomes.isFinal(failure.details())) throw failure.exception();
         inDoubt |= wasSent && Outcomes.isUnanswered(failure, fromAnnals.isPresent(), isStream, responded);

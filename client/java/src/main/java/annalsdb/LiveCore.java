@@ -181,7 +181,7 @@ final class LiveCore {
         });
     }
 
-    /** Discards the stream and its incomplete update. The flag is false if the stream has reached no server. */
+    /** Discards the stream and its incomplete update. The flag is false if it has certainly applied nothing. */
     void disconnect(Failure cause, boolean wasSent) {
         update(() -> {
             if (state == State.CLOSED) return;

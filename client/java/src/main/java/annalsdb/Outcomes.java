@@ -27,6 +27,15 @@ final class Outcomes {
         };
     }
 
+    /** Returns whether an Annals error before the first response shows that a live stream has applied nothing. */
+    static boolean rejectsStream(Failure failure) {
+        return switch (failure.kind()) {
+            case "incorrect", "forbidden", "not-found", "unsupported" -> true;
+            // The server may have started on the transactions, and then failed for a reason of its own.
+            default -> false;
+        };
+    }
+
     /** Returns whether the details of an error show that no attempt of the transaction can commit. */
     static boolean isFinal(Map<String, String> details) {
         return "true".equals(details.get("final"));

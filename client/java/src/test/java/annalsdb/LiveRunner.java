@@ -9,6 +9,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.function.Function;
@@ -35,7 +36,7 @@ final class LiveRunner {
             }
             case "submit" -> {
                 var submitted = new ArrayList<Future<Report>>();
-                for (Object data : (List<?>) q.get("transactions")) submitted.add(session.submit(list(data)));
+                for (Object data : (List<?>) q.get("transactions")) submitted.add(submit(list(data)));
                 return submitted.stream().map(LiveRunner::outcome).toList();
             }
             default -> {
@@ -49,6 +50,15 @@ final class LiveRunner {
         if (session != null) session.close();
         sources.values().forEach(source -> source.close().run());
         sources.clear();
+    }
+
+    /** A session that has already failed throws instead of returning a future. */
+    private Future<Report> submit(List<?> data) {
+        try {
+            return session.submit(data);
+        } catch (AnnalsException e) {
+            return CompletableFuture.failedFuture(e);
+        }
     }
 
     private Source subscribe(Map<?, ?> q) {

@@ -5,6 +5,7 @@ import static annalsdb.Checks.fails;
 import static annalsdb.ScriptedPool.error;
 
 import annalsdb.internal.DatabaseValue;
+import annalsdb.internal.LiveResponse;
 import annalsdb.internal.ReadRequest;
 import annalsdb.internal.ReadResponse;
 import annalsdb.internal.SyncRequest;
@@ -20,6 +21,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
 /** Tests the requests of serializable transactions and read levels against scripted responses. */
@@ -52,7 +54,8 @@ final class ProtocolTest {
                 ProtocolTest::aReissuedTokenNeverGoesBackwards, ProtocolTest::anInterruptedCommitNamesItsTransaction,
                 ProtocolTest::concurrentReadsChainTheirTokens, ProtocolTest::aTxCannotEscape,
                 ProtocolTest::aReadTokenStaysInItsHandle, ProtocolTest::readLevelsIncludeOwnWrites,
-                ProtocolTest::onlyAFinalConflictIsRetriedAfterALostResponse, ProtocolTest::anUnknownIdIsResent)) {
+                ProtocolTest::onlyAFinalConflictIsRetriedAfterALostResponse, ProtocolTest::anUnknownIdIsResent,
+                ProtocolTest::aRejectedLiveStreamHasAppliedNothing)) {
                 var fixture = new ProtocolTest(certificates.profile());
                 try (fixture.client) {
                     test.accept(fixture);
@@ -95,6 +98,27 @@ final class ProtocolTest {
         fails("DB_NOT_FOUND", () -> db.transact(WRITE));
         for (boolean resent : List.of(false, true, true, false)) {
             equal(server.sent(TransactRequest.class).getResent(), resent);
+        }
+    }
+
+    private void aRejectedLiveStreamHasAppliedNothing() {
+        var missing = error("not-found", "DB_NOT_FOUND");
+        failsOnASession("DB_NOT_FOUND", List.of(missing));
+        failsOnASession("ROLE_MISSING", List.of(error("forbidden", "ROLE_MISSING")));
+        failsOnASession("UNKNOWN_OUTCOME", List.of(error("fault", "INTERNAL")));
+        failsOnASession("UNKNOWN_OUTCOME", List.of(Status.PERMISSION_DENIED.asRuntimeException(new Metadata())));
+        failsOnASession("UNKNOWN_OUTCOME", List.of(LiveResponse.getDefaultInstance(), missing));
+        failsOnASession("UNKNOWN_OUTCOME", List.of(BROKEN), List.of(missing));
+    }
+
+    /** Each list has the events of one stream after it has received the transaction. */
+    private void failsOnASession(String code, List<?>... streams) {
+        var opened = new CompletableFuture<Void>();
+        server.respond((Runnable) () -> opened.complete(null));
+        for (var events : streams) server.respond(events.toArray());
+        try (var live = db.live()) {
+            opened.join();
+            fails(code, () -> live.transact(WRITE));
         }
     }
 
