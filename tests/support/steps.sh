@@ -14,7 +14,7 @@ sampled=(_answers_every_case _passes_every_case the_cases_hold_as_subscriptions)
 
 # The default tier. The default members have the same features as the workspace, so no crate is compiled twice.
 step_test-build() {
-    compile build --workspace --keep-going --bin annals --test checks --test end_to_end && compile build --tests
+    compile build --workspace --keep-going --bin annals --test checks --test end_to_end && compile build --keep-going --tests
 }
 step_crate-tests() { libtest --tests -- "${skip_long[@]}" --skip $privileged --skip $partial_faults; }
 step_checks() { ANNALS_SAMPLE=${ANNALS_SAMPLE:-20} libtest --workspace --test checks -- "${skip_long[@]}"; }

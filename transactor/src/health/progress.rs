@@ -68,7 +68,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_fast_operation_during_the_stall_proves_that_another_member_does_better() {
-        let board = HealthBoard::for_election_timeout(450, Default::default());
+        let board = HealthBoard::for_election_timeout(450, Default::default(), Default::default());
         let works = |evidence: Option<(u64, Option<u64>)>, stall_ms| {
             let store = evidence
                 .map(|(confirmed_ms, recovered_ms)| v1::ResourceHealth { confirmed_ms, recovered_ms });

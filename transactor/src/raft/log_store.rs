@@ -273,13 +273,13 @@ impl RaftLogStorage<Types> for DiskLog {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let settled = Some(self.settled.load(Ordering::Acquire));
+        let settled = self.settled.load(Ordering::Acquire);
         let records = entries.into_iter().map(|entry| {
             let payload = codec::payload_to_bytes(&entry.payload);
-            (id_to_key(&entry.log_id), PayloadRecord { payload, settled })
+            (id_to_key(&entry.log_id), PayloadRecord { payload, settled: Some(settled) })
         });
         self.change(|log| {
-            self.presence.check_newest(log, settled.unwrap_or(0))?;
+            self.presence.check_newest(log, settled)?;
             let mut end = 0;
             for (key, record) in records {
                 let written = log.append([(key, record)]);

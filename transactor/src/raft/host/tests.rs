@@ -286,7 +286,7 @@ async fn a_requested_stop_is_not_a_fault() {
         id: 1,
         network,
         channels: None,
-        health: Arc::new(HealthBoard::for_election_timeout(0, Default::default())),
+        health: Arc::new(HealthBoard::for_election_timeout(0, Default::default(), Default::default())),
         log: MemoryLog::default(),
         snapshots: SnapshotLocation::Memory,
         data_dir: None,
