@@ -91,8 +91,8 @@ mod tests {
             ..Default::default()
         };
         let mut status = v1::StatusResponse {
-            members: vec![process("1", "a:1", true, 4)],
-            peers: vec![process("new", "p:1", true, 5)],
+            members: vec![process("1", "a:1", true, 5)],
+            peers: vec![process("new", "p:1", true, 6)],
             ..Default::default()
         };
         check_support(&status).unwrap();

@@ -201,14 +201,20 @@ async fn what_may_not_be_on_disk_is_written_again_before_it_counts() {
 
 #[tokio::test]
 async fn a_log_goes_on_while_no_new_file_can_be_begun() {
+    use raft_log::chunked_wal::{ChunkId, Config};
+
     let dir = tempfile::tempdir().unwrap();
-    let (place, away) = (dir.path().join("raft"), dir.path().join("away"));
+    let place = dir.path().join("raft");
     fs::create_dir(&place).unwrap();
     let mut log = open(&place, false).unwrap();
-    fs::rename(&place, &away).unwrap();
+    // Directories occupy every name that the next file could have.
+    let names = (0..1000).map(|bytes| Config::chunk_file_name(ChunkId(DEFAULT_RETAINED_BYTES / 2 + bytes)));
+    let obstacles = Vec::from_iter(names.map(|name| place.join(name)));
+    obstacles.iter().for_each(|obstacle| fs::create_dir(obstacle).unwrap());
     log.append([entry(1, DEFAULT_RETAINED_BYTES as usize / 2)], IoFlushed::noop()).await.unwrap();
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
-    fs::rename(&away, &place).unwrap();
+    obstacles.iter().for_each(|obstacle| fs::remove_dir(obstacle).unwrap());
+    assert_eq!(fs::read_dir(&place).unwrap().count(), 2, "the lock and the first file");
     log.append([entry(2, 10)], IoFlushed::noop()).await.unwrap();
     drop(log);
     let mut log = open(&place, false).unwrap();
