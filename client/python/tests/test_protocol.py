@@ -98,7 +98,8 @@ def server(annals_server):
     address = f"127.0.0.1:{running.add_insecure_port('127.0.0.1:0')}"
     running.start()
     profile = _profile.find(annals_server.profile, None, endpoints=None, ca=None, cert=None, key=None)
-    script.pool = lambda module: Pool(profile, 10, lambda *_: module.insecure_channel(address))
+    loops = {grpc: lambda: None, grpc.aio: asyncio.get_running_loop}
+    script.pool = lambda module: Pool(profile, 10, lambda *_: module.insecure_channel(address), loops[module])
     yield script
     running.stop(0).wait()
 
