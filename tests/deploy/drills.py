@@ -128,7 +128,8 @@ def test_a_new_group_is_restored_from_a_survivor(release: Release, shop: Shop) -
     release.typed("kubectl scale statefulset annals-transactor --replicas=0")
     release.typed("kubectl wait --for=delete pod/annals-transactor-0 --timeout=5m")
     clone = "--set job.member=annals-transactor-0 --set-string 'job.args={clone,/member,/backups/survivor}'"
-    anywhere = """kubectl patch --local -f - --type merge -p '{"spec":{"template":{"spec":{"affinity":null}}}}' -o yaml"""
+    patch = '{"spec":{"template":{"spec":{"affinity":null}}}}'
+    anywhere = f"kubectl patch --local -f - --type merge -p '{patch}' -o yaml"
     release.typed(f"{JOB} {clone} | {anywhere} | kubectl create -f -")
     release.job("annals-job")
     release.typed("kubectl delete pvc -l app.kubernetes.io/instance=annals,app.kubernetes.io/component=transactor")
