@@ -76,7 +76,6 @@ step_deployment() { tests/deploy/run --ignore test_kubernetes.py; }
 step_buckets() { tests/buckets/run; }
 step_http() { tests/http/run; }
 step_format() { tests/format/run; }
-step_runbooks() { tests/recovery/run; }
 step_dependencies() { deny licenses bans sources; }
 step_python-lints() { nice -n 19 tests/support/lint; }
 step_wasm-check() { nice -n 19 client/annals-replica/wasm/compile --check; }
@@ -109,6 +108,7 @@ step_random-tests() { # the executables that have seeded tests, without the test
 step_lifecycle() { ANNALS_SCALE=${ANNALS_SCALE:-125} libtest --workspace --test cluster lifecycle::; } # 1,000 seeds
 step_faults() { "$ANNALS_BUILD/annals-faults" --seed "$ANNALS_SEED" "$@"; }
 step_partial-faults() { step_faults partial; }
+step_runbooks() { tests/recovery/run; }
 step_recovery() { tests/recovery/run faults; }
 step_healthy() { step_faults healthy; }
 step_soak() { tests/faults/soak/run --seed "$ANNALS_SEED"; }
@@ -147,7 +147,7 @@ all_steps() { compgen -A function step_ | sed 's/^step_//'; }
 prerequisite() { # STEP: the step that builds the programs that it runs
     case $1 in
         crate-tests | checks | end-to-end) echo test-build ;;
-        cluster-tests | external-data | clients | console | deployment | buckets | http | format | runbooks) echo build ;;
+        cluster-tests | external-data | clients | console | deployment | buckets | http | format) echo build ;;
         simulation | wasm | api | features | single-crates | doctests | documentation | advisories) ;;
         *) ! contains "$long_steps" "$1" || echo long-build ;;
     esac
