@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use annals_edn::{Code, Error};
 use annals_transport::internal::{Condition, Conditions};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::Config;
 use crate::membership::admission::member;
@@ -16,6 +16,7 @@ use crate::raft::{Member, RaftHandle, has_identity, was_removed};
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Addresses are suspected only after this long without a leader, which is longer than an election.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
 const RELOCATE_COMMAND: &str = "'annals cluster relocate --config FILE --yes'";
 
 /// Makes the stopped member of `config` adopt the addresses in it. Returns the members that have moved.
@@ -74,6 +75,10 @@ pub(super) async fn check_standing(
     raft: &RaftHandle,
     configured: &BTreeMap<u64, Member>,
 ) -> Result<(), Error> {
+    // Raft publishes the members shortly after it has started. A log can also have none yet.
+    let mut status = raft.status();
+    let has_members = async { status.wait_for(|status| !status.members.is_empty()).await.is_ok() };
+    let _ = timeout(MEMBERS_TIMEOUT, has_members).await;
     let Some(mismatch) = address_mismatch(raft, configured, |moved| moved.number == raft.number()) else {
         return raft.check_standing().await;
     };
