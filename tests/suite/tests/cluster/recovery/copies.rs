@@ -47,6 +47,9 @@ fn snapshot(original: &Folder, dev: &Process) -> Folder {
     let listen = config.lines().find_map(|line| line.strip_prefix("listen = ")).expect("an address");
     // This includes `members`, from which the copy's peer server would get the address of the original.
     copy.write("node-1.toml", config.replace(listen, &format!("\"{address}\"")));
+    // Otherwise, the copy finds its original running, and does not start.
+    let (config, data_dir) = (copy.file("node-1.toml"), format!("data_dir={}", copy.file("node-1")));
+    copy.shell().ok(&["cluster", "relocate", "--config", &config, "--set", &data_dir, "--yes"]);
     copy
 }
 
