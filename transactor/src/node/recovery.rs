@@ -67,7 +67,7 @@ pub(super) async fn report(raft: RaftHandle, configured: BTreeMap<u64, Member>, 
 }
 
 /// Asks the other members whether this one may participate. At another address than the cluster knows, it may be a copy:
-/// it then also looks for its original, and is never told to replace that.
+/// it then also looks for its original, and no error advises replacing that.
 ///
 /// # Errors
 /// `DATA_DIR_LOCKED` if the original is running; errors of [`RaftHandle::check_standing`].

@@ -220,7 +220,7 @@ impl RaftHandle {
         }
     }
 
-    /// A quarantined member keeps running to report its state, and must not be told to discard its data.
+    /// A quarantined member keeps running to report its state, and no error may advise discarding its data.
     fn accept(&self, answer: &v1::GreetResponse) -> Result<(), Error> {
         if self.participation().is_quarantined() { Ok(()) } else { accept(self.number(), answer) }
     }

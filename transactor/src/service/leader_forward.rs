@@ -91,7 +91,7 @@ pub(super) fn forwarded_without_deadline<T>(message: T) -> Request<T> {
     request
 }
 
-/// Runs `local` if this member is the writer, and `remote` if another one is. Both are told whether an earlier attempt
+/// Runs `local` if this member is the writer, and `remote` if another one is. Their flag is set if an earlier attempt
 /// may have taken effect.
 ///
 /// # Errors
