@@ -9,8 +9,9 @@ import (
 	"annals.example/annals/internal/pb"
 )
 
-// A keySource returns the access key for the next attempt. As a function, it keeps the key out of formatted values.
-type keySource func(context.Context) (string, error)
+// A keySource returns the authorization header for the next attempt. The function and the pointer keep the key out of
+// formatted values.
+type keySource func(ctx context.Context, deadline time.Time) (*string, error)
 
 // WithAccessKey authenticates with an access key or a JWT instead of the credential of the profile.
 func WithAccessKey(key string) Option {
@@ -22,12 +23,20 @@ func WithAccessKey(key string) Option {
 // WithAccessKeyFunc is [WithAccessKey] for a token that expires. The function is called before every request, possibly
 // concurrently, so it should cache its token. If it fails, the call fails with [Unauthenticated] and wraps its error.
 func WithAccessKeyFunc(current func(context.Context) (string, error)) Option {
-	source := func(ctx context.Context) (string, error) {
+	source := func(ctx context.Context, deadline time.Time) (*string, error) {
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
 		key, err := current(ctx)
-		if err != nil {
-			return "", err
+		if err == nil {
+			key, err = checkKey(key)
 		}
-		return checkKey(key)
+		if err != nil && ctx.Err() != nil {
+			return nil, interrupted(ctx.Err())
+		} else if err != nil {
+			return nil, newError(KindForbidden, Unauthenticated, "the access key callback failed: %w", err)
+		}
+		header := "Bearer " + key
+		return &header, nil
 	}
 	return func(s *settings) { s.accessKey = func(Profile) (keySource, error) { return source, nil } }
 }
@@ -38,7 +47,8 @@ func fixedKey(given, origin string) (keySource, error) {
 		return nil, newError(KindIncorrect, Config, "%s: %w", origin, err).
 			withHint("use a key from 'annals access key create', a JWT or KEY:SECRET, without the word Bearer")
 	}
-	return func(context.Context) (string, error) { return key, nil }, nil
+	header := "Bearer " + key
+	return func(context.Context, time.Time) (*string, error) { return &header, nil }, nil
 }
 
 func checkKey(given string) (string, error) {
@@ -74,7 +84,7 @@ type Grant struct {
 // WhoAmI returns the principal that the servers take this client for, and its grants.
 func (c *Client) WhoAmI(ctx context.Context) (*Identity, error) {
 	var response pb.WhoAmIResponse
-	if err := c.pool.call(ctx, c.timeout, "AccessService/WhoAmI", nil).unary(&pb.WhoAmIRequest{}, &response); err != nil {
+	if err := c.pool.call(ctx, c.timeout, "/annals.v1.AccessService/WhoAmI", nil).unary(&pb.WhoAmIRequest{}, &response); err != nil {
 		return nil, err
 	}
 	identity := &Identity{Principal: response.Principal, Credential: response.Credential, Claims: map[string]EDN{}}

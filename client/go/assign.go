@@ -27,7 +27,7 @@ func assign(to reflect.Value, value any) error {
 	if large, ok := value.(*big.Int); ok && large.IsInt64() {
 		n, isInteger = large.Int64(), true
 	}
-	entity, isEntity := value.(Entity)
+	entity, isEntity := asEntity(value)
 	switch kind := to.Kind(); {
 	case value == nil && (nilable(to) || isNullable(to.Type())):
 		to.SetZero()
@@ -59,6 +59,25 @@ func assign(to reflect.Value, value any) error {
 		return assignText(to, value)
 	}
 	return nil
+}
+
+// asEntity also accepts the result of a pull that renames a key to a string, as in [:user/name :as "name"].
+func asEntity(value any) (Entity, bool) {
+	pairs, isMap := value.(Map)
+	if !isMap {
+		entity, isEntity := value.(Entity)
+		return entity, isEntity
+	}
+	entity := make(Entity, len(pairs))
+	for _, pair := range pairs {
+		switch key := pair[0].(type) {
+		case Keyword:
+			entity[string(key)] = pair[1]
+		case string:
+			entity[key] = pair[1]
+		}
+	}
+	return entity, len(entity) == len(pairs)
 }
 
 // assignText serves destinations that parse text, such as the decimal types of other packages.

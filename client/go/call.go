@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -39,12 +40,16 @@ type call struct {
 	inDoubt bool   // an attempt was unanswered, so it may take effect
 	onDoubt func() // if set, is called after each unanswered attempt
 
+	authorization *string // the header of the latest attempt; nil without an access key
+
 	via       *connection       // of the latest attempt, or nil
 	stream    grpc.ClientStream // nil between attempts
 	lease     lease             // held during a separate gRPC call
 	cancel    context.CancelFunc
 	endIdle   func() (isOpen bool) // set while the stream is an idle result
 	responded bool                 // the latest stream has delivered a message
+
+	isKnownSmall bool // the response came from a shared stream, and has at most maxShortQueryBytes
 }
 
 // retries is the state of the current wait of a call.
@@ -55,16 +60,23 @@ type retries struct {
 }
 
 func (p *pool) call(ctx context.Context, timeout time.Duration, method string, sources texts) *call {
-	trace := propagation.MapCarrier{}
-	propagation.TraceContext{}.Inject(ctx, trace)
-	for name, value := range trace {
-		ctx = metadata.AppendToOutgoingContext(ctx, name, value)
-	}
 	ticket := ticket{
-		isRead: strings.HasPrefix(method, "QueryService/"),
+		isRead: strings.HasPrefix(method, "/annals.v1.QueryService/"),
 		isLong: method == liveMethod || method == followMethod || method == transactStream,
 	}
-	return &call{ctx: ctx, pool: p, method: "/annals.v1." + method, sources: sources, timeout: timeout, ticket: ticket}
+	return &call{ctx: withTraceHeaders(ctx), pool: p, method: method, sources: sources, timeout: timeout, ticket: ticket}
+}
+
+func withTraceHeaders(ctx context.Context) context.Context {
+	if !trace.SpanContextFromContext(ctx).IsValid() {
+		return ctx
+	}
+	headers := propagation.MapCarrier{}
+	propagation.TraceContext{}.Inject(ctx, headers)
+	for name, value := range headers {
+		ctx = metadata.AppendToOutgoingContext(ctx, name, value)
+	}
+	return ctx
 }
 
 // unary sends an idempotent request until it gets a response or a permanent error.
@@ -72,12 +84,11 @@ func (c *call) unary(request, response proto.Message) error {
 	defer c.pool.leave(&c.ticket)
 	c.startWait()
 	for {
-		authorized, err := c.authorize(c.ctx)
-		if err != nil {
+		if err := c.authorize(); err != nil {
 			return err
 		}
 		c.enter()
-		sent, err := c.invoke(authorized, request, response)
+		sent, err := c.invoke(request, response)
 		if err == nil {
 			c.pool.answer(&c.ticket)
 			return nil
@@ -90,12 +101,12 @@ func (c *call) unary(request, response proto.Message) error {
 
 // pull is unary for a request whose response is probably as large as the last one with this pattern.
 func (c *call) pull(pattern string, request, response proto.Message) error {
-	record := c.pool.shortQueries.find(pattern)
+	record := c.pool.shortQueries.find(hashQuery(pattern))
 	if record.isSet() {
 		c.short = request
 	}
 	err := c.unary(request, response)
-	record.set(err == nil && proto.Size(response) <= maxShortQueryBytes)
+	record.set(err == nil && (c.isKnownSmall || proto.Size(response) <= maxShortQueryBytes))
 	return err
 }
 
@@ -105,15 +116,16 @@ func (c *call) enter() {
 	c.via = nil
 }
 
-func (c *call) invoke(ctx context.Context, request, response proto.Message) (sent bool, err error) {
-	if ended := c.multiplex(ctx); ended != nil {
+func (c *call) invoke(request, response proto.Message) (sent bool, err error) {
+	if ended := c.multiplex(); ended != nil {
+		c.isKnownSmall = len(ended.responses) == 1 && len(ended.responses[0]) <= maxShortQueryBytes
 		return true, ended.RecvMsg(response)
 	}
-	return c.invokeSeparately(ctx, c.method, request, response)
+	return c.invokeSeparately(c.method, request, response)
 }
 
-func (c *call) invokeSeparately(ctx context.Context, method string, request, response proto.Message) (sent bool, err error) {
-	ctx, cancel := context.WithDeadline(ctx, c.deadline)
+func (c *call) invokeSeparately(method string, request, response proto.Message) (sent bool, err error) {
+	ctx, cancel := context.WithDeadline(c.authorized(), c.deadline)
 	defer cancel()
 	if c.via, err = c.pool.acquire(c.ticket.route, &c.lease); err != nil {
 		return false, err
@@ -160,13 +172,12 @@ func (c *call) receive(start func(grpc.ClientStream) error, response proto.Messa
 		c.close()
 	}
 	for {
-		ctx, err := c.ctx, error(nil)
 		if c.stream == nil {
-			if ctx, err = c.authorize(ctx); err != nil {
+			if err := c.authorize(); err != nil {
 				return err
 			}
 		}
-		err = c.explain(c.attempt(ctx, start, response, done))
+		err := c.explain(c.attempt(start, response, done))
 		if err == nil {
 			return nil
 		}
@@ -187,13 +198,13 @@ func (c *call) receive(start func(grpc.ClientStream) error, response proto.Messa
 func (c *call) await(start func(grpc.ClientStream) error, response proto.Message, failed func(e *Error, sent bool)) error {
 	for c.rounds, c.ticket.tried = 0, nil; ; {
 		c.deadline = time.Now().Add(silenceLimit)
-		ctx, err := c.ctx, error(nil)
 		if c.stream == nil {
-			if ctx, err = c.authorize(ctx); err != nil {
+			if err := c.authorize(); err != nil {
 				return err
 			}
 		}
-		if err = c.explain(c.attempt(ctx, start, response, func() bool { return true })); err == nil {
+		err := c.explain(c.attempt(start, response, func() bool { return true }))
+		if err == nil {
 			return nil
 		}
 		e, sent := c.errorOf(err), c.stream != nil
@@ -240,45 +251,46 @@ func (c *call) reconnect(e *Error) bool {
 	return true
 }
 
-// authorize adds the current access key, if the client has one, to the context of an attempt.
-func (c *call) authorize(ctx context.Context) (context.Context, error) {
-	if c.pool.accessKey == nil {
-		return ctx, nil
+// authorize gets the current access key, if the client has one, for the next attempt.
+func (c *call) authorize() (err error) {
+	if c.pool.accessKey != nil {
+		c.authorization, err = c.pool.accessKey(c.ctx, c.deadline)
 	}
-	limited, cancel := context.WithDeadline(ctx, c.deadline)
-	defer cancel()
-	key, err := c.pool.accessKey(limited)
-	if err != nil && limited.Err() != nil {
-		return nil, interrupted(limited.Err())
-	} else if err != nil {
-		return nil, newError(KindForbidden, Unauthenticated, "the access key callback failed: %w", err)
-	}
-	// The caller's context may already carry this header for another service.
-	headers, _ := metadata.FromOutgoingContext(ctx)
-	headers = metadata.Join(headers)
-	headers.Set("authorization", "Bearer "+key)
-	return metadata.NewOutgoingContext(ctx, headers), nil
+	return err
 }
 
-func (c *call) attempt(ctx context.Context, start func(grpc.ClientStream) error, response proto.Message, done func() bool) error {
+// authorized returns the context for a separate gRPC call.
+func (c *call) authorized() context.Context {
+	if c.authorization == nil {
+		return c.ctx
+	}
+	// The caller's context may already carry this header for another service.
+	headers, _ := metadata.FromOutgoingContext(c.ctx)
+	headers = metadata.Join(headers)
+	headers.Set("authorization", *c.authorization)
+	return metadata.NewOutgoingContext(c.ctx, headers)
+}
+
+func (c *call) attempt(start func(grpc.ClientStream) error, response proto.Message, done func() bool) error {
 	if c.stream == nil {
 		c.enter()
-		if err := c.takeShortcut(ctx); err != nil {
+		if err := c.takeShortcut(); err != nil {
 			return err
 		}
 	}
+	var ctx context.Context
 	if c.stream == nil {
 		c.responded = false
-		ctx, c.cancel = context.WithCancel(ctx)
+		ctx, c.cancel = context.WithCancel(c.authorized())
 	}
 	// The stream has no deadline of its own, because time in the caller's loop does not count.
 	if c.cancel != nil {
 		defer time.AfterFunc(time.Until(c.deadline), c.cancel).Stop()
 	}
 	if c.stream == nil {
-		sends := c.method == "/annals.v1."+transactStream || c.method == "/annals.v1."+liveMethod
+		sends := c.method == transactStream || c.method == liveMethod
 		streams := &grpc.StreamDesc{ServerStreams: true, ClientStreams: sends}
-		c.lease.isPipeline = c.method == "/annals.v1."+transactStream
+		c.lease.isPipeline = c.method == transactStream
 		var err error
 		if c.via, err = c.pool.acquire(c.ticket.route, &c.lease); err != nil {
 			return err
@@ -303,13 +315,13 @@ func (c *call) attempt(ctx context.Context, start func(grpc.ClientStream) error,
 }
 
 // takeShortcut tries to get all responses of an attempt without a stream of its own. If it does, it sets c.stream.
-func (c *call) takeShortcut(ctx context.Context) error {
+func (c *call) takeShortcut() error {
 	query := c.small
 	if c.small = nil; query != nil && c.ticket.isBalanced {
 		c.short = nil
-		return c.readWhole(ctx, query)
+		return c.readWhole(query)
 	}
-	if ended := c.multiplex(ctx); ended != nil {
+	if ended := c.multiplex(); ended != nil {
 		c.stream = ended
 	}
 	return nil

@@ -127,7 +127,7 @@ func (c *Client) CreateDatabase(ctx context.Context, name string, options ...Cre
 		request.Options.SchemaFlexibility = pb.SchemaFlexibility_SCHEMA_FLEXIBILITY_READ
 	}
 	var response pb.CreateDatabaseResponse
-	call := c.pool.call(ctx, c.timeout, "DatabaseService/CreateDatabase", nil)
+	call := c.pool.call(ctx, c.timeout, "/annals.v1.DatabaseService/CreateDatabase", nil)
 	// A retry may find that an unanswered attempt has created it, so DBExists then means that it has other options.
 	call.onDoubt = func() { request.IfNotExists = true }
 	if err := call.unary(request, &response); errors.Is(err, DBExists) {
@@ -142,7 +142,7 @@ func (c *Client) CreateDatabase(ctx context.Context, name string, options ...Cre
 
 // DeleteDatabase deletes a database and its history.
 func (c *Client) DeleteDatabase(ctx context.Context, name string) error {
-	call := c.pool.call(ctx, c.timeout, "DatabaseService/DeleteDatabase", nil)
+	call := c.pool.call(ctx, c.timeout, "/annals.v1.DatabaseService/DeleteDatabase", nil)
 	err := call.unary(&pb.DeleteDatabaseRequest{Name: name}, &pb.DeleteDatabaseResponse{})
 	if err != nil && !(errors.Is(err, DBNotFound) && call.inDoubt) {
 		return call.catalogOutcome(err)
@@ -156,10 +156,10 @@ func (c *Client) DeleteDatabase(ctx context.Context, name string) error {
 // ListDatabases returns the names of all databases in order.
 func (c *Client) ListDatabases(ctx context.Context) ([]string, error) {
 	var response pb.ListDatabasesResponse
-	call := c.pool.call(ctx, c.timeout, "DatabaseService/ListDatabases", nil)
+	call := c.pool.call(ctx, c.timeout, "/annals.v1.DatabaseService/ListDatabases", nil)
 	if name := c.changed.Load(); name != nil {
 		// The request has no read level, so first make the server catch up with this client's change.
-		catchUp := c.pool.call(ctx, c.timeout, "DatabaseService/Sync", nil)
+		catchUp := c.pool.call(ctx, c.timeout, "/annals.v1.DatabaseService/Sync", nil)
 		err := catchUp.unary(&pb.SyncRequest{Database: *name}, &pb.SyncResponse{})
 		if err != nil && !errors.Is(err, DBNotFound) {
 			return nil, err

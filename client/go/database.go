@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -86,7 +85,7 @@ func (db *Database) WithTimeout(timeout time.Duration) *Database {
 // Sync makes later reads include every transaction that any client has committed so far, and returns the latest t.
 func (db *Database) Sync(ctx context.Context) (int64, error) {
 	var response pb.SyncResponse
-	if err := db.call(ctx, "DatabaseService/Sync", nil).unary(&pb.SyncRequest{Database: db.name}, &response); err != nil {
+	if err := db.call(ctx, "/annals.v1.DatabaseService/Sync", nil).unary(&pb.SyncRequest{Database: db.name}, &response); err != nil {
 		return 0, err
 	}
 	db.client.observe(db.name, response.Incarnation, response.T)
@@ -136,7 +135,7 @@ func (db *Database) explain(ctx context.Context, query string, args []any, analy
 		return "", err
 	}
 	var response pb.ExplainResponse
-	err = db.call(ctx, "QueryService/Explain", sources).unary(&pb.ExplainRequest{Query: request, Analyze: analyze}, &response)
+	err = db.call(ctx, "/annals.v1.QueryService/Explain", sources).unary(&pb.ExplainRequest{Query: request, Analyze: analyze}, &response)
 	return response.Text, err
 }
 
@@ -145,8 +144,8 @@ func (db *Database) explain(ctx context.Context, query string, args []any, analy
 func (db *Database) Pull(ctx context.Context, pattern string, entity, dest any) error {
 	return db.readEntity(entity, dest, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
 		request := &pb.PullRequest{Database: value, Pattern: pattern, EntityRefs: refs, AnswerBytes: maxMessageBytes}
-		response, warnings := &pb.PullResponse{}, db.collectWarnings(ctx, texts{"pattern": pattern})
-		if err := db.call(ctx, "QueryService/Pull", warnings.sources).pull(pattern, request, response); err != nil {
+		response, warnings := &pb.PullResponse{}, db.collectWarnings(ctx, texts{{"pattern", pattern}})
+		if err := db.call(ctx, "/annals.v1.QueryService/Pull", warnings.sources).pull(pattern, request, response); err != nil {
 			return response, err
 		}
 		warnings.add(response.Warnings...)
@@ -159,7 +158,7 @@ func (db *Database) Entity(ctx context.Context, entity, dest any) error {
 	return db.readEntity(entity, dest, func(value *pb.DatabaseValue, refs []*pb.EntityRef) (entityResponse, error) {
 		request := &pb.EntityRequest{Database: value, EntityRefs: refs, AnswerBytes: maxMessageBytes}
 		response := &pb.EntityResponse{}
-		return response, db.call(ctx, "QueryService/Entity", nil).pull("[*]", request, response)
+		return response, db.call(ctx, "/annals.v1.QueryService/Entity", nil).pull("[*]", request, response)
 	})
 }
 
@@ -229,7 +228,7 @@ func (db *Database) IndexRange(ctx context.Context, attribute string, start, end
 
 func (db *Database) datoms(ctx context.Context, index Index, mode pb.DatomsMode, components []any) *Rows {
 	return db.readRows(ctx, func(level *pb.ReadLevel) (rowsRequest, error) {
-		list, err := encodeList(reflect.ValueOf(components), 0)
+		list, err := encodeList(components, 0)
 		if err != nil {
 			return rowsRequest{}, err
 		}
@@ -250,7 +249,7 @@ func (db *Database) Log(ctx context.Context, start, end Point) *Rows {
 }
 
 func (db *Database) queryRequest(query string, args []any) (*pb.QueryRequest, texts, error) {
-	request, sources := &pb.QueryRequest{Database: db.value(), Query: query, Options: streamOptions()}, texts{"query": query}
+	request, sources := &pb.QueryRequest{Database: db.value(), Query: query, Options: streamOptions()}, texts{{"query", query}}
 	for i, arg := range args {
 		if tx, ok := arg.(*Tx); ok {
 			arg = tx.db
@@ -264,7 +263,8 @@ func (db *Database) queryRequest(query string, args []any) (*pb.QueryRequest, te
 			}
 			input.Input = &pb.QueryInput_Database{Database: arg.value()}
 		case EDN:
-			input.Input, sources[fmt.Sprintf("inputs[%d]", i)] = &pb.QueryInput_Edn{Edn: string(arg)}, string(arg)
+			input.Input = &pb.QueryInput_Edn{Edn: string(arg)}
+			sources = append(sources, textField{fmt.Sprintf("inputs[%d]", i), string(arg)})
 		default:
 			value, err := encode(arg, 0)
 			if err != nil {
@@ -279,7 +279,10 @@ func (db *Database) queryRequest(query string, args []any) (*pb.QueryRequest, te
 
 // value describes the view in a request.
 func (db *Database) value() *pb.DatabaseValue {
-	value := &pb.DatabaseValue{Name: db.name, View: &pb.View{AsOf: db.asOf, Since: db.since, History: db.history}}
+	value := &pb.DatabaseValue{Name: db.name}
+	if db.asOf != nil || db.since != nil || db.history {
+		value.View = &pb.View{AsOf: db.asOf, Since: db.since, History: db.history}
+	}
 	if db.tx != nil {
 		value.Transaction = db.tx.state
 	} else if s := db.speculation; s != nil {

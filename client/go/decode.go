@@ -2,6 +2,7 @@ package annals
 
 import (
 	"math/big"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -24,6 +25,10 @@ func (c cells[V]) at(row int) any { return c[row] }
 
 func (c cells[V]) store(row int, pointer any) error {
 	if p, ok := pointer.(*V); ok && p != nil {
+		*p = c[row]
+		return nil
+	}
+	if p, ok := pointer.(*any); ok && p != nil {
 		*p = c[row]
 		return nil
 	}
@@ -214,17 +219,25 @@ func (d *decoder) entries(wire *pb.ValueMap) any {
 	if !d.require(len(wire.Keys) == len(wire.Values)) {
 		return nil
 	}
-	pairs, entity := make(Map, len(wire.Keys)), make(Entity, len(wire.Keys))
-	for i, key := range wire.Keys {
-		pairs[i] = [2]any{d.value(key), d.value(wire.Values[i])}
-		if name, ok := pairs[i][0].(Keyword); ok {
-			entity[string(name)] = pairs[i][1]
+	if !slices.ContainsFunc(wire.Keys, isNotKeyword) {
+		entity := make(Entity, len(wire.Keys))
+		for i, key := range wire.Keys {
+			entity[key.GetKeywordValue()] = d.value(wire.Values[i])
+		}
+		if len(entity) == len(wire.Keys) {
+			return entity
 		}
 	}
-	if len(entity) == len(pairs) {
-		return entity
+	pairs := make(Map, len(wire.Keys))
+	for i, key := range wire.Keys {
+		pairs[i] = [2]any{d.value(key), d.value(wire.Values[i])}
 	}
 	return pairs
+}
+
+func isNotKeyword(wire *pb.Value) bool {
+	_, isKeyword := wire.GetKind().(*pb.Value_KeywordValue)
+	return !isKeyword
 }
 
 func (d *decoder) bigInt(text string) *big.Int {

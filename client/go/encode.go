@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/google/uuid"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"annals.example/annals/internal/pb"
@@ -20,43 +21,51 @@ import (
 // maxDepth is how deeply the contract nests values. It also stops cyclic ones.
 const maxDepth = 32
 
+const (
+	keywordField    = 2 // the number of Value.keyword_value
+	typicalKeyBytes = 24
+)
+
 // encode converts a Go value for a request.
 func encode(value any, depth int) (*pb.Value, error) {
 	if depth > maxDepth {
 		return nil, invalid("a value is nested more than %d levels deep", maxDepth)
 	}
-	out := &pb.Value{}
 	switch v := value.(type) {
 	case nil:
-		out.Kind = &pb.Value_NilValue{NilValue: true}
+		return &pb.Value{Kind: &pb.Value_NilValue{NilValue: true}}, nil
 	case Keyword:
-		out.Kind = &pb.Value_KeywordValue{KeywordValue: string(v)}
+		return &pb.Value{Kind: &pb.Value_KeywordValue{KeywordValue: string(v)}}, nil
 	case Symbol:
-		out.Kind = &pb.Value_SymbolValue{SymbolValue: string(v)}
+		return &pb.Value{Kind: &pb.Value_SymbolValue{SymbolValue: string(v)}}, nil
 	case URI:
-		out.Kind = &pb.Value_UriValue{UriValue: string(v)}
+		return &pb.Value{Kind: &pb.Value_UriValue{UriValue: string(v)}}, nil
 	case url.URL:
-		out.Kind = &pb.Value_UriValue{UriValue: v.String()}
+		return &pb.Value{Kind: &pb.Value_UriValue{UriValue: v.String()}}, nil
 	case EDN:
-		out.Kind = &pb.Value_EdnValue{EdnValue: string(v)}
+		return &pb.Value{Kind: &pb.Value_EdnValue{EdnValue: string(v)}}, nil
 	case Char:
-		out.Kind = &pb.Value_CharValue{CharValue: uint32(v)}
+		return &pb.Value{Kind: &pb.Value_CharValue{CharValue: uint32(v)}}, nil
 	case big.Int:
-		out.Kind = &pb.Value_BigintValue{BigintValue: v.String()}
+		return &pb.Value{Kind: &pb.Value_BigintValue{BigintValue: v.String()}}, nil
 	case Decimal:
-		out.Kind = &pb.Value_BigdecValue{BigdecValue: v.String()}
+		return &pb.Value{Kind: &pb.Value_BigdecValue{BigdecValue: v.String()}}, nil
 	case time.Time:
-		out.Kind = &pb.Value_InstantValue{InstantValue: v.UnixMilli()}
+		return &pb.Value{Kind: &pb.Value_InstantValue{InstantValue: v.UnixMilli()}}, nil
 	case uuid.UUID:
-		out.Kind = &pb.Value_UuidValue{UuidValue: v[:]}
+		return &pb.Value{Kind: &pb.Value_UuidValue{UuidValue: v[:]}}, nil
 	case Lookup:
-		return encode([]any{Keyword(v.Attribute), v.Value}, depth)
+		return encodeVector([]any{Keyword(v.Attribute), v.Value}, depth)
 	case Datom:
-		return encode([]any{v.E, v.A, v.V, v.Tx, v.Added}, depth)
+		return encodeVector([]any{v.E, v.A, v.V, v.Tx, v.Added}, depth)
+	case []any:
+		return encodeVector(v, depth)
+	case Entity:
+		return encodeMap(entityEntries(v), depth)
 	case Map:
 		return encodeMap(v, depth)
 	case Set:
-		list, err := encodeList(reflect.ValueOf(v), depth)
+		list, err := encodeList(v, depth)
 		return &pb.Value{Kind: &pb.Value_SetValue{SetValue: list}}, err
 	case Tagged:
 		inner, err := encode(v.Value, depth+1)
@@ -64,7 +73,6 @@ func encode(value any, depth int) (*pb.Value, error) {
 	default:
 		return encodeKind(reflect.ValueOf(value), depth)
 	}
-	return out, nil
 }
 
 // encodeKind converts a value by its underlying type.
@@ -93,8 +101,7 @@ func encodeKind(v reflect.Value, depth int) (*pb.Value, error) {
 	case kind == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
 		return &pb.Value{Kind: &pb.Value_BytesValue{BytesValue: bytes.Clone(v.Bytes())}}, nil
 	case kind == reflect.Slice, kind == reflect.Array && v.Type().Elem().Kind() != reflect.Uint8:
-		list, err := encodeList(v, depth)
-		return &pb.Value{Kind: &pb.Value_VectorValue{VectorValue: list}}, err
+		return encodeVector(elements(v), depth)
 	case kind == reflect.Map:
 		return encodeMap(mapEntries(v), depth)
 	case kind == reflect.Struct && slices.ContainsFunc(fieldsOf(v.Type()), func(f field) bool { return f.tag != "" }):
@@ -107,43 +114,76 @@ func encodeKind(v reflect.Value, depth int) (*pb.Value, error) {
 	return encode(adapted, depth+1)
 }
 
-func encodeList(v reflect.Value, depth int) (list *pb.ValueList, err error) {
-	list = &pb.ValueList{Values: make([]*pb.Value, v.Len())}
-	for i := range list.Values {
-		if list.Values[i], err = encode(v.Index(i).Interface(), depth+1); err != nil {
+func encodeVector(values []any, depth int) (*pb.Value, error) {
+	list, err := encodeList(values, depth)
+	return &pb.Value{Kind: &pb.Value_VectorValue{VectorValue: list}}, err
+}
+
+func encodeList(values []any, depth int) (list *pb.ValueList, err error) {
+	list = &pb.ValueList{Values: make([]*pb.Value, len(values))}
+	for i, value := range values {
+		if list.Values[i], err = encode(value, depth+1); err != nil {
 			return nil, err
 		}
 	}
 	return list, nil
 }
 
-// encodeMap sorts the entries, because a transaction that is repeated under its id must have the same bytes.
-func encodeMap(entries Map, depth int) (*pb.Value, error) {
+// encodeMap sorts the entries by their encoded keys, because a transaction that is repeated under its id must have the
+// same bytes.
+func encodeMap(entries Map, depth int) (_ *pb.Value, err error) {
 	type entry struct {
 		order      []byte
 		key, value *pb.Value
 	}
-	encoded := make([]entry, len(entries))
+	encoded, keys := make([]entry, len(entries)), make([]byte, 0, typicalKeyBytes*len(entries))
 	for i, pair := range entries {
-		list, err := encodeList(reflect.ValueOf(pair), depth)
-		if err != nil {
+		e, start := &encoded[i], len(keys)
+		if e.key, err = encode(pair[0], depth+1); err != nil {
 			return nil, err
 		}
-		order, err := proto.Marshal(list.Values[0])
-		if err != nil {
+		if e.value, err = encode(pair[1], depth+1); err != nil {
+			return nil, err
+		}
+		if keys, err = appendEncoded(keys, e.key); err != nil {
 			return nil, invalid("invalid map key: %w", err)
 		}
-		encoded[i] = entry{order, list.Values[0], list.Values[1]}
+		e.order = keys[start:]
 	}
 	slices.SortFunc(encoded, func(a, b entry) int { return bytes.Compare(a.order, b.order) })
-	out := &pb.ValueMap{}
-	for _, e := range encoded {
-		out.Keys, out.Values = append(out.Keys, e.key), append(out.Values, e.value)
+	out := &pb.ValueMap{Keys: make([]*pb.Value, len(encoded)), Values: make([]*pb.Value, len(encoded))}
+	for i, e := range encoded {
+		out.Keys[i], out.Values[i] = e.key, e.value
 	}
 	return &pb.Value{Kind: &pb.Value_MapValue{MapValue: out}}, nil
 }
 
-func mapEntries(v reflect.Value) (entries Map) {
+// appendEncoded appends the result of proto.Marshal. It encodes a keyword without reflection.
+func appendEncoded(buffer []byte, value *pb.Value) ([]byte, error) {
+	if name := value.GetKeywordValue(); name != "" && utf8.ValidString(name) {
+		return protowire.AppendString(protowire.AppendTag(buffer, keywordField, protowire.BytesType), name), nil
+	}
+	return proto.MarshalOptions{}.MarshalAppend(buffer, value)
+}
+
+func elements(v reflect.Value) []any {
+	values := make([]any, v.Len())
+	for i := range values {
+		values[i] = v.Index(i).Interface()
+	}
+	return values
+}
+
+func entityEntries(entity Entity) Map {
+	entries := make(Map, 0, len(entity))
+	for name, value := range entity {
+		entries = append(entries, [2]any{Keyword(name), value})
+	}
+	return entries
+}
+
+func mapEntries(v reflect.Value) Map {
+	entries := make(Map, 0, v.Len())
 	for next := v.MapRange(); next.Next(); {
 		key := next.Key().Interface()
 		if name, ok := key.(string); ok {
@@ -154,8 +194,10 @@ func mapEntries(v reflect.Value) (entries Map) {
 	return entries
 }
 
-func structEntries(v reflect.Value) (entries Map) {
-	for _, f := range fieldsOf(v.Type()) {
+func structEntries(v reflect.Value) Map {
+	fields := fieldsOf(v.Type())
+	entries := make(Map, 0, len(fields))
+	for _, f := range fields {
 		value := v.FieldByIndex(f.index)
 		unset := isNull(value) || value.IsZero() && (f.omitEmpty || nilable(value) || f.tag == "db/id")
 		if f.tag != "" && !unset {
@@ -167,7 +209,7 @@ func structEntries(v reflect.Value) (entries Map) {
 
 // encodeTransaction accepts forms, one slice of forms, or one EDN text.
 func encodeTransaction(forms []any) (*pb.TransactionData, error) {
-	list, err := encodeList(reflect.ValueOf(forms), -1)
+	list, err := encodeList(forms, -1)
 	if err != nil {
 		return nil, err
 	}

@@ -4,10 +4,12 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
 )
 
 type (
@@ -46,4 +48,23 @@ func TestValuesOfOtherTypesAreConverted(t *testing.T) {
 	same(t, "stored", nullable, sql.Null[userID]{V: userID(id), Valid: true})
 	is(t, store(&nullable, nil), nil)
 	same(t, "valid", nullable.Valid, false)
+}
+
+// An earlier release may have sent the first attempt of a transaction.
+func TestMapKeysAreOrderedByTheirEncoding(t *testing.T) {
+	long := func(length int) Keyword { return Keyword(strings.Repeat("a", length)) }
+	entries := Map{}
+	for _, key := range []any{Keyword("b"), Keyword("aa"), Keyword("a"), Keyword(""), long(129), long(256), long(127), "a", 7, nil} {
+		entries = append(entries, [2]any{key, true})
+	}
+	wire, err := encode(entries, 0)
+	is(t, err, nil)
+	previous := ""
+	for _, key := range wire.GetMapValue().Keys {
+		encoded, _ := proto.Marshal(key)
+		same(t, "ascending", previous < string(encoded), true)
+		previous = string(encoded)
+	}
+	_, err = encode(Entity{"\xff": true}, 0)
+	is(t, err, InvalidArgument)
 }

@@ -154,8 +154,20 @@ func (e *Error) requestedDelay() time.Duration {
 // asksToReconnect reports whether the server wants its client to look for another one.
 func (e *Error) asksToReconnect() bool { return e.Details["reconnect"] != "" }
 
-// texts maps the fields of a request to the text that they hold.
-type texts map[string]string
+// texts has the fields of a request that hold text.
+type texts []textField
+
+type textField struct{ name, text string }
+
+// of returns the text of a field, or "".
+func (t texts) of(field string) string {
+	for _, source := range t {
+		if source.name == field {
+			return source.text
+		}
+	}
+	return ""
+}
 
 // fromStatus converts the error of a gRPC call.
 func fromStatus(err error, sources texts) *Error {
@@ -178,7 +190,7 @@ func fromStatus(err error, sources texts) *Error {
 		case "type.googleapis.com/annals.v1.ErrorDetail":
 			var located pb.ErrorDetail
 			if proto.Unmarshal(detail.Value, &located) == nil && located.Place != nil {
-				e.Position, e.source = positionOf(located.Place), sources[located.Place.Field]
+				e.Position, e.source = positionOf(located.Place), sources.of(located.Place.Field)
 			}
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"annals.example/annals/internal/pb"
 )
 
-const followMethod = "LiveService/Follow"
+const followMethod = "/annals.v1.LiveService/Follow"
 
 // Now makes [Database.Follow] start after the basis that is current when the loop begins.
 const Now int64 = -1

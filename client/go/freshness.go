@@ -140,8 +140,11 @@ func (db *Database) read(send readFunc) error {
 // readFresh checks the floor of a read with a maximum staleness afterwards, because a request cannot specify both.
 func (db *Database) readFresh(send readFunc) (receipt, error) {
 	millis := min(db.level.maxStaleness.Milliseconds(), math.MaxUint32)
+	if millis <= 0 || db.speculation != nil {
+		return send(nil)
+	}
 	floor, complete := db.floor()
-	if millis <= 0 || !complete || db.speculation != nil {
+	if !complete {
 		return send(nil)
 	}
 	got, err := send(&pb.ReadLevel{Level: &pb.ReadLevel_MaxStalenessMs{MaxStalenessMs: uint32(millis)}})

@@ -94,11 +94,11 @@ func (m *mock) serve(stream grpc.ServerStream, messages reply) error {
 	if messages == nil {
 		return status.Error(codes.FailedPrecondition, "unexpected call")
 	}
-	if method, _ := grpc.MethodFromServerStream(stream); method == "/annals.v1."+transactMethod {
+	if method, _ := grpc.MethodFromServerStream(stream); method == transactMethod {
 		request := &pb.TransactRequest{}
 		_ = stream.RecvMsg(request)
 		m.commits <- request
-	} else if method == "/annals.v1."+liveMethod { // replies once a transaction is in flight
+	} else if method == liveMethod { // replies once a transaction is in flight
 		var request pb.LiveRequest
 		for len(request.Transactions) == 0 && stream.RecvMsg(&request) == nil {
 		}

@@ -1,7 +1,6 @@
 package annals
 
 import (
-	"context"
 	"hash/maphash"
 	"io"
 	"math"
@@ -92,15 +91,19 @@ func (m *multiplexer) run(stream *sharedStream, p *pool, r *route) {
 
 // multiplex makes the first attempt of a short call on a shared stream. It returns nil if a separate call is needed,
 // as it is behind a balancer of requests, where the stream would hold all calls on one server.
-func (c *call) multiplex(ctx context.Context) *replay {
+func (c *call) multiplex() *replay {
 	request := c.short
-	if c.short = nil; request == nil || !c.pool.multiplexes || c.ticket.isBalanced || ctx.Err() != nil {
+	if c.short = nil; request == nil || !c.pool.multiplexes || c.ticket.isBalanced || c.ctx.Err() != nil {
 		return nil
 	}
 	message, authorization := &pb.MultiplexedCall{Method: c.method}, ""
-	headers, _ := metadata.FromOutgoingContext(ctx)
+	if c.authorization != nil {
+		authorization = *c.authorization
+	}
+	headers, _ := metadata.FromOutgoingContext(c.ctx)
 	for name, values := range headers {
 		switch {
+		case name == "authorization" && c.authorization != nil: // the access key replaces it
 		case name == "authorization" && len(values) == 1:
 			authorization = values[0]
 		case name == "traceparent" && len(values) == 1 && len(values[0]) < 100:
@@ -120,7 +123,7 @@ func (c *call) multiplex(ctx context.Context) *replay {
 	if _, isStream := request.(*pb.ReadRequest); !isStream {
 		message.TimeoutMs = uint32(min(left.Milliseconds()+1, math.MaxUint32))
 	}
-	outcome, err := stream.call(ctx, left, message)
+	outcome, err := stream.call(c.ctx, c.deadline, message)
 	switch {
 	case err != nil:
 		return &replay{err: err}
@@ -170,11 +173,18 @@ type queryRecord struct {
 	hash uint64
 }
 
-func (s *querySet) find(text string) queryRecord {
+// hashQuery returns 0 for a read without a query, which no querySet records.
+func hashQuery(text string) uint64 {
 	if text == "" {
+		return 0
+	}
+	return maphash.String(querySeed, text)
+}
+
+func (s *querySet) find(hash uint64) queryRecord {
+	if hash == 0 {
 		return queryRecord{}
 	}
-	hash := maphash.String(querySeed, text)
 	return queryRecord{&s[hash%uint64(len(s))], hash}
 }
 

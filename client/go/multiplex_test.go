@@ -111,6 +111,28 @@ func TestASharedStreamCancelsACallOnTheServer(t *testing.T) {
 	same(t, "cancelled", <-cancelled, []uint64{1})
 }
 
+func TestACallOnASharedStreamTimesOutBeforeOrAfterTheStreamHasAged(t *testing.T) {
+	for _, timeout := range []time.Duration{sharedLifetime / 4, sharedLifetime + 100*time.Millisecond} {
+		db, served := sharing(t, func(stream grpc.ServerStream, _ *pb.MultiplexedCall) error {
+			return stream.RecvMsg(&pb.MultiplexRequest{}) // waits for the cancellation
+		})
+		err := transactUntil(background, db.WithTimeout(timeout), served)
+		is(t, err, UnknownOutcome)
+		is(t, err, context.DeadlineExceeded)
+	}
+}
+
+func TestASharedStreamCarriesTheAccessKeyInsteadOfTheHeaderOfTheContext(t *testing.T) {
+	var sent atomic.Value
+	db, served := sharing(t, func(stream grpc.ServerStream, _ *pb.MultiplexedCall) error {
+		sent.Store(metadata.ValueFromIncomingContext(stream.Context(), "authorization"))
+		return brokenStatus
+	})
+	db.client.pool.accessKey, _ = fixedKey("key", "the test")
+	is(t, transactUntil(metadata.AppendToOutgoingContext(background, "authorization", "other"), db, served), UnknownOutcome)
+	same(t, "header", sent.Load(), any([]string{"Bearer key"}))
+}
+
 func TestNoCallIsSentOnASharedStreamToAnOlderServer(t *testing.T) {
 	db, served := sharing(t, nil)
 	is(t, transactUntil(background, db, served), RoleMissing)

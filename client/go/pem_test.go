@@ -19,7 +19,6 @@ func TestAProfileCanHoldPEMTextAndNeverShowsAKey(t *testing.T) {
 	}
 	client := must(annals.Connect(ctx, annals.WithProfile(profile)))
 	defer client.Close()
-	equal(t, strings.HasPrefix(must(client.WhoAmI(ctx)).Principal, "cert:"), true)
 
 	lines := strings.Split(profile.Key, "\n")
 	var printed strings.Builder
@@ -36,7 +35,8 @@ func TestAProfileCanHoldPEMTextAndNeverShowsAKey(t *testing.T) {
 	}
 	show(profile)
 	show(&profile)
-	show(client)
+	show(client) // before its first call, whose health checks would race with fmt
+	equal(t, strings.HasPrefix(must(client.WhoAmI(ctx)).Principal, "cert:"), true)
 	for _, value := range []string{strings.Join(lines[:3], "\n"), strings.Join(lines[1:4], ""), "me:" + lines[2]} {
 		fails(annals.WithProfileFile(value))
 		fails(annals.WithProfile(annals.Profile{Endpoints: []string{value}, CA: profile.CA}))

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	transactStream = "TransactService/TransactStream"
+	transactStream = "/annals.v1.TransactService/TransactStream"
 
 	// A transaction takes a slot for each slotBytes of its size, from the time it is read until its report.
 	maxInFlight = 1024

@@ -82,6 +82,9 @@ func (r *router) reroute(t *ticket, now time.Time) (isNewRound bool) {
 }
 
 func (r *router) choose(t *ticket, now time.Time) *route {
+	if len(r.routes) == 1 {
+		return r.routes[0]
+	}
 	routes := r.untried(t)
 	if len(routes) == 0 { // the others have been dropped or become silent meanwhile
 		routes = r.untried(&ticket{})
@@ -118,16 +121,11 @@ func prefer(routes []*route, isGood func(*route) bool) []*route {
 
 // cheapest returns the route with the lowest cost. Routes of equal cost take turns.
 func (r *router) cheapest(routes []*route, now time.Time) (best *route) {
-	lowest, bestCost := time.Duration(math.MaxInt64), int64(math.MaxInt64)
-	for _, route := range r.routes {
-		if latency, isKnown := route.latency.get(now); isKnown {
-			lowest = min(lowest, latency)
-		}
-	}
+	typical, bestCost := r.typicalLatency(now), int64(math.MaxInt64)
 	for _, route := range routes {
 		cost := int64(route.waiting + 1)
 		if latency, isKnown := route.latency.get(now); isKnown {
-			cost *= 1 + int64(latency/(3*lowest+time.Millisecond))
+			cost *= 1 + int64(latency/(3*typical+time.Millisecond))
 		}
 		if cost < bestCost || cost == bestCost && route.turn < best.turn {
 			best, bestCost = route, cost
@@ -136,6 +134,21 @@ func (r *router) cheapest(routes []*route, now time.Time) (best *route) {
 	r.turns++
 	best.turn = r.turns
 	return best
+}
+
+// typicalLatency returns the median of the known latencies, but at most twice the lowest.
+func (r *router) typicalLatency(now time.Time) time.Duration {
+	known := make([]time.Duration, 0, maxRoutes)
+	for _, route := range r.routes {
+		if latency, isKnown := route.latency.get(now); isKnown {
+			known = append(known, latency)
+		}
+	}
+	if len(known) == 0 {
+		return 0
+	}
+	slices.Sort(known)
+	return min(known[(len(known)-1)/2], 2*known[0])
 }
 
 // homeOf returns the route of a database, by rendezvous hashing with bounded load.

@@ -57,6 +57,14 @@ func TestASlowRouteGetsOnlyTrialReadsAndOverflow(t *testing.T) {
 	same(t, "concurrent", spread(r, ticket{}, 10, after(3400)), []int{8, 2})
 }
 
+func TestOneFastRouteMakesOnlyMuchSlowerOnesSlow(t *testing.T) {
+	for latency, expected := range map[int][]int{50: {2, 2, 2}, 100: {6, 0, 0}} {
+		r := routerOf(3, "a", "b", "c")
+		readInTurn(r, 12, epoch, 10, latency, latency)
+		same(t, "reads", readInTurn(r, 6, after(2000), 10, latency, latency), expected)
+	}
+}
+
 func TestOneLongReadDoesNotMakeARouteSlow(t *testing.T) {
 	r := routerOf(2, "a", "b")
 	readInTurn(r, 8, epoch, 10, 10)

@@ -62,7 +62,7 @@ func (db *Database) readRows(ctx context.Context, build func(*pb.ReadLevel) (row
 		if err != nil {
 			return receipt{}, err
 		}
-		call, warnings := db.call(ctx, "QueryService/Read", request.sources), db.collectWarnings(ctx, request.sources)
+		call, warnings := db.call(ctx, "/annals.v1.QueryService/Read", request.sources), db.collectWarnings(ctx, request.sources)
 		*r = Rows{call: call, request: request.message, options: request.options, warnings: warnings}
 		r.recall(db.client.pool)
 		if db.tx != nil {
@@ -86,10 +86,11 @@ func (db *Database) readRows(ctx context.Context, build func(*pb.ReadLevel) (row
 // recall tells the call what earlier runs of the same query allow.
 func (r *Rows) recall(p *pool) {
 	query := r.request.GetQuery()
-	if r.short = p.shortQueries.find(query.GetQuery()); r.short.isSet() {
+	hash := hashQuery(query.GetQuery())
+	r.short, r.small, r.large = p.shortQueries.find(hash), p.smallQueries.find(hash), p.largeQueries.find(hash)
+	if r.short.isSet() {
 		r.call.short = r.request
 	}
-	r.small, r.large = p.smallQueries.find(query.GetQuery()), p.largeQueries.find(query.GetQuery())
 	if r.small.isSet() && !r.large.isSet() {
 		r.call.small = query
 	}
@@ -159,7 +160,9 @@ func (r *Rows) accept(response *pb.ReadResponse) bool {
 	r.small.set(r.bytes <= maxShortQueryBytes)
 	r.short.set(r.bytes <= maxShortQueryBytes && trailer.ElapsedUs <= uint64(maxShortQueryTime.Microseconds()))
 	// Read the status too: cancelling would reset the stream, and servers limit the rate of resets.
-	_ = r.call.stream.RecvMsg(&pb.ReadResponse{})
+	if r.call.lease.isHeld {
+		_ = r.call.stream.RecvMsg(&pb.ReadResponse{})
+	}
 	return true
 }
 
@@ -283,24 +286,22 @@ func One[Row any](rows *Rows) (row Row, err error) {
 
 // scanner returns a function that stores the current row in the variable that pointer refers to.
 func (r *Rows) scanner(pointer any) (func() error, error) {
-	names := r.Columns()
-	pulled := len(names) == 1 && strings.HasPrefix(names[0], "(pull")
-	switch row := pointer.(type) {
-	case *[]any:
+	if row, ok := pointer.(*[]any); ok {
 		return func() error {
 			*row = mapCells(r.columns, func(c column) any { return c.at(r.next - 1) })
 			return nil
 		}, nil
-	case *map[string]any:
-		if !pulled {
-			return func() error {
-				*row = make(map[string]any, len(names))
-				for i, c := range r.columns {
-					(*row)[names[i]] = c.at(r.next - 1)
-				}
-				return nil
-			}, nil
-		}
+	}
+	names := r.Columns()
+	pulled := len(names) == 1 && strings.HasPrefix(names[0], "(pull")
+	if row, ok := pointer.(*map[string]any); ok && !pulled {
+		return func() error {
+			*row = make(map[string]any, len(names))
+			for i, c := range r.columns {
+				(*row)[names[i]] = c.at(r.next - 1)
+			}
+			return nil
+		}, nil
 	}
 	row := reflect.ValueOf(pointer).Elem()
 	switch t := row.Type(); {

@@ -11,7 +11,7 @@ import (
 	"annals.example/annals/internal/pb"
 )
 
-const liveMethod = "LiveService/Live"
+const liveMethod = "/annals.v1.LiveService/Live"
 
 // A liveStream is what a session discards when its connection fails.
 type liveStream struct {

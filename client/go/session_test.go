@@ -8,7 +8,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"net"
-	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -41,7 +40,7 @@ func offlineDatabase(endpoints ...*endpoint) *Database {
 func chunkOf(rows [][]any) *pb.Chunk {
 	chunk := &pb.Chunk{RowCount: uint32(len(rows))}
 	for i := 0; len(rows) > 0 && i < len(rows[0]); i++ {
-		values, _ := encodeList(reflect.ValueOf(mapCells(rows, func(row []any) any { return row[i] })), 0)
+		values, _ := encodeList(mapCells(rows, func(row []any) any { return row[i] }), 0)
 		chunk.Columns = append(chunk.Columns, &pb.Column{Kind: &pb.Column_Values{Values: values}})
 	}
 	return chunk

@@ -29,7 +29,11 @@ var lostOutcome = &pb.MultiplexedOutcome{}
 type sharedStream struct {
 	authorization string
 	changed       chan struct{} // wakes the sender
-	connection    *connection   // set before the stream takes a call
+	aged          chan struct{} // closed at agesAt, unless the stream has ended
+
+	// These are set before the stream takes a call.
+	connection *connection
+	agesAt     time.Time
 
 	mutex              sync.Mutex
 	confirmed, retired bool
@@ -41,12 +45,13 @@ type sharedStream struct {
 
 func newSharedStream(authorization string) *sharedStream {
 	return &sharedStream{
-		authorization: authorization, changed: make(chan struct{}, 1), waiting: map[uint64]chan *pb.MultiplexedOutcome{},
+		authorization: authorization, changed: make(chan struct{}, 1), aged: make(chan struct{}),
+		waiting: map[uint64]chan *pb.MultiplexedOutcome{},
 	}
 }
 
 // call returns the outcome of a call, nil if it has not started, or a gRPC status.
-func (s *sharedStream) call(ctx context.Context, timeout time.Duration, message *pb.MultiplexedCall) (_ *pb.MultiplexedOutcome, err error) {
+func (s *sharedStream) call(ctx context.Context, deadline time.Time, message *pb.MultiplexedCall) (*pb.MultiplexedOutcome, error) {
 	var done chan *pb.MultiplexedOutcome
 	s.update(func() {
 		if s.confirmed && !s.retired && len(s.waiting) < maxSharedCalls {
@@ -58,24 +63,39 @@ func (s *sharedStream) call(ctx context.Context, timeout time.Duration, message 
 	if done == nil {
 		return nil, nil
 	}
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	select {
-	case outcome := <-done:
-		if outcome == lostOutcome {
-			return nil, status.Error(codes.Unavailable, "the shared stream ended early")
-		}
+	outcome, err := s.await(ctx, deadline, done)
+	if outcome == lostOutcome {
+		return nil, status.Error(codes.Unavailable, "the shared stream ended early")
+	} else if err == nil {
 		return outcome, nil
-	case <-timer.C:
-		err = context.DeadlineExceeded
-	case <-ctx.Done():
-		err = ctx.Err()
 	}
 	s.update(func() {
 		delete(s.waiting, message.Number)
 		s.cancelled = append(s.cancelled, message.Number)
 	})
 	return nil, status.FromContextError(err).Err()
+}
+
+// await waits for an outcome. Most calls need no timer, because they end before the stream has aged.
+func (s *sharedStream) await(ctx context.Context, deadline time.Time, done chan *pb.MultiplexedOutcome) (*pb.MultiplexedOutcome, error) {
+	if deadline.After(s.agesAt) {
+		select {
+		case outcome := <-done:
+			return outcome, nil
+		case <-s.aged:
+		case <-ctx.Done():
+		}
+	}
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
+	select {
+	case outcome := <-done:
+		return outcome, nil
+	case <-timer.C:
+		return nil, context.DeadlineExceeded
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // load returns the number of running calls, and whether the stream takes more. The stream may be nil.
@@ -104,10 +124,13 @@ func (s *sharedStream) update(change func()) {
 
 // run opens the stream, delivers its outcomes, and returns why it has ended.
 func (s *sharedStream) run(connection *connection) (err error) {
-	s.connection = connection
+	s.connection, s.agesAt = connection, time.Now().Add(sharedLifetime)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	defer time.AfterFunc(sharedLifetime, s.retire).Stop()
+	defer time.AfterFunc(sharedLifetime, func() {
+		s.retire()
+		close(s.aged)
+	}).Stop()
 	defer s.update(func() {
 		for number, done := range s.waiting {
 			if isSent := len(s.unsent) == 0 || number < s.unsent[0].Number; isSent && err != io.EOF {

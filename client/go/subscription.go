@@ -59,7 +59,7 @@ func (s *Session) SubscribePull(pattern string, entities ...any) *Subscription {
 	for i := 0; i < len(entities) && err == nil; i++ {
 		subject.Entities[i], err = encodeEntity(entities[i])
 	}
-	return s.add(&pb.Subscription{Subject: &pb.Subscription_Pull{Pull: subject}}, texts{"pattern": pattern}, err)
+	return s.add(&pb.Subscription{Subject: &pb.Subscription_Pull{Pull: subject}}, texts{{"pattern", pattern}}, err)
 }
 
 // SubscribeScope subscribes to all datoms of the entities that a query finds, and of those that the pull pattern
@@ -67,7 +67,7 @@ func (s *Session) SubscribePull(pattern string, entities ...any) *Subscription {
 func (s *Session) SubscribeScope(query, pattern string, args ...any) *Subscription {
 	request, sources, err := s.db.queryRequest(query, args)
 	if err == nil {
-		sources["pattern"] = pattern
+		sources = append(sources, textField{"pattern", pattern})
 	}
 	subject := &pb.LiveScope{Query: query, Inputs: request.GetInputs(), Pattern: pattern}
 	return s.add(&pb.Subscription{Subject: &pb.Subscription_Scope{Scope: subject}}, sources, err)

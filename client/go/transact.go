@@ -11,7 +11,7 @@ import (
 	"annals.example/annals/internal/pb"
 )
 
-const transactMethod = "TransactService/Transact"
+const transactMethod = "/annals.v1.TransactService/Transact"
 
 // A Report describes a transaction.
 type Report struct {
@@ -124,7 +124,7 @@ func (db *Database) Speculate(ctx context.Context, forms ...any) (*Database, *Re
 		value.WithInstantMs = &now
 	}
 	var response pb.SpeculateResponse
-	call := db.call(ctx, "QueryService/Speculate", speculationTexts(value.Speculated))
+	call := db.call(ctx, "/annals.v1.QueryService/Speculate", speculationTexts(value.Speculated))
 	if err := call.unary(&pb.SpeculateRequest{Database: value, AnswerBytes: maxMessageBytes}, &response); err != nil {
 		return nil, nil, err
 	}
@@ -199,10 +199,13 @@ func decodeReport(wire *pb.TransactionReport, warnings warningCollector) (*Repor
 }
 
 func transactionTexts(data *pb.TransactionData) texts {
-	return texts{"tx_data": data.GetEdn(), "data.edn": data.GetEdn()}
+	if text := data.GetEdn(); text != "" {
+		return texts{{"tx_data", text}, {"data.edn", text}}
+	}
+	return nil
 }
 
 func speculationTexts(transactions []*pb.TransactionData) texts {
 	last := len(transactions) - 1
-	return texts{fmt.Sprintf("database.speculated[%d]", last): transactions[last].GetEdn()}
+	return texts{{fmt.Sprintf("database.speculated[%d]", last), transactions[last].GetEdn()}}
 }

@@ -199,7 +199,7 @@ func (tx *Tx) Preview(ctx context.Context) (report *Report, err error) {
 	err = tx.read(func(*pb.ReadLevel) (receipt, error) {
 		var response pb.SpeculateResponse
 		request := &pb.SpeculateRequest{Database: tx.db.value(), AnswerBytes: maxMessageBytes}
-		err := tx.db.call(ctx, "QueryService/Speculate", nil).unary(request, &response)
+		err := tx.db.call(ctx, "/annals.v1.QueryService/Speculate", nil).unary(request, &response)
 		tx.db.observe(response.Incarnation, response.BasisT)
 		if err == nil && len(tx.state.Writes) > 0 && len(response.Reports) > 0 {
 			report, err = decodeReport(response.Reports[0], tx.db.collectWarnings(ctx, nil))

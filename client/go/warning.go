@@ -105,7 +105,7 @@ func (c *warningCollector) add(details ...*pb.WarningDetail) {
 	for _, detail := range details {
 		w := Warning{
 			Code: Code(detail.Code), Message: detail.Message, Hint: detail.Hint, Documentation: detail.Documentation,
-			Position: positionOf(detail.Place), source: c.sources[detail.Place.GetField()],
+			Position: positionOf(detail.Place), source: c.sources.of(detail.Place.GetField()),
 		}
 		if slices.Contains(c.policy.ignored, w.Code) || slices.Contains(c.found, w) {
 			continue
@@ -124,7 +124,7 @@ func (c *warningCollector) add(details ...*pb.WarningDetail) {
 }
 
 func (c *warningCollector) log(w Warning) {
-	text := cmp.Or(c.sources["query"], c.sources["pattern"])
+	text := cmp.Or(c.sources.of("query"), c.sources.of("pattern"))
 	if w.Position.Field == "pattern" {
 		text = w.source
 	}

@@ -25,7 +25,7 @@ func TestLoggedWarningsDifferInMoreThanTheirDigits(t *testing.T) {
 	var logged strings.Builder
 	log.SetOutput(&logged)
 	defer log.SetOutput(os.Stderr)
-	for _, sources := range []texts{{"pattern": "[*]"}, nil} {
+	for _, sources := range []texts{{{"pattern", "[*]"}}, nil} {
 		logged.Reset()
 		db := offlineDatabase()
 		for _, message := range []string{":n/subs of 7 is cut", ":n/tags of 7 is cut", ":n/subs of 1234 is cut"} {

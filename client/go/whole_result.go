@@ -1,7 +1,6 @@
 package annals
 
 import (
-	"context"
 	"io"
 
 	"google.golang.org/grpc"
@@ -14,10 +13,10 @@ const readChunkMethod = "/annals.v1.QueryService/ReadChunk"
 // readWhole asks for a result that is probably small with a unary call, and sets c.stream unless it has more chunks.
 // An unread stream can block the connection of a balancer to its server, so deploy/haproxy.cfg pays for a new connection
 // for each. Unary calls reuse theirs.
-func (c *call) readWhole(ctx context.Context, query *pb.QueryRequest) error {
+func (c *call) readWhole(query *pb.QueryRequest) error {
 	var response pb.ReadChunkResponse
 	request := &pb.ReadChunkRequest{Request: &pb.ReadChunkRequest_Query{Query: query}}
-	sent, err := c.invokeSeparately(ctx, readChunkMethod, request, &response)
+	sent, err := c.invokeSeparately(readChunkMethod, request, &response)
 	switch {
 	case err != nil && sent:
 		c.stream = &replay{err: err}
@@ -28,7 +27,7 @@ func (c *call) readWhole(ctx context.Context, query *pb.QueryRequest) error {
 			{Message: &pb.ReadResponse_Trailer{Trailer: response.Trailer}},
 		}}
 	case err == nil: // the query runs again as a stream, and the server keeps an unused cursor for a while
-		c.pool.largeQueries.find(query.GetQuery()).set(true)
+		c.pool.largeQueries.find(hashQuery(query.GetQuery())).set(true)
 	}
 	return err
 }

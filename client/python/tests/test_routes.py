@@ -32,7 +32,7 @@ def test_equal_routes_take_turns_and_share_the_waiting_calls() -> None:
 
 def test_a_slow_route_is_avoided_until_its_latency_expires_and_one_long_read_is_ignored() -> None:
     routes = listed(3)
-    for route, latencies in zip(routes.all, ([0.01] * 4, [0.03, 9, 9, 9], [0.1] * 4), strict=True):
+    for route, latencies in zip(routes.all, ([0.01] * 4, [0.03, 9, 9, 9], [0.2] * 4), strict=True):
         for latency in latencies:
             assert not route.latency_expires_at
             route.record_read(latency, 0)
@@ -41,6 +41,15 @@ def test_a_slow_route_is_avoided_until_its_latency_expires_and_one_long_read_is_
     for _ in range(18):
         routes.assign(RoutedCall(), 1)
     assert [len(route.waiting) for route in routes.all] == [8, 8, 2]
+
+
+@pytest.mark.parametrize(("latency", "used"), [(0.05, 3), (0.1, 1)])
+def test_one_fast_route_makes_only_much_slower_ones_slow(latency: float, used: int) -> None:
+    routes = listed(3)
+    for _ in range(4):
+        for route, each in zip(routes.all, (0.01, latency, latency), strict=True):
+            route.record_read(each, 0)
+    assert {read(routes, 1) for _ in range(6)} == set(routes.all[:used])
 
 
 def test_later_chunks_stay_on_their_route_and_neither_wait_nor_count_as_reads() -> None:

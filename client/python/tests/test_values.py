@@ -1,12 +1,14 @@
 """Python values as inputs, and empty results."""
 
 from datetime import date, datetime, timezone
+from decimal import Decimal
 from enum import Enum
+from uuid import UUID
 
 import pytest
 
 import annalsdb
-from annalsdb import attribute
+from annalsdb import BigInt, Symbol, Uri, attribute, kw
 
 MIDNIGHT = datetime(2026, 1, 2, tzinfo=timezone.utc)
 
@@ -24,6 +26,37 @@ def test_dates_enums_unset_ids_and_pulled_maps_are_inputs(db, member):
     assert db.pull("[:p/at :p/s]", entity) == {"p/at": MIDNIGHT, "p/s": "a"}
     db.transact([annalsdb.retract_entity(entity)])
     assert db.entity(entity["db/id"]) is None
+
+
+def test_none_is_nil_in_inputs_and_columns_but_is_never_stored(db):
+    assert db.query("[:find ?a ?b :in [[?a ?b]]]", [(1, None)]).all() == [(1, None)]
+    assert db.query("[:find ?m . :in ?m]", {"a": None}).one() == {"a": None}
+    with pytest.raises(annalsdb.Incorrect, match="nil is not a valid value for :p/s"):
+        db.transact([{"p/s": None}])
+
+
+def test_a_query_may_be_data(db):
+    values = [
+        None,
+        'é"] \\ \n\0',
+        True,
+        -1,
+        1e100,
+        BigInt(2),
+        Decimal("1E+3"),
+        MIDNIGHT,
+        UUID(int=1),
+        kw("a/b"),
+        Uri("a:b"),
+    ]
+    x = Symbol("?x")
+    clause = [(Symbol("ground"), [values, {"k": None}]), x]
+    for query in [kw("find"), x, kw("where"), clause], {"find": [x], "where": [clause]}:
+        (found,) = db.query(query).one()
+        with db.subscribe(query) as subscription:
+            assert subscription.next().rows == [(found,)]
+        assert (list(found[0]), found[1]) == (values, {"k": None})
+        assert db.explain(query)
 
 
 def test_an_empty_result_is_false_and_can_have_a_default(db):
@@ -69,6 +102,10 @@ def test_scalars_of_frames_are_values(db):
         (lambda db: db.at_least(b"token"), TypeError),
         (lambda db: db.transact([{"p/at": datetime(2026, 1, 2)}]), ValueError),
         (lambda db: db.transact([{"p/s": object()}]), TypeError),
+        (lambda db: db.query(None), TypeError),
+        (lambda db: db.query([kw("find"), object()]), TypeError),
+        (lambda db: db.query([kw("find"), Symbol("?a] [?b")]), ValueError),
+        (lambda db: db.query({"find ?a": []}), ValueError),
     ],
 )
 def test_a_wrong_argument_is_an_annals_error_and_a_built_in_one(db, call, built_in):

@@ -21,6 +21,20 @@ test("local results have the values and shapes of the server's", async (t) => {
   assert.equal(replica.pull("[:task/title]", ["task/code", "none"]).value, null);
 });
 
+test("reports have the server's results, but a named time zone is rejected", async (t) => {
+  const db = await database([{ ...task("É"), "task/points": 3 }, task("b"), { ...task("a"), "task/points": 4 }]);
+  const replica = await loaded(t, db);
+  const report = (clauses) => `[:find ?title ?x :where [?e :task/title ?title] ${clauses}]`;
+  const day = (zone) => report(`[(date-trunc :day #inst "2026-03-28T23:30Z" "${zone}") ?x]`);
+  const optional = "(optional [?e :task/points ?n])";
+  const windowed = report(`${optional} [(sort-key ?title) ?key] [(over (sum ?n) :order-by ?key) ?x]`);
+  assert.deepEqual(replica.query(windowed).rows, [["a", 4], ["b", 4], ["É", 7]]);
+  for (const query of [windowed, report(`${optional} [(inc ?n) ?x]`), day("UTC")]) {
+    assert.deepEqual(replica.query(query).rows, await db.query(query).all());
+  }
+  assert.throws(() => replica.query(day("Europe/Berlin")), { code: "UNSUPPORTED", message: /time zone/ });
+});
+
 test("results are empty and incomplete until the data arrives", async (t) => {
   const replica = await open(t, await database([task("a")]));
   const scope = replica.scope(TASKS);

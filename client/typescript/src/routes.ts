@@ -30,6 +30,8 @@ export interface Endpoint {
 export class Route {
   /** The number of calls without a first response. */
   waiting = 0;
+  /** Of routes with equal cost, the lowest is next. Clients that shared an order would move from server to server as one. */
+  turn = Math.random();
   /** The number of long-lived calls. */
   streams = 0;
   /** The number of unfinished calls of any kind, including results that are between two chunks. */
@@ -94,8 +96,7 @@ export class Routes {
   busyUntil = -Infinity;
   /** The start times of the latest calls. */
   readonly #starts: number[] = [];
-  /** Where the search for the lowest cost begins, so that routes of equal cost take turns. */
-  #turn = Math.floor(Math.random() * 1000);
+  #turns = 0;
 
   constructor(
     addresses: readonly string[],
@@ -135,15 +136,14 @@ export class Routes {
   }
 
   #cheapest(routes: Route[], now: number): Route {
-    const lowest = this.all.reduce((least, route) => Math.min(least, route.latency(now) ?? Infinity), Infinity);
-    let [best, leastCost] = [0, Infinity];
-    for (let step = 0; step < routes.length; step++) {
-      const at = (this.#turn + step) % routes.length;
-      const cost = (routes[at].waiting + 1) * (1 + Math.floor((routes[at].latency(now) ?? 0) / (3 * lowest + 1)));
-      if (cost < leastCost) [best, leastCost] = [at, cost];
+    const typical = typicalLatency(this.all, now);
+    let [best, leastCost] = [routes[0], Infinity];
+    for (const route of routes) {
+      const cost = (route.waiting + 1) * (1 + Math.floor((route.latency(now) ?? 0) / (3 * typical + 1)));
+      if (cost < leastCost || (cost === leastCost && route.turn < best.turn)) [best, leastCost] = [route, cost];
     }
-    this.#turn = best + 1;
-    return routes[best];
+    best.turn = ++this.#turns;
+    return best;
   }
 
   #stayBusy(since: number): void {
@@ -177,4 +177,10 @@ function score(server: string, database: string): bigint {
   hash = times(hash ^ (hash >> 30n), 0xbf58476d1ce4e5b9n);
   hash = times(hash ^ (hash >> 27n), 0x94d049bb133111ebn);
   return hash ^ (hash >> 31n);
+}
+
+/** Returns the median of the known latencies, but at most twice the lowest. */
+function typicalLatency(routes: Route[], now: number): number {
+  const known = routes.map((route) => route.latency(now)).filter((latency) => latency !== undefined).sort((a, b) => a - b);
+  return known.length ? Math.min(known[(known.length - 1) >> 1], 2 * known[0]) : 0;
 }

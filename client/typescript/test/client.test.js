@@ -41,6 +41,16 @@ test("pairs are lookup refs, views are arguments, and longs are not rounded", as
   assert.equal(await db.query(added, db.asOf(t)).one(), 2n ** 60n + 1n);
 });
 
+test("nil is null in an input and in a column of any type", async () => {
+  const db = await database();
+  for (const value of ["a", 1, 1.5, true, 2n ** 70n, kw("a/b"), new Date(1), new Uuid(randomUUID()), [1, null]]) {
+    const rows = [[1, value], [2, null]];
+    const found = await db.query("[:find ?n ?value :in [[?n ?value]]]", rows).all();
+    assert.deepEqual(found.sort(([a], [b]) => a - b), rows);
+  }
+  assert.deepEqual(await db.query("[:find [?value ...] :in [[?value]]]", [[null]]).all(), [null]);
+});
+
 test("a failed pipeline reports what was committed", async () => {
   const db = await database();
   const transactions = Array.from({ length: 1040 }, (_, n) => [{ "p/n": n === 1030 ? "text" : n }]);

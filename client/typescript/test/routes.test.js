@@ -41,6 +41,19 @@ test("a route is slow after four slow reads, and for 3 s after the last", () => 
   assert.equal(spread(routes, 10, 1000), "aaaaaaaabb");
 });
 
+test("each client has its own order of routes", () => {
+  const order = (routes) => times(3, () => routes.all.indexOf(routes.choose({}, 0))).join();
+  assert.equal(new Set(times(256, () => order(named("abc")))).size, 6);
+});
+
+test("one fast route makes only much slower ones slow", () => {
+  for (const [latency, expected] of [[50, "aabbcc"], [100, "aaaaaa"]]) {
+    const routes = named("abc");
+    times(4, () => routes.all.forEach((route, at) => route.measure(at ? latency : 10, 0)));
+    assert.equal(choices(routes, 6, 1000), expected);
+  }
+});
+
 test("silent, unready and failed routes are skipped while another remains", () => {
   const routes = named("abcd");
   const [a, b, c, d] = routes.all;

@@ -25,6 +25,7 @@ from annalsdb._forms import add, attribute, call, cas, lookup, patch, retract, r
 from annalsdb._freshness import ReadLevel
 from annalsdb._live import LiveSession, Subscription
 from annalsdb._live_async import AsyncLiveSession, AsyncSubscription
+from annalsdb._models import into
 from annalsdb._results import Datom, LogEntry, Report
 from annalsdb._schema import Schema
 from annalsdb._session import ConnectionState
@@ -41,5 +42,5 @@ __all__ = [
     "Interrupted", "Keyword", "LiveSession", "LogEntry", "NotFound", "Position", "ReadLevel", "Report", "Rows",
     "Schema", "ScopeSnapshot", "Snapshot", "Subscription", "Symbol", "Tagged", "Transaction", "Tx", "TxData",
     "Unavailable", "Unsupported", "Uri", "View", "add", "attribute", "call", "cas", "connect", "connect_async",
-    "floats", "kw", "lookup", "patch", "retract", "retract_entity", "vector",
+    "floats", "into", "kw", "lookup", "patch", "retract", "retract_entity", "vector",
 ]  # fmt: skip

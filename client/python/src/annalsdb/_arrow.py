@@ -1,8 +1,10 @@
 """Results to Arrow. Typed columns are copied as buffers, without a Python object per row."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from decimal import Decimal
-from typing import Any
+from functools import cache
+from itertools import accumulate
+from typing import Any, NamedTuple
 from uuid import UUID
 
 try:
@@ -12,6 +14,7 @@ except ImportError as error:
     raise ImportError("Arrow, pandas and Polars results need the extra annalsdb[arrow]: pyarrow and numpy") from error
 
 from annalsdb import _decode
+from annalsdb._patterns import is_pull, pull_keys
 from annalsdb._proto import value_pb2 as pb
 from annalsdb._results import Batch, column_names
 from annalsdb._values import BigInt
@@ -37,23 +40,76 @@ _DECLARED = {
     "uuid": pa.uuid(),
     "bytes": pa.binary(),
 }
+# By field of `Value`, for the types that Arrow takes as they are sent.
+_SCALARS = {f"{name}_value": _DECLARED[name] for name in _DECLARED.keys() - {"bigint", "bigdec"}}
+# The errors of values that have no common Arrow type, or that exceed it.
+_UNFIT = (pa.ArrowInvalid, pa.ArrowTypeError, pa.ArrowNotImplementedError, OverflowError)
+
+
+class Column(NamedTuple):
+    """A column of a table or a data frame."""
+
+    name: str
+    array: Any
+    """The Arrow array, or `None` if the values have no single Arrow type."""
+    values: Callable[[], list[Any]]
+    """Decodes the values as rows have them."""
+    is_pulled: bool = False
+
+    def required_array(self) -> Any:
+        """Returns the array, or raises `TypeError` if there is none."""
+        if self.array is None:
+            types = sorted({type(value).__name__ for value in self.values() if value is not None})
+            raise TypeError(f"the column {self.name}, of {types}, has no single Arrow type; read it as rows instead")
+        return self.array
 
 
 def table(batches: Sequence[Batch]) -> Any:
     """Returns a `pyarrow.Table`. There is at least one batch, which has no rows if the result is empty."""
+    columns = _columns(batches)
+    return pa.table([column.required_array() for column in columns], names=[column.name for column in columns])
+
+
+def frame_columns(batches: Sequence[Batch]) -> list[Column]:
+    """Returns the columns of the result, or one for each key if it is a single pull."""
+    columns = _columns(batches)
+    return (len(columns) == 1 and is_pull(columns[0].name) and _by_key(columns[0])) or columns
+
+
+def _columns(batches: Sequence[Batch]) -> list[Column]:
     header = batches[0].header
-    names = column_names(header)
+    chunks = [batch.chunk for batch in batches if batch.chunk.row_count]
+    return [
+        _column(name, _DECLARED.get(info.type), [chunk.columns[at] for chunk in chunks])
+        for at, (name, info) in enumerate(zip(column_names(header), header.columns, strict=True))
+    ]
+
+
+def _column(name: str, declared: Any, parts: list[pb.Column]) -> Column:
+    values = cache(lambda: [value for part in parts for value in _decode.column(part)])
     try:
-        parts = [
-            pa.table([_array(column) for column in batch.chunk.columns], names=names)
-            for batch in batches
-            if batch.chunk.row_count
-        ]
-        if not parts:
-            return pa.table([pa.nulls(0, _DECLARED.get(column.type)) for column in header.columns], names=names)
-        return pa.concat_tables(parts, promote_options="permissive")
-    except (pa.ArrowInvalid, pa.ArrowTypeError) as error:
-        raise TypeError(f"a column of {names} has no single Arrow type; read it as rows instead: {error}") from error
+        tables = [pa.table([_array(part)], names=[name]) for part in parts]
+        array = pa.concat_tables(tables, promote_options="permissive").column(0) if tables else pa.nulls(0)
+    except _UNFIT:
+        # The type of a chunk depends on its values, so the whole column may still have one.
+        return Column(name, _inferred_or_none(values()), values)
+    return Column(name, pa.nulls(len(array), declared) if pa.types.is_null(array.type) else array, values)
+
+
+def _by_key(pull: Column) -> list[Column]:
+    """A key of the pattern has a column even if no entity has a value for it."""
+    arrays = {}
+    if pull.array is not None and pa.types.is_struct(pull.array.type):
+        arrays = dict(zip((field.name for field in pull.array.type), pull.array.flatten(), strict=True))
+    elif not all(entity is None or isinstance(entity, dict) for entity in pull.values()):
+        return []
+    found = arrays or [key for entity in pull.values() for key in entity or ()]
+
+    def column(key: Any) -> Column:
+        values = cache(lambda: [entity and entity.get(key) for entity in pull.values()])
+        return Column(str(key), arrays[key] if key in arrays else _inferred_or_none(values()), values, True)
+
+    return [column(key) for key in dict.fromkeys([*pull_keys(pull.name), *found])]
 
 
 def _array(column: pb.Column) -> Any:
@@ -69,7 +125,19 @@ def _array(column: pb.Column) -> Any:
         return _texts(column.dictionary.entries).take(np.array(column.dictionary.codes, np.uint32))
     if kind == "records":
         return _records(column.records)
+    if kind == "values":
+        return _values(column.values.values)
     return _inferred(_decode.column(column))
+
+
+def _values(values: Sequence[pb.Value]) -> Any:
+    """A nil makes the server send a column as individual values. It keeps the type that it has without the nil."""
+    kinds = [value.WhichOneof("kind") for value in values]
+    distinct = set(kinds) - {"nil_value"}
+    if len(distinct) == 1 and (kind := distinct.pop()) and kind in _SCALARS:
+        cells = [getattr(value, kind) if each == kind else None for value, each in zip(values, kinds, strict=True)]
+        return pa.array(cells, _SCALARS[kind])
+    return _inferred([_decode.value(value) for value in values])
 
 
 def _texts(texts: pb.TextColumn) -> Any:
@@ -92,33 +160,47 @@ def _records(records: pb.RecordColumn) -> Any:
     return pa.StructArray.from_arrays(arrays, names=[field.key for field in records.fields], mask=pa.array(empty))
 
 
+def _inferred_or_none(values: Sequence[Any]) -> Any:
+    try:
+        return _inferred(values)
+    except _UNFIT:
+        return None
+
+
 def _inferred(values: Sequence[Any]) -> Any:
-    """Converts a column that the server sent as individual values, to the type that a typed column would have."""
+    """Converts decoded values to the type that a typed column would have."""
     types = {type(value) for value in values} - {type(None)}
     if types == {UUID}:
         return pa.array([value and value.bytes for value in values], pa.uuid())
+    if types == {dict}:
+        return _struct(values)
+    if types and types <= {list, tuple}:
+        return _sequences(values)
     if BigInt in types:
         values = [Decimal(value) if isinstance(value, int) else value for value in values]
     elif len(types) > 1 and not (types <= {int, float} or types <= {int, Decimal} or _all_text(types)):
         # Arrow would coerce some of these, such as an integer to a timestamp.
-        raise pa.ArrowTypeError(f"it mixes {sorted(each.__name__ for each in types)}")
+        raise pa.ArrowTypeError("the values have several types")
     array = pa.array(values)
     return array.cast(_INSTANT) if pa.types.is_timestamp(array.type) else array
 
 
+def _struct(maps: Sequence[dict[Any, Any] | None]) -> Any:
+    keys = dict.fromkeys(key for each in maps for key in each or ())
+    if not keys:
+        return pa.array(maps)
+    arrays = [_inferred([each.get(key) if each else None for each in maps]) for key in keys]
+    return pa.StructArray.from_arrays(arrays, names=list(map(str, keys)), mask=pa.array([x is None for x in maps]))
+
+
+def _sequences(sequences: Sequence[Sequence[Any] | None]) -> Any:
+    """Returns lists, or for tuples whose slots differ in type, structs with the fields "0", "1" and so on."""
+    items = _inferred_or_none([item for each in sequences for item in each or ()])
+    if items is None:
+        return _struct([None if each is None else dict(enumerate(each)) for each in sequences])
+    offsets = pa.array(accumulate((len(each or ()) for each in sequences), initial=0), pa.int32())
+    return pa.ListArray.from_arrays(offsets, items, mask=pa.array([each is None for each in sequences]))
+
+
 def _all_text(types: set[type]) -> bool:
     return all(issubclass(each, str) for each in types)
-
-
-def to_pandas(arrow: Any) -> Any:
-    """Keeps the Arrow types, because NumPy would turn a column of ids with a null into rounded floats."""
-    import pandas
-
-    return arrow.to_pandas(types_mapper=pandas.ArrowDtype)
-
-
-def to_polars(arrow: Any) -> Any:
-    """Converts without copying where Polars can."""
-    import polars
-
-    return polars.DataFrame(arrow)

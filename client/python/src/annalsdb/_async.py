@@ -40,7 +40,7 @@ from annalsdb._schema import F, Forms, Schema
 from annalsdb._serializable import Buffered, Retries, TxRead, TxState
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import Snapshot
-from annalsdb._values import Entity, TxData
+from annalsdb._values import Entity, Query, TxData
 from annalsdb._warnings import AnnalsWarning, WarningHandler, WarningPolicy
 
 if TYPE_CHECKING:
@@ -158,14 +158,14 @@ class AsyncView(Handle):
         source, report = await _run(self._pool, self._source.speculate(data, timeout))
         return AsyncView(self._pool, source), report
 
-    def query(self, query: str, *args: Any, limit: int | None = None, timeout: float | None = None) -> AsyncRows[Any]:
+    def query(self, query: Query, *args: Any, limit: int | None = None, timeout: float | None = None) -> AsyncRows[Any]:
         """Returns the rows of a query. `args` are its `:in` inputs, except `$`.
 
         A row is a tuple, a dictionary if the query has `:keys`, or a plain value for `[?x ...]` and `?x .`.
         """
         return AsyncRows(self._pool, self._source.query(query, args, limit, timeout), _results.as_written)
 
-    def subscribe(self, query: str, *args: Any, min_interval: float = 0) -> AsyncSubscription[Snapshot]:
+    def subscribe(self, query: Query, *args: Any, min_interval: float = 0) -> AsyncSubscription[Snapshot]:
         """Subscribes to a query, on a live session of its own that ends with the subscription."""
         message, session = _session.query(query, args), Session(self._source, min_interval, None)
         subscription = AsyncSubscription[Snapshot](session, message)
@@ -173,7 +173,7 @@ class AsyncView(Handle):
         AsyncLiveSession(self._pool, session)
         return subscription
 
-    async def explain(self, query: str, *args: Any, analyze: bool = False, timeout: float | None = None) -> str:
+    async def explain(self, query: Query, *args: Any, analyze: bool = False, timeout: float | None = None) -> str:
         """Returns the plan of a query. With `analyze`, runs it and reports the rows and time of each step."""
         return await _run(self._pool, self._source.explain(query, args, analyze, timeout))
 
@@ -418,7 +418,11 @@ class AsyncRows(Generic[T]):
         return AsyncRows(self._pool, self._read, _results.dicts)
 
     def into(self, factory: Callable[..., U]) -> AsyncRows[U]:
-        """Returns the rows as instances of a class, such as a dataclass. It receives `dicts` with `_` for `-`."""
+        """Returns the rows as instances of a class, such as a dataclass or a Pydantic model.
+
+        A column, or a key of the only pull, fills the field with its name, ignoring namespace, case and punctuation.
+        Nested maps fill the classes in the annotations. A pull that finds nothing gives `None`.
+        """
         return AsyncRows(self._pool, self._read, _results.objects(factory))
 
     async def to_arrow(self) -> pyarrow.Table:
@@ -428,16 +432,16 @@ class AsyncRows(Generic[T]):
         return _arrow.table(await _collect(self._pool, self._read().whole()))
 
     async def to_pandas(self) -> pandas.DataFrame:
-        """Returns the result as a data frame with Arrow-backed columns. Needs the extra `pandas`."""
-        from annalsdb import _arrow
+        """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `pandas`."""
+        from annalsdb import _arrow, _pandas
 
-        return _arrow.to_pandas(await self.to_arrow())
+        return _pandas.frame(_arrow.frame_columns(await _collect(self._pool, self._read().whole())))
 
     async def to_polars(self) -> polars.DataFrame:
-        """Returns the result as a data frame. Needs the extra `polars`."""
-        from annalsdb import _arrow
+        """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `polars`."""
+        from annalsdb import _arrow, _polars
 
-        return _arrow.to_polars(await self.to_arrow())
+        return _polars.frame(_arrow.frame_columns(await _collect(self._pool, self._read().whole())))
 
     async def _take(self, count: int | None) -> list[T]:
         rows: list[T] = []

@@ -23,7 +23,7 @@ from annalsdb._results import Report
 from annalsdb._schema import F, Forms
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import ScopeSnapshot, Snapshot
-from annalsdb._values import Entity, TxData
+from annalsdb._values import Entity, Query, TxData
 from annalsdb._warnings import AnnalsWarning
 
 T = TypeVar("T")
@@ -64,7 +64,7 @@ class LiveSession(Generic[F]):
         """Ends the subscriptions. Transactions in flight raise `UNKNOWN_OUTCOME`."""
         self._session.close()
 
-    def subscribe(self, query: str, *args: Any) -> Subscription[Snapshot]:
+    def subscribe(self, query: Query, *args: Any) -> Subscription[Snapshot]:
         """Subscribes to a query. `args` are its `:in` inputs, except `$`."""
         return Subscription(self._session, _session.query(query, args))
 
@@ -72,7 +72,7 @@ class LiveSession(Generic[F]):
         """Subscribes to a pull, which has one row per entity."""
         return Subscription(self._session, _session.pull(pattern, entities))
 
-    def subscribe_scope(self, query: str, *args: Any, pattern: str | None = None) -> Subscription[ScopeSnapshot]:
+    def subscribe_scope(self, query: Query, *args: Any, pattern: str | None = None) -> Subscription[ScopeSnapshot]:
         """Subscribes to all datoms of the entities that a query finds, and of those that `pattern` reaches."""
         return Subscription(self._session, _session.scope(query, args, pattern))
 

@@ -20,7 +20,7 @@ from annalsdb._results import Report
 from annalsdb._schema import F, Forms
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import ScopeSnapshot, Snapshot
-from annalsdb._values import Entity, TxData
+from annalsdb._values import Entity, Query, TxData
 from annalsdb._warnings import AnnalsWarning
 
 T = TypeVar("T")
@@ -60,7 +60,7 @@ class AsyncLiveSession(Generic[F]):
         self._session.close()
         await asyncio.wait([self._task])
 
-    def subscribe(self, query: str, *args: Any) -> AsyncSubscription[Snapshot]:
+    def subscribe(self, query: Query, *args: Any) -> AsyncSubscription[Snapshot]:
         """Subscribes to a query. `args` are its `:in` inputs, except `$`."""
         return AsyncSubscription(self._session, _session.query(query, args))
 
@@ -68,7 +68,7 @@ class AsyncLiveSession(Generic[F]):
         """Subscribes to a pull, which has one row per entity."""
         return AsyncSubscription(self._session, _session.pull(pattern, entities))
 
-    def subscribe_scope(self, query: str, *args: Any, pattern: str | None = None) -> AsyncSubscription[ScopeSnapshot]:
+    def subscribe_scope(self, query: Query, *args: Any, pattern: str | None = None) -> AsyncSubscription[ScopeSnapshot]:
         """Subscribes to all datoms of the entities that a query finds, and of those that `pattern` reaches."""
         return AsyncSubscription(self._session, _session.scope(query, args, pattern))
 

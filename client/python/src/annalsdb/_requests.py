@@ -11,6 +11,7 @@ from uuid import UUID
 
 from annalsdb import _calls, _decode, _encode, _results
 from annalsdb._calls import MESSAGE_BYTES, Call, CatalogChange, Pipeline, Read, Transact, Unary
+from annalsdb._edn import query_text
 from annalsdb._errors import Unsupported
 from annalsdb._forms import entity_form
 from annalsdb._freshness import DELETED, Basis, ReadLevel, Seen, checked_level, format_token, parse_token
@@ -18,7 +19,7 @@ from annalsdb._proto import common_pb2, database_pb2, query_pb2, transact_pb2
 from annalsdb._reader import Reader, names_default_source, note_commit
 from annalsdb._results import Batch, Report
 from annalsdb._serializable import Commit, TxRead, TxState
-from annalsdb._values import Edn, Entity, Keyword, TxData
+from annalsdb._values import Edn, Entity, Keyword, Query, TxData
 from annalsdb._warnings import WarningCollector, WarningPolicy
 
 T = TypeVar("T")
@@ -173,8 +174,8 @@ class Source:
 
         return Unary(_calls.SPECULATE, request, timeout, finish).noting(self.note).reading(self.name)
 
-    def query(self, query: str, args: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:
-        request = query_pb2.QueryRequest(query=query)
+    def query(self, query: Query, args: Sequence[Any], limit: int | None, timeout: float | None) -> Reader:
+        request = query_pb2.QueryRequest(query=query_text(query))
         put_inputs(request, args, self.tx)
         inputs = [(at, x._source) for at, x in enumerate(args) if isinstance(x, Handle)]
         # The header describes the first database of the query, which may be one of the inputs.
@@ -182,10 +183,10 @@ class Source:
         own = self.tx is not None or not others  # a transaction has only one database
         return self._reader("query", request, limit, timeout, own, inputs)
 
-    def explain(self, query: str, args: Sequence[Any], analyze: bool, timeout: float | None) -> Call[str]:
+    def explain(self, query: Query, args: Sequence[Any], analyze: bool, timeout: float | None) -> Call[str]:
         self.reject_in_transaction("explain")
         request = query_pb2.ExplainRequest(analyze=analyze)
-        request.query.query = query
+        request.query.query = query_text(query)
         self._fill(request.query.database)
         put_inputs(request.query, args)
         call = Unary(_calls.EXPLAIN, request, timeout, lambda response: str(response.text))

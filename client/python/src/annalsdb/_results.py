@@ -7,6 +7,8 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from annalsdb import _decode
 from annalsdb._freshness import format_token
+from annalsdb._models import model_of
+from annalsdb._patterns import is_pull
 from annalsdb._proto import common_pb2 as pb
 from annalsdb._proto.value_pb2 import Chunk
 from annalsdb._values import Keyword
@@ -105,11 +107,14 @@ def dicts(batch: Batch) -> Iterable[dict[str, Any]]:
 
 
 def objects(factory: Callable[..., T]) -> Shape[T]:
-    """The result of calling `factory` with the columns as keyword arguments."""
+    """The result of calling `factory` with the columns, or the keys of the only pull, as keyword arguments."""
+    model = model_of(factory)
 
     def shape(batch: Batch) -> Iterable[T]:
-        names = [name.replace("-", "_") for name in column_names(batch.header)]
-        return (factory(**dict(zip(names, row, strict=True))) for row in tuples(batch))
+        names = column_names(batch.header)
+        if len(names) == 1 and is_pull(names[0]) and model.fields:
+            return (model.from_entity(entity) for (entity,) in tuples(batch))
+        return map(model.row_reader(names), tuples(batch))
 
     return shape
 

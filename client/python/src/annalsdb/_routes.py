@@ -11,7 +11,7 @@ from operator import attrgetter
 _REST_S = 5.0
 BACKOFF_FIRST_S, _BACKOFF_MAX_S = 0.05, 1.0
 _LATENCY_READS, _LATENCY_LIFETIME_S = 4, 3.0
-# Latencies below this multiple of the lowest, plus the margin, count as equal.
+# Latencies below this multiple of the typical one, plus the margin, count as equal.
 _SLOWNESS_FACTOR, _SLOWNESS_MARGIN_S = 3, 0.001
 # A database overflows from a route whose waiting calls reach the margin plus this multiple of the mean.
 _OVERFLOW_FACTOR, _OVERFLOW_MARGIN = 1.5, 4
@@ -167,8 +167,9 @@ class Routes:
         return self._cheapest(call, now)
 
     def _cheapest(self, call: RoutedCall, now: float) -> Route:
-        known = [route.latency for route in self.all if now < route.latency_expires_at]
-        unit = _SLOWNESS_FACTOR * min(known or [0]) + _SLOWNESS_MARGIN_S
+        known = sorted([route.latency for route in self.all if now < route.latency_expires_at])
+        typical = min(known[(len(known) - 1) // 2], 2 * known[0]) if known else 0
+        unit = _SLOWNESS_FACTOR * typical + _SLOWNESS_MARGIN_S
         # Nothing beats the next route in turn if it is idle and healthy, which spares a lone call the comparison.
         route = min(self.all, key=_TURN)
         is_avoided = route.health.is_silent or route.is_unready or now < route.health.resting_until

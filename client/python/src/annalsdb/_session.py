@@ -12,13 +12,14 @@ from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 from uuid import UUID
 
 from annalsdb import _calls, _encode
+from annalsdb._edn import query_text
 from annalsdb._errors import AnnalsError, Busy, Fault, Interrupted, Unavailable, add_tx_id, from_status
 from annalsdb._proto import live_pb2 as pb
 from annalsdb._proto.common_pb2 import TransactionReport
 from annalsdb._requests import ROW_FORMAT, Source, put_inputs
 from annalsdb._results import Report
 from annalsdb._snapshots import EntitySet, RowList
-from annalsdb._values import Entity, TxData
+from annalsdb._values import Entity, Query, TxData
 from annalsdb._warnings import WarningCollector
 
 ConnectionState: TypeAlias = Literal["connecting", "connected", "reconnecting", "closed"]
@@ -396,9 +397,9 @@ class Session(_calls.Call[None]):
             raise self.error or _closed("session")
 
 
-def query(text: str, args: Sequence[Any]) -> pb.Subscription:
+def query(form: Query, args: Sequence[Any]) -> pb.Subscription:
     """Encodes the subscription to a query."""
-    message = pb.Subscription(query=pb.LiveQuery(query=text))
+    message = pb.Subscription(query=pb.LiveQuery(query=query_text(form)))
     put_inputs(message.query, args)
     return message
 
@@ -408,9 +409,9 @@ def pull(pattern: str, entities: Iterable[Entity]) -> pb.Subscription:
     return pb.Subscription(pull=pb.LivePull(pattern=pattern, entities=map(_encode.entity_ref, entities)))
 
 
-def scope(text: str, args: Sequence[Any], pattern: str | None) -> pb.Subscription:
+def scope(form: Query, args: Sequence[Any], pattern: str | None) -> pb.Subscription:
     """Encodes the subscription to a scope."""
-    message = pb.Subscription(scope=pb.LiveScope(query=text, pattern=pattern))
+    message = pb.Subscription(scope=pb.LiveScope(query=query_text(form), pattern=pattern))
     put_inputs(message.scope, args)
     return message
 

@@ -30,7 +30,7 @@ from annalsdb._schema import F, Forms, Schema
 from annalsdb._serializable import Retries, TxRead, TxState
 from annalsdb._session import ConnectionState, Session
 from annalsdb._snapshots import Snapshot
-from annalsdb._values import Entity, TxData
+from annalsdb._values import Entity, Query, TxData
 from annalsdb._warnings import AnnalsWarning, WarningHandler, WarningPolicy
 
 if TYPE_CHECKING:
@@ -157,19 +157,19 @@ class View(Handle):
         source, report = _run(self._pool, self._source.speculate(data, timeout))
         return View(self._pool, source), report
 
-    def query(self, query: str, *args: Any, limit: int | None = None, timeout: float | None = None) -> Rows[Any]:
+    def query(self, query: Query, *args: Any, limit: int | None = None, timeout: float | None = None) -> Rows[Any]:
         """Returns the rows of a query. `args` are its `:in` inputs, except `$`.
 
         A row is a tuple, a dictionary if the query has `:keys`, or a plain value for `[?x ...]` and `?x .`.
         """
         return Rows(self._pool, self._source.query(query, args, limit, timeout), _results.as_written)
 
-    def subscribe(self, query: str, *args: Any, min_interval: float = 0) -> Subscription[Snapshot]:
+    def subscribe(self, query: Query, *args: Any, min_interval: float = 0) -> Subscription[Snapshot]:
         """Subscribes to a query, on a live session that the client opens and closes."""
         catch_up = partial(_run, self._pool, self._source.sync(None, None))
         return subscribe(self._pool, self._source, _session.query(query, args), min_interval, catch_up)
 
-    def explain(self, query: str, *args: Any, analyze: bool = False, timeout: float | None = None) -> str:
+    def explain(self, query: Query, *args: Any, analyze: bool = False, timeout: float | None = None) -> str:
         """Returns the plan of a query. With `analyze`, runs it and reports the rows and time of each step."""
         return _run(self._pool, self._source.explain(query, args, analyze, timeout))
 
@@ -404,7 +404,11 @@ class Rows(Generic[T]):
         return Rows(self._pool, self._read, _results.dicts)
 
     def into(self, factory: Callable[..., U]) -> Rows[U]:
-        """Returns the rows as instances of a class, such as a dataclass. It receives `dicts` with `_` for `-`."""
+        """Returns the rows as instances of a class, such as a dataclass or a Pydantic model.
+
+        A column, or a key of the only pull, fills the field with its name, ignoring namespace, case and punctuation.
+        Nested maps fill the classes in the annotations. A pull that finds nothing gives `None`.
+        """
         return Rows(self._pool, self._read, _results.objects(factory))
 
     def to_arrow(self) -> pyarrow.Table:
@@ -414,16 +418,16 @@ class Rows(Generic[T]):
         return _arrow.table(list(_drive(self._pool, self._read().whole())))
 
     def to_pandas(self) -> pandas.DataFrame:
-        """Returns the result as a data frame with Arrow-backed columns. Needs the extra `pandas`."""
-        from annalsdb import _arrow
+        """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `pandas`."""
+        from annalsdb import _arrow, _pandas
 
-        return _arrow.to_pandas(self.to_arrow())
+        return _pandas.frame(_arrow.frame_columns(list(_drive(self._pool, self._read().whole()))))
 
     def to_polars(self) -> polars.DataFrame:
-        """Returns the result as a data frame. Needs the extra `polars`."""
-        from annalsdb import _arrow
+        """Returns the result as a data frame, with a column for each key of a single pull. Needs the extra `polars`."""
+        from annalsdb import _arrow, _polars
 
-        return _arrow.to_polars(self.to_arrow())
+        return _polars.frame(_arrow.frame_columns(list(_drive(self._pool, self._read().whole()))))
 
 
 def _commit(pool: Pool, call: Call[Report]) -> Report:

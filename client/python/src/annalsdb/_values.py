@@ -76,5 +76,8 @@ def kw(name: str) -> Keyword:
 Entity: TypeAlias = int | str | tuple[str, Any] | Mapping[str, Any] | Edn
 """An id, an ident, a lookup ref `(attribute, value)` or a map with `db/id`. In a transaction a `str` is a tempid."""
 
+Query: TypeAlias = str | list[Any] | Mapping[str, Any]
+"""A query as EDN text, or as data with `kw` and `Symbol`, in which a tuple that starts with a symbol is a call."""
+
 TxData: TypeAlias = Iterable[Mapping[str, Any] | Sequence[Any] | Edn] | Edn | Frame
 """A transaction: entity maps and operations such as `add(...)`, or a data frame whose columns are attributes."""

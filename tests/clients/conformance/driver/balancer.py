@@ -8,18 +8,16 @@ from launcher import ROOT, Servers, reserve_address
 
 def start(servers: Servers, mode: str, endpoints: list[str]) -> str:
     """Returns the address of a new balancer. `tcp` passes TLS through, and `http` terminates it to spread calls."""
-    addresses, name = {"tcp": reserve_address(), "http": reserve_address()}, f"balancer-{mode}"
+    address, name = reserve_address(), f"balancer-{mode}"
     if not (servers.directory / "pki/node-balancer.pem").exists():
         servers.annals("cert", "node", "balancer")
         servers.annals("cert", "client", "balancer", "--role", "admin")
         for stem in ("node-balancer", "client-balancer"):
             shutil.copy(servers.directory / f"pki/{stem}.key", servers.directory / f"pki/{stem}.pem.key")
-    replacements = {
-        "/etc/annals": "pki",
-        "bind :7071": f"bind {addresses['tcp']}",
-        "bind :7072": f"bind {addresses['http']}",
-    }
-    text = (ROOT / "deploy/haproxy.cfg").read_text()
+    replacements = {"/etc/annals": "pki", {"tcp": "bind :7071", "http": "bind :7072"}[mode]: f"bind {address}"}
+    # The health checks of the other mode would cost many TLS handshakes.
+    parts = (ROOT / "deploy/haproxy.cfg").read_text().split("\n\n")
+    text = "\n\n".join(part for part in parts if f"mode {mode}" in part or "    mode " not in part) + "\n"
     for old, new in replacements.items():
         assert old in text, f"deploy/haproxy.cfg does not contain '{old}'"
         text = text.replace(old, new)
@@ -29,5 +27,5 @@ def start(servers: Servers, mode: str, endpoints: list[str]) -> str:
     (servers.directory / f"{name}.cfg").write_text(f"global\n    maxconn 500\n\n{text}")
     if name in servers.processes:
         servers.kill(name)
-    servers.spawn(name, "haproxy", "-db", "-f", f"{name}.cfg").await_port(addresses[mode])
-    return addresses[mode]
+    servers.spawn(name, "haproxy", "-db", "-f", f"{name}.cfg").await_port(address)
+    return address

@@ -4,16 +4,18 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from .application import Application
-from .fleet import READ, WRITES, Fleet, obstacle
+from .fleet import DATABASE, READ, WRITES, Fleet, obstacle
 from .runner import RunnerLost
 
 SERVERS = 4
 # The capacity of each server keeps the load light.
 READS_PER_S = 25
 WAIT_TIMEOUT_S = 120
+QUOTIENTS = "[:find ?q :in $ ?count ?divisor :where [(range ?count) [?n ...]] [(quot ?n ?divisor) ?q]]"
+SEVERAL_CHUNKS = 50_000
 
 T = TypeVar("T")
 
@@ -22,7 +24,7 @@ def selected(is_selected: Callable[[str], bool]) -> list[str]:
     """Returns the ids of the cases to run, and reports those that this host cannot run."""
     ids = []
     for case in filter(is_selected, CASES):
-        if reason := obstacle(case.removeprefix("balancing/")):
+        if reason := obstacle(case.removeprefix("balancing/").removesuffix("-small-results")):
             print(f"SKIPPED {case}: {reason}")
         else:
             ids.append(case)
@@ -70,6 +72,33 @@ def spread(route: str, fleet: Fleet, application: Application) -> None:
     application.load(tasks=8)
     _await_even_reads(fleet, application)
     _stop_load(application)
+
+
+def http2_small_results(fleet: Fleet, application: Application) -> None:
+    """HAProxy opens a connection for each stream, so small results need unary calls. Those change no outcome."""
+    application.connect(fleet, fleet.endpoints_of("http2"))
+
+    def divide(count: int, divisor: int = 1) -> dict[str, Any]:
+        arguments = [{"long": str(count)}, {"long": str(divisor)}]
+        application.runner.send({"op": "query", "db": DATABASE, "query": QUOTIENTS, "args": arguments})
+        return application.runner.receive()
+
+    def calls(method: str) -> float:
+        return sum(fleet.metric(rf'annals_calls_total\{{method="[^"]*{method}"[^}}]*\}}'))
+
+    def unary_calls() -> float:
+        before = calls("ReadChunk")
+        for count in range(20):
+            assert len((response := divide(count))["ok"]) == count, f"expected {count} rows, got {response}"
+        return calls("ReadChunk") - before
+
+    _await("20 small results take 20 unary calls", unary_calls, lambda count: count >= 20, pause_s=0)
+    assert (response := divide(1, 0)).get("error", {}).get("code") == "DIVISION_BY_ZERO", f"got {response}"
+    before = calls(r"QueryService/\w+")
+    for _ in range(2):
+        numbers = [int(*row[0].values()) for row in divide(SEVERAL_CHUNKS)["ok"]]
+        assert sorted(numbers) == [*range(SEVERAL_CHUNKS)], f"a result that has grown has {len(numbers)} wrong rows"
+    _await("a result has needed a second call", lambda: calls(r"QueryService/\w+") - before, lambda count: count > 2)
 
 
 def slow_server(fleet: Fleet, application: Application) -> None:
@@ -191,6 +220,7 @@ CASES: dict[str, Callable[[Fleet, Application], None]] = {
     "balancing/name": partial(spread, "name"),
     "balancing/layer-4": partial(spread, "layer-4"),
     "balancing/http2": partial(spread, "http2"),
+    "balancing/http2-small-results": http2_small_results,
     "balancing/slow-server": slow_server,
     "balancing/routing": routing,
     "balancing/cut-off-in-list": cut_off_in_list,

@@ -127,9 +127,7 @@ final class Connection {
     /** The call counts until it closes, so it must be started. */
     <Q, R> ClientCall<Q, R> newCall(MethodDescriptor<Q, R> method, CallOptions options, long now) {
         var kind = options.getOption(Lease.KEY).kind;
-        // Behind a balancer of requests, a shared stream would hold all reads on one server.
-        boolean multiplexes = options.getOption(Multiplexer.SHORT) && !route.endpoint.balancesRequests(now);
-        var call = multiplexes ? new MultiplexedRead<>(multiplexer, method, options) : channel.newCall(method, options);
+        var call = open(method, options, now);
         calls.incrementAndGet();
         (kind.isStream() ? route.streams : route.waiting).incrementAndGet();
         return new SimpleForwardingClientCall<>(call) {
@@ -138,6 +136,19 @@ final class Connection {
                 super.start(new Tracker<>(listener, kind), headers);
             }
         };
+    }
+
+    @SuppressWarnings("unchecked") // the name of a method determines its messages
+    private <Q, R> ClientCall<Q, R> open(MethodDescriptor<Q, R> method, CallOptions options, long now) {
+        // Behind a balancer of requests, a shared stream would hold all reads on one server.
+        if (route.endpoint.balancesRequests(now)) {
+            if (method.getFullMethodName().equals(WholeRead.READ.getFullMethodName())) {
+                return (ClientCall<Q, R>) new WholeRead(channel, options, route.endpoint.sizes);
+            }
+        } else if (options.getOption(Multiplexer.SHORT)) {
+            return new MultiplexedRead<>(multiplexer, method, options);
+        }
+        return channel.newCall(method, options);
     }
 
     private String server() {

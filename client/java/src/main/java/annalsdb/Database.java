@@ -427,6 +427,7 @@ public final class Database implements DatabaseReader {
     }
 
     List<QueryInput> inputs(Object[] args) {
+        if (args == null) return inputs(new Object[] {null}); // Java passes a single null literal as the array
         var inputs = new ArrayList<QueryInput>();
         for (Object arg : args) {
             var input = QueryInput.newBuilder();

@@ -9,6 +9,7 @@ final class Endpoint {
     private static final long MEMORY_NANOS = TimeUnit.MINUTES.toNanos(1);
 
     final String address;
+    final WholeRead.Sizes sizes = new WholeRead.Sizes();
 
     private long balancesRequestsUntil;
 

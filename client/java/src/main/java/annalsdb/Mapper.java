@@ -4,6 +4,7 @@ import java.lang.reflect.Constructor;
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.RecordComponent;
 import java.lang.reflect.Type;
+import java.lang.reflect.WildcardType;
 import java.math.BigInteger;
 import java.time.Instant;
 import java.time.LocalDate;
@@ -27,6 +28,7 @@ import java.util.stream.Stream;
 /** Converts results to the caller's types, and records to maps. */
 final class Mapper {
     private static final Set<Class<?>> VALUES = Set.of(Keyword.class, Symbol.class, Edn.class, Tagged.class);
+    private static final Set<Type> COLLECTIONS = Set.of(List.class, Set.class, Collection.class, Iterable.class);
     private static final Set<Object> UNSET_IDS = Set.of(0L, 0, "");
     private static final ClassValue<Shape> SHAPES = new ClassValue<>() {
         @Override
@@ -53,9 +55,9 @@ final class Mapper {
     }
 
     private record Shape(Constructor<?> constructor, List<Field> fields) {
-        /** Returns the position among the names for each field, or -1. */
+        /** Returns the position among the names for each field, or -1. An attribute that a field names fits no other. */
         int[] match(List<String> names) {
-            var simple = names.stream().map(Mapper::simplify).toList();
+            var simple = names.stream().map(name -> isClaimed(name) ? "" : simplify(name)).toList();
             return fields.stream().mapToInt(field -> {
                 if (field.attribute() != null && names.contains(field.attribute())) {
                     return names.indexOf(field.attribute());
@@ -67,6 +69,10 @@ final class Mapper {
                 }
                 return found.length == 0 ? -1 : found[0];
             }).toArray();
+        }
+
+        private boolean isClaimed(String name) {
+            return name.contains("/") && fields.stream().anyMatch(field -> name.equals(field.attribute()));
         }
 
         Object create(int[] positions, IntFunction<Object> values) {
@@ -120,14 +126,16 @@ final class Mapper {
     }
 
     private static Object convert(Object value, Type type) {
+        if (type instanceof WildcardType wildcard) return convert(value, wildcard.getUpperBounds()[0]);
         if (type instanceof ParameterizedType generic) {
             if (generic.getRawType() == Optional.class) {
                 return Optional.ofNullable(convert(value, generic.getActualTypeArguments()[0]));
             }
-            if (value instanceof Collection<?> items
-                && (generic.getRawType() == List.class || generic.getRawType() == Set.class)) {
+            if (value instanceof Collection<?> items && COLLECTIONS.contains(generic.getRawType())) {
                 var list = items.stream().map(item -> convert(item, generic.getActualTypeArguments()[0])).toList();
-                return generic.getRawType() == Set.class ? new LinkedHashSet<>(list) : list;
+                boolean isSet = generic.getRawType() == Set.class
+                    || generic.getRawType() != List.class && value instanceof Set;
+                return isSet ? new LinkedHashSet<>(list) : list;
             }
             return convert(value, generic.getRawType());
         }
@@ -148,11 +156,16 @@ final class Mapper {
         if (value instanceof Keyword keyword && target.isEnum()) return constant(keyword.name(), target);
         if (value instanceof Map<?, ?> map && target.isRecord()) {
             var shape = SHAPES.get(target);
-            return shape.create(shape.match(map.keySet().stream().map(String::valueOf).toList()),
+            return shape.create(shape.match(map.keySet().stream().map(Mapper::keyName).toList()),
                 new ArrayList<Object>(map.values())::get);
         }
         throw Failure.invalid("cannot convert " + (value == null ? "a missing value" : value.getClass().getName())
             + " to " + target.getName());
+    }
+
+    /** The keys of a pull stay keywords if it renames one of them to a string. */
+    private static String keyName(Object key) {
+        return key instanceof Keyword keyword ? keyword.name() : String.valueOf(key);
     }
 
     private static LocalDate day(Instant instant) {

@@ -4,7 +4,8 @@ import com.google.protobuf.ByteString;
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
 import io.grpc.MethodDescriptor;
-import io.grpc.TlsChannelCredentials;
+import io.grpc.netty.shaded.io.grpc.netty.GrpcSslContexts;
+import io.grpc.netty.shaded.io.grpc.netty.NettySslContextChannelCredentials;
 import java.io.IOException;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
@@ -55,9 +56,10 @@ class Pool {
         var read = profile.cert() == null ? List.of(ca)
             : List.of(ca, Pem.read("cert", profile.cert()), Pem.read("key", profile.key()));
         if (read.equals(files)) return;
-        var tls = TlsChannelCredentials.newBuilder().trustManager(read.get(0).newInput());
+        // With TlsChannelCredentials, each channel would build a context of its own, which takes about 100 ms.
+        var tls = GrpcSslContexts.forClient().trustManager(read.get(0).newInput());
         if (profile.cert() != null) tls.keyManager(read.get(1).newInput(), read.get(2).newInput());
-        connections.replace(tls.build());
+        connections.replace(NettySslContextChannelCredentials.create(tls.build()));
         files = read;
     }
 

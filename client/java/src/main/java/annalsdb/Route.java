@@ -1,5 +1,6 @@
 package annalsdb;
 
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 
@@ -29,6 +30,8 @@ final class Route {
     boolean unready;
     /** It takes no more calls. Only an additional route is ever dropped. */
     boolean dropped;
+    /** Of routes with equal cost, the lowest is next. Clients that shared an order would change servers as one. */
+    long turn = -ThreadLocalRandom.current().nextLong(Long.MAX_VALUE);
 
     private final long[] latencies = new long[LATENCY_SAMPLES];
     private long reads;

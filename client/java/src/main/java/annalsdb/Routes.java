@@ -2,6 +2,7 @@ package annalsdb;
 
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
@@ -14,7 +15,7 @@ import java.util.concurrent.TimeUnit;
  * {@link Connections} guards it.
  */
 final class Routes {
-    /** A route counts as slow from this multiple of the lowest latency, plus the margin. */
+    /** A route counts as slow from this multiple of the typical latency, plus the margin. */
     private static final int SLOW_FACTOR = 3;
     private static final long SLOW_MARGIN_NANOS = TimeUnit.MILLISECONDS.toNanos(1);
     /** The reads of a database overflow from a route with this multiple of the mean load, plus the margin. */
@@ -24,12 +25,10 @@ final class Routes {
     /** One for each endpoint, and then the additional ones, oldest first. */
     final List<Route> all = new ArrayList<>();
 
-    /** The index of the route that the latest call has taken. */
-    private int turn;
+    private long turns;
 
     Routes(List<Endpoint> endpoints) {
         endpoints.forEach(endpoint -> all.add(new Route(endpoint, false)));
-        turn = ThreadLocalRandom.current().nextInt(all.size());
     }
 
     Route choose(Lease lease, long now) {
@@ -38,7 +37,7 @@ final class Routes {
         if (lease.kind.isStream()) return withFewestStreams(candidates);
         if (lease.kind == Lease.Kind.READ && lease.database != null) return ofDatabase(candidates, lease.database);
         var cheapest = cheapest(candidates, now);
-        turn = all.indexOf(cheapest);
+        cheapest.turn = ++turns;
         return cheapest;
     }
 
@@ -58,12 +57,11 @@ final class Routes {
         return hash ^ (hash >>> 31);
     }
 
-    /** Returns the routes with the least reason to skip them, in the order of their turns. */
+    /** Returns the routes with the least reason to skip them. */
     private List<Route> candidates(Set<Route> tried, long now) {
         var candidates = new ArrayList<Route>(all.size());
         int least = Integer.MAX_VALUE;
-        for (int step = 1; step <= all.size(); step++) {
-            var route = all.get((turn + step) % all.size());
+        for (var route : all) {
             int reason = (route.dropped ? 16 : 0) + (route.silent ? 8 : 0) + (tried.contains(route) ? 4 : 0)
                 + (route.unready ? 2 : 0) + (route.hasJustFailed(now) ? 1 : 0);
             if (reason < least) candidates.clear();
@@ -74,13 +72,12 @@ final class Routes {
     }
 
     private Route cheapest(List<Route> candidates, long now) {
-        long lowest = Route.UNKNOWN_LATENCY;
-        for (var route : all) lowest = Math.min(lowest, route.latencyNanos(now));
+        long typical = typicalLatency(now);
         Route best = null;
         long bestCost = Long.MAX_VALUE;
         for (var route : candidates) {
-            long cost = (route.waiting.get() + 1) * slowness(route.latencyNanos(now), lowest);
-            if (cost < bestCost) {
+            long cost = (route.waiting.get() + 1) * slowness(route.latencyNanos(now), typical);
+            if (cost < bestCost || cost == bestCost && route.turn < best.turn) {
                 best = route;
                 bestCost = cost;
             }
@@ -88,10 +85,22 @@ final class Routes {
         return best;
     }
 
-    private static long slowness(long latency, long lowest) {
-        // Another thread may have recorded the first latency after the lowest was computed.
-        if (latency == Route.UNKNOWN_LATENCY || lowest == Route.UNKNOWN_LATENCY) return 1;
-        return 1 + latency / (SLOW_FACTOR * lowest + SLOW_MARGIN_NANOS);
+    /** Returns the median of the known latencies, but at most twice the lowest. */
+    private long typicalLatency(long now) {
+        var known = new long[all.size()];
+        int count = 0;
+        for (var route : all) {
+            long latency = route.latencyNanos(now);
+            if (latency != Route.UNKNOWN_LATENCY) known[count++] = latency;
+        }
+        Arrays.sort(known, 0, count);
+        return count == 0 ? Route.UNKNOWN_LATENCY : Math.min(known[(count - 1) / 2], 2 * known[0]);
+    }
+
+    private static long slowness(long latency, long typical) {
+        // Another thread may have recorded the first latency after the typical one was computed.
+        if (latency == Route.UNKNOWN_LATENCY || typical == Route.UNKNOWN_LATENCY) return 1;
+        return 1 + latency / (SLOW_FACTOR * typical + SLOW_MARGIN_NANOS);
     }
 
     private static Route withFewestStreams(List<Route> candidates) {

@@ -24,6 +24,7 @@ final class BalancingTest {
     public static void main(String[] args) {
         for (var test : List.<Consumer<BalancingTest>>of(BalancingTest::theLeastLoadedRoutesTakeTurns,
             BalancingTest::aSlowRouteGetsLessAndIsTriedAgain, BalancingTest::badRoutesComeLast,
+            BalancingTest::oneFastRouteMakesOnlyMuchSlowerOnesSlow, BalancingTest::eachClientHasItsOwnOrder,
             BalancingTest::streamsGoWhereFewestAre, BalancingTest::aDatabaseStaysOnItsServerUntilItOverflows,
             BalancingTest::onlyABusyClientMakesTrials, BalancingTest::trialsEndWhenAllServersAreReached,
             BalancingTest::missesLengthenThePause, BalancingTest::uselessRoutesAreDropped,
@@ -39,12 +40,18 @@ final class BalancingTest {
         equal(chosen(read, 2), Set.of(a, c));
     }
 
+    private void eachClientHasItsOwnOrder() {
+        var orders = Stream.generate(() -> new Routes(endpoints)).limit(256)
+            .map(each -> Stream.generate(() -> each.choose(read, now).endpoint).limit(3).toList());
+        equal(orders.collect(Collectors.toSet()).size(), 6);
+    }
+
     private void aSlowRouteGetsLessAndIsTriedAgain() {
         recordReads(a, 10, 10, 10, 5000);
         recordReads(b, 30, 30, 30, 30);
-        recordReads(c, 100, 100, 100);
+        recordReads(c, 200, 200, 200);
         equal(chosen(read, 3), Set.of(a, b, c));
-        recordReads(c, 100);
+        recordReads(c, 200);
         List.of(a, b).forEach(route -> route.waiting.set(2));
         equal(chosen(read, 6), Set.of(a, b));
         List.of(a, b).forEach(route -> route.waiting.set(4));
@@ -54,8 +61,16 @@ final class BalancingTest {
         now += 3 * SECOND;
         recordReads(a, 10);
         equal(chosen(read, 3), Set.of(a, b, c));
-        recordReads(c, 100);
+        recordReads(c, 200);
         equal(chosen(read, 6), Set.of(a, b));
+    }
+
+    private void oneFastRouteMakesOnlyMuchSlowerOnesSlow() {
+        recordReads(a, 10, 10, 10, 10);
+        List.of(b, c).forEach(route -> recordReads(route, 50, 50, 50, 50));
+        equal(chosen(read, 3), Set.of(a, b, c));
+        List.of(b, c).forEach(route -> recordReads(route, 100, 100, 100, 100));
+        equal(chosen(read, 3), Set.of(a));
     }
 
     private void badRoutesComeLast() {
