@@ -7,6 +7,7 @@ transactor:
     limits: {memory: 1Gi}
 peer:
   replicas: 1
+  cache: {size: 512Mi}
   config: {queries: {spill: 1GiB}}
   resources:
     requests: {cpu: 100m, memory: 256Mi}

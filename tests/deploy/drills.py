@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from launcher import Process, command, wait_for
+from launcher import command, wait_for
 from pods import GATEWAY, Pod, fetch
 from release import CHANGE, Release, control_plane, needs_kubernetes
+from s3 import serve_bucket
 from shop import Shop, transact
 
 pytestmark = needs_kubernetes
@@ -58,7 +59,7 @@ def test_a_version_is_tried_on_one_member(release: Release, shop: Shop) -> None:
 
 
 def test_a_group_shrinks_to_one_and_grows_again(release: Release, shop: Shop) -> None:
-    release.shell(f"{CHANGE} --set transactor.replicas=1")
+    release.shell(f"{CHANGE} --set transactor.replicas=1,transactor.removeMembers=always")
     release.settle()
     release.shell(f"{CHANGE} --set transactor.replicas=3")
     release.settle()
@@ -117,15 +118,8 @@ def test_certificates_are_renewed_without_a_restart(release: Release, shop: Shop
 
 @pytest.fixture
 def bucket(tmp_path: Path) -> Iterator[str]:
-    """The address of an S3 server with the bucket `annals`."""
-
-    def is_made() -> bool:
-        fetch(f"{GATEWAY}:9000", "/annals", "PUT")
-        return "<Name>annals</Name>" in fetch(f"{GATEWAY}:9000", "/annals")[1]
-
-    with Process(["moto_server", "--host", GATEWAY, "--port", "9000"], tmp_path / "moto.log") as server:
-        server.wait_for("the bucket is made", is_made)
-        yield f"{GATEWAY}:9000"
+    with serve_bucket(GATEWAY, tmp_path) as address:
+        yield address
 
 
 def test_the_store_is_changed_under_load(release: Release, shop: Shop, bucket: str) -> None:

@@ -41,6 +41,7 @@ mount --bind "$IMAGE" "$root"
 mount --rbind /proc "$root/proc"
 mount --rbind /dev "$root/dev"
 while [ "$1" != -- ]; do
+    [ -e "$root$2" ] || mkdir "$root$2"
     mount --bind "$1" "$root$2"
     [ "$3" = rw ] || mount -o remount,bind,ro "$root$2"
     shift 3

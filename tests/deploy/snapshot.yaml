@@ -350,6 +350,8 @@ data: {transactor.toml: '
 
     bootstrap = true
 
+    cache = { disk = 3435973836, folder = "/tmp/cache/segments" }
+
     cluster_id = "annals"
 
     data_dir = "/data"
@@ -379,6 +381,8 @@ apiVersion: v1
 data: {peer.toml: '
 
     advertise = "annals-peer-headless.db.svc.cluster.local:7071"
+
+    cache = { disk = 3435973836, folder = "/tmp/cache/segments" }
 
     cluster_id = "annals"
 
@@ -469,7 +473,7 @@ spec:
     type: RollingUpdate
   template:
     metadata:
-      annotations: {annals.internal/configuration: 48a51957165b27e910e04a2e3a1d398e6e2ae1b72d5cc39b2bc5114310cfa570}
+      annotations: {annals.internal/configuration: ca932866d3a974405919811358142fac84d50116bef5b75deae02b705dc1b705}
       labels: {app.kubernetes.io/component: peer, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
         app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
     spec:
@@ -500,7 +504,7 @@ spec:
           timeoutSeconds: 2
         resources:
           limits: {memory: 2Gi}
-          requests: {cpu: 500m, ephemeral-storage: 8448Mi, memory: 2Gi}
+          requests: {cpu: 500m, ephemeral-storage: 12544Mi, memory: 2Gi}
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -514,6 +518,7 @@ spec:
         volumeMounts:
         - {mountPath: /etc/annals, name: files, readOnly: true}
         - {mountPath: /tmp, name: tmp}
+        - {mountPath: /tmp/cache, name: cache}
       enableServiceLinks: false
       securityContext:
         fsGroup: 65532
@@ -549,6 +554,8 @@ spec:
           - configMap: {name: annals-peer}
       - emptyDir: {}
         name: tmp
+      - emptyDir: {sizeLimit: 4096Mi}
+        name: cache
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -724,7 +731,7 @@ spec:
   serviceName: annals-transactor
   template:
     metadata:
-      annotations: {annals.internal/configuration: 715b2242ff6c0955b20e703df937b82dc45f5a84f2073d7c05c7f548e12812c9}
+      annotations: {annals.internal/configuration: 924be9b4f82face6640cf7a780d97afb5cf28d10b6aabe3942796b89585eaf86}
       labels: {app.kubernetes.io/component: transactor, app.kubernetes.io/instance: annals, app.kubernetes.io/managed-by: Helm,
         app.kubernetes.io/name: annals, app.kubernetes.io/part-of: annals, app.kubernetes.io/version: 0.2.0, helm.sh/chart: annals-0.6.0}
     spec:
@@ -767,6 +774,7 @@ spec:
         - {mountPath: /etc/annals, name: files, readOnly: true}
         - {mountPath: /tmp, name: tmp}
         - {mountPath: /data, name: data}
+        - {mountPath: /tmp/cache, name: cache}
       enableServiceLinks: false
       securityContext:
         fsGroup: 65532
@@ -802,6 +810,8 @@ spec:
           - configMap: {name: annals-transactor}
       - emptyDir: {}
         name: tmp
+      - emptyDir: {sizeLimit: 4096Mi}
+        name: cache
   updateStrategy:
     rollingUpdate: {partition: 0}
     type: RollingUpdate

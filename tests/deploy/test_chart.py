@@ -46,7 +46,9 @@ CASES: dict[str, Object] = {
         "extraVolumes": [{"name": "shared", "persistentVolumeClaim": {"claimName": "shared"}}],
         "extraVolumeMounts": [{"name": "shared", "mountPath": "/shared"}],
     },
-    "cache-volume": {"peer": {"cache": {"size": "5Gi", "volume": "ephemeral", "storageClass": "fast"}}},
+    "cache-volume": {
+        part: {"cache": {"size": "5Gi", "volume": "ephemeral", "storageClass": "a"}} for part in WORKLOADS
+    },
     "pod-monitor": {"monitoring": {"podMonitor": {"enabled": True}}},
     "gateway": {"peer": {"hostNames": ["db.example.com"], "route": {"parentRefs": [{"name": "edge"}]}}},
     "http-route": {"web": {"enabled": True, "hostNames": ["db.example.com"], "route": {"parentRefs": [{"name": "a"}]}}},

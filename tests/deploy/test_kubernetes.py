@@ -119,6 +119,8 @@ def test_an_upgrade_does_not_start_while_a_voter_is_down(release: Release) -> No
         ("fullnameOverride=other", "empty volumes. Set fullnameOverride=annals"),
         ("nameOverride=other", "empty volumes. Set fullnameOverride=annals"),
         ("nameOverride=other,fullnameOverride=annals", "Set nameOverride=annals"),
+        ("namespaceOverride=other", "namespaceOverride cannot change"),
+        ("transactor.replicas=1", "cannot survive a failure"),
         ("transactor.persistence.size=40Gi", 'size cannot change from "20Gi"'),
         ("transactor.persistence.storageClass=fast", 'storageClass cannot change from ""'),
     ],

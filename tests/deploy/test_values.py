@@ -5,7 +5,7 @@ import tomllib
 
 import pytest
 
-from chart import WORKLOADS, Object, Objects, containers, render, settings, template, texts
+from chart import WORKLOADS, Object, Objects, containers, render, template, texts
 
 OWN = {"podSelector": {"matchLabels": {"app.kubernetes.io/name": "annals", "app.kubernetes.io/instance": "annals"}}}
 
@@ -36,40 +36,6 @@ def test_peers_are_scaled_by_further_metrics() -> None:
     objects = render({"peer": {"autoscaling": {"enabled": True, "metrics": [running]}}})
     processor, further = objects.one("HorizontalPodAutoscaler", "annals-peer")["spec"]["metrics"]
     assert processor["resource"]["name"] == "cpu" and further == running
-
-
-def test_the_cache_of_a_peer_is_smaller_than_its_volume() -> None:
-    assert "cache" not in named(template(render(), "peer")["spec"]["volumes"])
-    objects = render({"peer": {"cache": {"size": "5Ti"}}})
-    assert named(template(objects, "peer")["spec"]["volumes"])["cache"]["emptyDir"] == {"sizeLimit": "5Ti"}
-    assert settings(objects)["cache"]["disk"] == 4 << 40
-    objects = render({"peer": {"cache": {"size": "500Mi", "volume": "ephemeral", "storageClass": "fast"}}})
-    claim = named(template(objects, "peer")["spec"]["volumes"])["cache"]["ephemeral"]["volumeClaimTemplate"]["spec"]
-    assert (claim["resources"]["requests"]["storage"], claim["storageClassName"]) == ("500Mi", "fast")
-
-
-@pytest.mark.parametrize(
-    ("peer", "spill", "requested"),
-    [
-        ({}, 8 << 30, "8448Mi"),
-        ({"cache": {"size": "1Gi"}}, 8 << 30, "9472Mi"),
-        ({"cache": {"size": "1Gi", "volume": "ephemeral"}}, 8 << 30, "8448Mi"),
-        ({"config": {"queries": {"spill": 0}}}, 0, "256Mi"),
-        ({"config": {"queries": {"spill": 20 << 30}}}, 20 << 30, "20736Mi"),
-        ({"config": {"queries": {"spill": "1.5 GiB"}}}, "1.5 GiB", "1792Mi"),
-        ({"config": {"queries": {"spill": "1GB"}}}, "1GB", "1210Mi"),
-        ({"config": {"queries": {"spill_dir": "/scratch"}}}, 8 << 30, "256Mi"),
-        ({"resources": {"requests": {"ephemeral-storage": "1Gi"}}}, 8 << 30, "1Gi"),
-        ({"resources": {"limits": {"ephemeral-storage": "2Gi"}}, "cache": {"size": "1Gi"}}, 768 << 20, None),
-        ({"resources": {"limits": {"ephemeral-storage": "100M"}}}, 0, None),
-        ({"resources": {"limits": {"ephemeral-storage": "1Ti"}}}, 8 << 30, None),
-    ],
-)
-def test_spill_files_fit_in_the_ephemeral_storage(peer: Object, spill: int | str, requested: str | None) -> None:
-    objects = render({"peer": peer})
-    assert settings(objects)["queries"]["spill"] == spill
-    requests = containers(template(objects, "peer"))[0]["resources"]["requests"]
-    assert requests.get("ephemeral-storage") == requested and requests["memory"] == "2Gi"
 
 
 def test_a_job_binds_the_backup_claim_and_is_replaced_when_it_changes() -> None:
@@ -123,6 +89,9 @@ def test_pods_are_spread_and_placed() -> None:
         spread = {item["topologyKey"]: item["labelSelector"] for item in soft["topologySpreadConstraints"]}
         assert spread == {"topology.kubernetes.io/zone": own, "kubernetes.io/hostname": own}
         assert "affinity" not in soft
+        rack = {"maxSkew": 2, "topologyKey": "rack", "whenUnsatisfiable": "DoNotSchedule"}
+        custom = template(render({part: {"topologySpreadConstraints": [rack]}}), part)["spec"]
+        assert custom["topologySpreadConstraints"] == [rack | {"labelSelector": own}]
         hard = template(render({part: placed | {"spread": "hard"}}), part)["spec"]
         apart = hard["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
         assert apart == [{"topologyKey": "kubernetes.io/hostname", "labelSelector": own}]

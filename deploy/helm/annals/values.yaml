@@ -49,7 +49,19 @@ transactor:
     storageClass: ""
     # -- Annotations for the volume claims
     annotations: {}
-  # -- Resource requests and limits. A server sizes its caches from the memory limit, so request as much
+  cache:
+    # -- Size of the volume on which each member caches the segments of a bucket (`store.url`), such as `20Gi`. `auto`
+    # is 4 GiB, or what an `ephemeral-storage` limit leaves. If empty, segments are cached only in memory
+    # @schema {"pattern": "^(auto|[1-9][0-9]*(Mi|Gi|Ti))?$"}
+    size: auto
+    # -- Volume type of the cache. `emptyDir` uses the node's disk. `ephemeral` uses a volume that is created and
+    # deleted with the pod
+    # @schema {"enum": ["emptyDir", "ephemeral"]}
+    volume: emptyDir
+    # -- Storage class of the `ephemeral` volume. If empty, `global.storageClass` or the cluster's default is used
+    storageClass: ""
+  # -- Resource requests and limits. A server sizes its caches from the memory limit, so request as much. With
+  # `store.url`, the chart also requests `ephemeral-storage` for an `emptyDir` cache and logs, unless it is set here
   # @schema {"free": true}
   resources:
     requests: {cpu: 500m, memory: 2Gi}
@@ -66,6 +78,9 @@ transactor:
   # -- `soft` spreads the pods across zones and nodes where possible. `hard` never schedules two on the same node
   # @schema {"enum": ["soft", "hard"]}
   spread: soft
+  # -- Topology spread constraints, which replace the default ones. Their `labelSelector` defaults to these pods
+  # @schema {"items": {"type": "object"}}
+  topologySpreadConstraints: []
   # -- Node selector
   nodeSelector: {}
   # -- Tolerations
@@ -115,9 +130,10 @@ peer:
   # -- Fields that override those of the readiness probe, which requests `/readyz` every 2 s and fails after 2 attempts
   readinessProbe: {}
   cache:
-    # -- Size of each peer server's on-disk segment cache, such as `20Gi`. If empty, segments are cached only in memory
-    # @schema {"pattern": "^([1-9][0-9]*(Mi|Gi|Ti))?$"}
-    size: ""
+    # -- Size of the volume for each peer server's segment cache, such as `20Gi`. `auto` is 4 GiB, or what an
+    # `ephemeral-storage` limit leaves (docs/kubernetes.md). If empty, segments are cached only in memory
+    # @schema {"pattern": "^(auto|[1-9][0-9]*(Mi|Gi|Ti))?$"}
+    size: auto
     # -- Volume type of the cache. `emptyDir` uses the node's disk. `ephemeral` uses a volume that is created and
     # deleted with the pod
     # @schema {"enum": ["emptyDir", "ephemeral"]}
@@ -143,6 +159,9 @@ peer:
   # -- `soft` spreads the pods across zones and nodes where possible. `hard` never schedules two on the same node
   # @schema {"enum": ["soft", "hard"]}
   spread: soft
+  # -- Topology spread constraints, which replace the default ones. Their `labelSelector` defaults to these pods
+  # @schema {"items": {"type": "object"}}
+  topologySpreadConstraints: []
   # -- Node selector
   nodeSelector: {}
   # -- Tolerations

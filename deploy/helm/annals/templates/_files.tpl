@@ -52,20 +52,19 @@
   "enroll" true
   "members" (include "annals.members" . | fromJsonArray) }}
 {{- with and (.Values.jwt).onTransactors (include "annals.jwt" . | fromJson) }}{{ $_ := set $own "jwt" . }}{{ end }}
-{{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own (deepCopy .Values.transactor.config)) }}
+{{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own
+  (include "annals.cache.settings" (dict "root" . "component" "transactor") | fromJson) (deepCopy .Values.transactor.config)) }}
 {{- end }}
 
 {{- define "annals.peer.toml" -}}
+{{- $me := dict "root" . "component" "peer" }}
 {{- $own := dict
   "listen" (printf "%s:7071" .Values.listenHost)
   "advertise" (printf "%s:7071" (include "annals.domain" (dict "root" . "name" "peer-headless")))
-  "queries" (pick (include "annals.peer.storage" . | fromJson) "spill")
+  "queries" (pick (include "annals.storage" $me | fromJson) "spill")
   "transactors" (include "annals.addresses" . | fromJsonArray) }}
-{{- with (.Values.peer.cache).size }}
-{{- /* Reserve 20% for file system overhead, because a pod that exceeds its emptyDir limit is evicted. */}}
-{{- $_ := set $own "cache" (dict "folder" "/cache/segments" "disk" (div (mul (include "annals.bytes" .) 4) 5)) }}
-{{- end }}
-{{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own (include "annals.auth.settings" . | fromJson)
+{{- include "annals.toml" (mergeOverwrite (include "annals.server" . | fromJson) $own
+  (include "annals.cache.settings" $me | fromJson) (include "annals.auth.settings" . | fromJson)
   (include "annals.web.settings" . | fromJson) (include "annals.live.settings" . | fromJson) (deepCopy .Values.peer.config)) }}
 {{- end }}
 

@@ -73,6 +73,10 @@ imagePullSecrets:
 
 {{/* Topology spread constraints for the pods of a component. */}}
 {{- define "annals.spread" -}}
+{{- $selector := dict "labelSelector" (dict "matchLabels" (include "annals.selector" . | fromYaml)) }}
+{{- range (get .root.Values .component).topologySpreadConstraints }}
+- {{ ternary . (merge (dict) . $selector) (hasKey . "labelSelector") | toJson }}
+{{- else }}
 {{- range $key := list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
 - maxSkew: 1
   topologyKey: {{ $key }}
@@ -80,6 +84,7 @@ imagePullSecrets:
   labelSelector:
     matchLabels:
       {{- include "annals.selector" $ | nindent 6 }}
+{{- end }}
 {{- end }}
 {{- end }}
 

@@ -1,4 +1,4 @@
-{{/* Storage: the transactors' volumes, and a peer server's query spill files in /tmp and segment cache. */}}
+{{/* Storage: the transactors' volumes, the servers' segment caches, and a peer server's query spill files in /tmp. */}}
 
 {{/* Converts a number, a Kubernetes quantity (`8Gi`, `1.5G`) or a size in a configuration file (`8GiB`) to bytes. */}}
 {{- define "annals.bytes" -}}
@@ -14,30 +14,88 @@
 {{- end }}
 
 {{/*
-Returns JSON: `spill`, the default for queries.spill, and `resources`, those of the container. The kubelet evicts a pod
-that exceeds its limit, and under disk pressure one that exceeds its request, so the spill files must fit in both.
+A server's use of disks other than its data volume, as JSON. Parameters: root, component. The kubelet evicts a pod that
+exceeds its ephemeral-storage limit, and under disk pressure one that exceeds its request, so everything must fit in both.
+
+- cache: the values of the cache volume, with `size` empty if there is none, and its `path`
+- spill: a peer server's default for queries.spill
+- resources: those of the container
 */}}
-{{- define "annals.peer.storage" -}}
-{{- $resources := deepCopy (.Values.peer.resources | default dict) }}
+{{- define "annals.storage" -}}
+{{- $values := .root.Values }}
+{{- $part := get $values .component }}
+{{- $config := $part.config | default dict }}
+{{- $resources := deepCopy ($part.resources | default dict) }}
 {{- $limit := get ($resources.limits | default dict) "ephemeral-storage" }}
-{{- $queries := (.Values.peer.config).queries | default dict }}
-{{- $cache := .Values.peer.cache | default dict }}
-{{- /* 256 MiB are for container logs. */}}
-{{- $other := 268435456 }}
-{{- if and $cache.size (ne ($cache.volume | default "") "ephemeral") }}
-{{- $other = add $other (include "annals.bytes" $cache.size) }}
-{{- end }}
+{{- $isPeer := eq .component "peer" }}
+{{- $queries := $config.queries | default dict }}
 {{- $spill := 8589934592 }}
-{{- if and $limit (not $queries.spill_dir) }}
-{{- $spill = sub (include "annals.bytes" $limit) $other | max 0 | min $spill }}
+{{- $spills := and $isPeer (not $queries.spill_dir) }}
+{{- $spilled := ternary (include "annals.bytes" (dig "spill" $spill $queries)) 0 $spills }}
+{{- $logs := 268435456 }}
+
+{{- /* The values are missing after `--reuse-values` from an earlier chart. */}}
+{{- $cache := merge (deepCopy ($part.cache | default dict)) (dict "size" "" "volume" "emptyDir") }}
+{{- $onNode := eq $cache.volume "emptyDir" }}
+{{- $settings := $config.cache | default dict }}
+{{- /*
+During a rollout, a pod without this volume can restart with the new ConfigMap, and can then write only under /tmp.
+A folder in `config` may rely on the path of earlier charts.
+*/}}
+{{- $_ := set $cache "path" (ternary "/tmp/cache" "/cache" (empty (pick $settings "folder" "dir"))) }}
+{{- if eq $cache.size "auto" }}
+{{- $mebibytes := 4096 }}
+{{- if and $limit $onNode }}
+{{- $mebibytes = div (sub (include "annals.bytes" $limit) (add $logs $spilled)) 1048576 | min $mebibytes }}
+{{- end }}
+{{- $isCustom := pick $settings "disk" "folder" "dir" }}
+{{- range $values.extraVolumes }}{{ $isCustom = or $isCustom (eq .name "cache") }}{{ end }}
+{{- $_ := set $cache "size" (ternary "" (printf "%dMi" $mebibytes) (or (not (empty $isCustom)) (lt $mebibytes 64))) }}
+{{- end }}
+
+{{- /* Without a shared store, a transactor has all segments on its data volume, and leaves its cache empty. */}}
+{{- $cached := 0 }}
+{{- if and $cache.size $onNode (or $isPeer $values.store.url $config.store) }}{{ $cached = include "annals.bytes" $cache.size }}{{ end }}
+{{- if and $limit $spills }}
+{{- $spill = sub (include "annals.bytes" $limit) (add $logs $cached) | max 0 | min $spill }}
 {{- end }}
 {{- /* With a limit and no request, Kubernetes requests the limit. */}}
-{{- if not $limit }}
-{{- $used := ternary 0 (include "annals.bytes" (dig "spill" $spill $queries)) (not (empty $queries.spill_dir)) }}
-{{- $request := dict "ephemeral-storage" (printf "%dMi" (div (add $used $other 1048575) 1048576)) }}
+{{- if and (not $limit) (or $isPeer $cached) }}
+{{- $request := dict "ephemeral-storage" (printf "%dMi" (div (add $spilled $logs $cached 1048575) 1048576)) }}
 {{- $_ := set $resources "requests" (merge ($resources.requests | default dict) $request) }}
 {{- end }}
-{{- toJson (dict "spill" $spill "resources" $resources) }}
+{{- toJson (dict "cache" $cache "spill" $spill "resources" $resources) }}
+{{- end }}
+
+{{/* The table `cache` of a server's configuration, as JSON. Parameters: root, component. */}}
+{{- define "annals.cache.settings" -}}
+{{- $settings := dict }}
+{{- $cache := (include "annals.storage" . | fromJson).cache }}
+{{- with $cache.size }}
+{{- /* Reserve 20% for file system overhead, because a pod that exceeds its emptyDir limit is evicted. */}}
+{{- $_ := set $settings "cache" (dict "folder" (printf "%s/segments" $cache.path) "disk" (div (mul (include "annals.bytes" .) 4) 5)) }}
+{{- end }}
+{{- toJson $settings }}
+{{- end }}
+
+{{/* The cache volume. It is not a claim template, which could not be added to an existing StatefulSet. Parameters: root, component. */}}
+{{- define "annals.cache.volume" -}}
+{{- $cache := (include "annals.storage" . | fromJson).cache -}}
+- name: cache
+  {{- if eq $cache.volume "ephemeral" }}
+  ephemeral:
+    volumeClaimTemplate:
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $cache.storageClass | default (.root.Values.global).storageClass }}
+        storageClassName: {{ include "annals.className" . | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ $cache.size }}
+  {{- else }}
+  emptyDir: {sizeLimit: {{ $cache.size }}}
+  {{- end }}
 {{- end }}
 
 {{/* A claim template is immutable, so `global.storageClass` applies only to a new StatefulSet. */}}

@@ -8,6 +8,11 @@
 {{- $installed := lookup "apps/v1" "StatefulSet" $namespace $name }}
 
 {{- if and .Release.IsUpgrade (not $installed) }}
+{{- /* Other namespaces are not searched, because the user may have no access to them. */}}
+{{- $previous := and (ne $namespace .Release.Namespace) (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+{{- if and $previous (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $previous) .Release.Name) }}
+{{- fail (printf "namespaceOverride cannot change, because the volumes of StatefulSet %s stay in the namespace %s. Remove the value, or move the volumes to another release (docs/runbooks.md)" $name .Release.Namespace) }}
+{{- end }}
 {{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
 {{- $labels := .metadata.labels | default dict }}
 {{- /* The chart label distinguishes the aliases of this chart within one release. */}}

@@ -1,6 +1,6 @@
 {{- $part := .Values.peer }}
 {{- $me := dict "root" . "name" "peer" "component" "peer" }}
-{{- $cache := $part.cache | default dict }}
+{{- $storage := include "annals.storage" $me | fromJson }}
 {{- $modern := semverCompare ">=1.30-0" (include "annals.kubeVersion" .) }}
 apiVersion: v1
 kind: Service
@@ -59,7 +59,7 @@ spec:
       containers:
         - {{- include "annals.container" (dict "root" . "name" "peer"
             "arguments" (list "peer-server" "--config" "/etc/annals/peer.toml" "--log-format" "json" "--log-level" .Values.logLevel)
-            "mounts" (and $cache.size (list (dict "name" "cache" "mountPath" "/cache")))) | nindent 10 }}
+            "mounts" (and $storage.cache.size (list (dict "name" "cache" "mountPath" $storage.cache.path)))) | nindent 10 }}
           ports:
             - {name: grpc, containerPort: 7071}
             - {name: health, containerPort: 7080}
@@ -67,7 +67,7 @@ spec:
             - {name: web, containerPort: 7090}
             {{- end }}
           resources:
-            {{- toYaml (include "annals.peer.storage" . | fromJson).resources | nindent 12 }}
+            {{- toYaml $storage.resources | nindent 12 }}
           {{- include "annals.probes" $part | nindent 10 }}
           {{- if and $modern $part.drainDelaySeconds }}
           lifecycle:
@@ -76,22 +76,8 @@ spec:
           {{- end }}
       volumes:
         {{- include "annals.volumes" (dict "root" . "identity" "peer" "file" "peer") | nindent 8 }}
-        {{- if $cache.size }}
-        - name: cache
-          {{- if eq ($cache.volume | default "") "ephemeral" }}
-          ephemeral:
-            volumeClaimTemplate:
-              spec:
-                accessModes: [ReadWriteOnce]
-                {{- with $cache.storageClass | default (.Values.global).storageClass }}
-                storageClassName: {{ include "annals.className" . | quote }}
-                {{- end }}
-                resources:
-                  requests:
-                    storage: {{ $cache.size }}
-          {{- else }}
-          emptyDir: {sizeLimit: {{ $cache.size }}}
-          {{- end }}
+        {{- if $storage.cache.size }}
+        {{- include "annals.cache.volume" $me | nindent 8 }}
         {{- end }}
 {{- with $part.autoscaling }}
 {{- if .enabled }}

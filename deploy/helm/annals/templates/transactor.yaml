@@ -1,5 +1,8 @@
 {{- $part := .Values.transactor }}
 {{- $me := dict "root" . "name" "transactor" "component" "transactor" }}
+{{- $storage := include "annals.storage" $me | fromJson }}
+{{- $mounts := list (dict "name" "data" "mountPath" "/data") }}
+{{- if $storage.cache.size }}{{ $mounts = append $mounts (dict "name" "cache" "mountPath" $storage.cache.path) }}{{ end }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -47,15 +50,18 @@ spec:
       containers:
         - {{- include "annals.container" (dict "root" . "name" "transactor"
             "arguments" (list "transactor" "--config" "/etc/annals/transactor.toml" "--log-format" "json" "--log-level" .Values.logLevel)
-            "mounts" (list (dict "name" "data" "mountPath" "/data"))) | nindent 10 }}
+            "mounts" $mounts) | nindent 10 }}
           ports:
             - {name: grpc, containerPort: 7101}
             - {name: health, containerPort: 7080}
           resources:
-            {{- toYaml $part.resources | nindent 12 }}
+            {{- toYaml $storage.resources | nindent 12 }}
           {{- include "annals.probes" $part | nindent 10 }}
       volumes:
         {{- include "annals.volumes" (dict "root" . "identity" "transactor" "file" "transactor") | nindent 8 }}
+        {{- if $storage.cache.size }}
+        {{- include "annals.cache.volume" $me | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
